@@ -185,6 +185,8 @@ def a_rolling_restart(channel, registry, servers):
             status, said = request(where, "DELETE")
             check(status == 200, status, said)
             servers.remove(old)
+            so_far = len(answered)
+            until(f"calls go on without {old.name}", lambda: len(answered) > so_far + 100)
     finally:
         over.set()
         for caller in callers:

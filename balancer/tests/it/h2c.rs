@@ -401,7 +401,11 @@ async fn what_comes_before_a_response_passes_to_clients_of_both_protocols() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_does_not_read_small_messages_harms_nobody_else() {
     let (_registry, peer, lb) = plain_system(100).await;
-    let mut unread = TcpStream::connect(lb.http).await.unwrap();
+    // The kernel sizes its buffers by segments: with those of the loopback it takes megabytes, three bytes at a time.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket2::SockRef::from(&socket).set_tcp_mss(536).unwrap();
+    socket.set_recv_buffer_size(4096).unwrap();
+    let mut unread = socket.connect(lb.http).await.unwrap();
     unread.write_all(b"GET /drip HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
     let (drops, last) = (&peer.seen.drops, Mutex::new((0, Instant::now())));
     eventually("nothing more is taken", async || {
