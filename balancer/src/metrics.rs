@@ -10,19 +10,22 @@ use std::time::Duration;
 
 use prometheus::core::{Collector, Metric};
 use prometheus::{
-    Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, TextEncoder,
+    Gauge, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
 };
 
 use crate::pool::{Entry, Pool, Standing};
 use crate::route::{Route, Routes};
 use crate::table::{Services, Table};
 
+mod tally;
 mod traffic;
 
 #[cfg(test)]
 mod tests;
 
+use tally::Tallies;
+pub use tally::Tally;
 pub use traffic::{Bucket, RouteTraffic, Traffic};
 
 /// `backend_id` of requests that no backend took.
@@ -86,6 +89,8 @@ pub struct Metrics {
 #[derive(Default)]
 struct Series {
     backends: HashMap<String, Backend>,
+    /// Of `balancer_upstream_seconds`, by service.
+    upstream: HashMap<String, Tallies>,
     /// Of the table that was followed last.
     services: Services,
     /// Of the same table; before the first one there are none.
@@ -94,20 +99,21 @@ struct Series {
     gone: Traffic,
 }
 
+impl Series {
+    /// Brings all of them up to date.
+    fn flush(&self) {
+        let requests = self.backends.values().map(|backend| &backend.tallies);
+        requests.chain(self.upstream.values()).for_each(Tallies::flush);
+    }
+}
+
 #[derive(Default)]
 struct Backend {
     authority: String,
     /// Route, strategy, method and status of its request series.
     requests: Vec<(Arc<str>, &'static str, &'static str, String)>,
-}
-
-/// The two series a finished request counts in.
-#[derive(Clone)]
-pub struct RequestSeries {
-    /// `loadbalancer_request_duration_seconds`.
-    pub duration: Histogram,
-    /// `loadbalancer_total_requests`.
-    pub total: IntCounter,
+    /// Of the same series.
+    tallies: Tallies,
 }
 
 impl Default for Metrics {
@@ -241,6 +247,7 @@ impl Metrics {
             }
         }
         for name in table.changed.iter().filter(|name| !table.services.contains_key(*name)) {
+            series.upstream.remove(&**name);
             // An error means that nobody asked it for anything.
             let _ = self.upstream.remove_label_values(&[name]);
         }
@@ -263,6 +270,7 @@ impl Metrics {
         let here: HashSet<(&str, &str)> =
             routes.all().iter().map(|r| (&*r.name, r.picking.strategy.name())).collect();
         for (id, backend) in &mut series.backends {
+            backend.tallies.flush();
             backend.requests.retain(|(route, strategy, method, status)| {
                 let stays = here.contains(&(&**route, *strategy));
                 if !stays {
@@ -275,8 +283,8 @@ impl Metrics {
         series.gone.by_route.retain(|name, _| routes.all().iter().any(|r| *r.name == **name));
     }
 
-    /// The series of a finished request; `None` if its backend or its route is gone. Slow: keep what it returns.
-    pub fn request(&self, route: &Route, method: usize, status: u16, backend: &str) -> Option<RequestSeries> {
+    /// What a worker counts such finished requests in; `None` if their backend or route is gone. Slow: keep what it returns.
+    pub fn request(&self, route: &Route, method: usize, status: u16, backend: &str) -> Option<Arc<Tally>> {
         let (method, status) = (method_name(method), status.to_string());
         let strategy = route.picking.strategy.name();
         let labels = [&*route.name, method, &status, backend, strategy];
@@ -285,21 +293,22 @@ impl Metrics {
             return None;
         }
         let known = series.backends.get_mut(backend)?;
-        let found = RequestSeries {
-            duration: self.request_duration.with_label_values(&labels),
-            total: self.requests.with_label_values(&labels),
-        };
+        let total = self.requests.with_label_values(&labels);
+        let tally = known.tallies.add(&self.request_duration.with_label_values(&labels), Some(total));
         let entry = (route.name.clone(), strategy, method, status);
         if !known.requests.contains(&entry) {
             known.requests.push(entry);
         }
-        Some(found)
+        Some(tally)
     }
 
     /// How long endpoints of `service` take to answer; `None` if it is gone. Slow: keep what it returns.
-    pub fn upstream(&self, service: &str) -> Option<Histogram> {
-        let series = self.series();
-        series.services.contains_key(service).then(|| self.upstream.with_label_values(&[service]))
+    pub fn upstream(&self, service: &str) -> Option<Arc<Tally>> {
+        let mut series = self.series();
+        series.services.contains_key(service).then(|| {
+            let tallies = series.upstream.entry(service.to_owned()).or_default();
+            tallies.add(&self.upstream.with_label_values(&[service]), None)
+        })
     }
 
     /// The exposition, in Prometheus' text format, with gauges as of `table`.
@@ -320,6 +329,7 @@ impl Metrics {
             self.backend_status.with_label_values(&labels).set(i64::from(entry.standing == Standing::Up));
             self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
         }
+        series.flush();
         drop(series);
         let mut out = String::new();
         let families = self.registry.gather();
@@ -332,6 +342,7 @@ impl Metrics {
     /// What all requests come to.
     pub fn traffic(&self) -> Traffic {
         let series = self.series();
+        series.flush();
         let mut traffic = series.gone.clone();
         traffic.add_all(&self.request_duration.collect());
         traffic
@@ -356,6 +367,7 @@ impl Metrics {
 
     fn remove(&self, id: &str, backend: Backend, gone: &mut Traffic) {
         self.remove_gauges(id, &backend.authority);
+        backend.tallies.flush();
         for (route, strategy, method, status) in backend.requests {
             self.remove_requests(&[&*route, method, status.as_str(), id, strategy], gone);
         }

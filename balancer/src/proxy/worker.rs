@@ -1,6 +1,6 @@
 //! One worker: a thread with a runtime of its own, a listener of its own on the shared port, and its own
 //! connections to endpoints. Nothing a request needs is shared with another thread, except the pool (read
-//! only), the in-flight counts and the metrics (atomics).
+//! only), whose turn it is and the counts of its endpoint, of connections and of refusals (atomics).
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::HashMap;
@@ -13,7 +13,6 @@ use std::time::{Duration, Instant, SystemTime};
 use arc_swap::{ArcSwap, Cache};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use prometheus::Histogram;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +31,7 @@ use super::upstream::Upstreams;
 use crate::access::Pens;
 use crate::access::reason::Reason;
 use crate::config::{Limits, Telling};
-use crate::metrics::{Metrics, RequestSeries};
+use crate::metrics::{Metrics, Tally};
 use crate::pool::{Endpoint, Gate};
 use crate::report::Reporter;
 use crate::route::Route;
@@ -196,9 +195,9 @@ pub struct Worker {
     date: RefCell<Option<(Instant, String)>>,
     /// Every task of this worker that serves a client.
     pub tasks: TaskTracker,
-    series: RefCell<HashMap<SeriesKey, Option<RequestSeries>, RandomState>>,
+    series: RefCell<HashMap<SeriesKey, Option<Arc<Tally>>, RandomState>>,
     /// By the keys of endpoints.
-    upstream: RefCell<HashMap<u64, Option<Histogram>, RandomState>>,
+    upstream: RefCell<HashMap<u64, Option<Arc<Tally>>, RandomState>>,
 }
 
 impl Worker {
@@ -290,7 +289,7 @@ impl Worker {
         }
         let series = cache.entry(endpoint.key).or_insert_with(|| self.metrics.upstream(&endpoint.service));
         if let Some(series) = series {
-            series.observe(took.as_secs_f64());
+            series.observe(took);
         }
     }
 
@@ -316,8 +315,7 @@ impl Worker {
             .entry((route.key, key, method, status))
             .or_insert_with(|| self.metrics.request(route, method, status, backend));
         if let Some(series) = series {
-            series.duration.observe(took.as_secs_f64());
-            series.total.inc();
+            series.observe(took);
         }
     }
 }
@@ -356,7 +354,8 @@ pub fn run(
     stop: CancellationToken,
     cut: CancellationToken,
 ) -> std::io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
     let (worker, open) = (Rc::new(Worker::new(shared)), shared.open.clone());
     let life = async move {
         let sweeper = tokio::task::spawn_local(sweep(worker.clone()));
@@ -392,9 +391,7 @@ pub fn run(
         clock.abort();
         worker.upstreams.clear();
     };
-    // In a task of its own: what is blocked on is polled whenever any of the tasks is.
-    let life = async { tokio::task::spawn_local(life).await.expect("a worker ends by itself") };
-    tokio::task::LocalSet::new().block_on(&runtime, life);
+    runtime.block_on(life);
     // A name may still be being looked up; nobody waits for it any more.
     runtime.shutdown_background();
     Ok(())
