@@ -6,7 +6,7 @@
 
 use std::fmt::Display;
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Fields of an object, added one after the other.
 pub struct Fields<'a> {
@@ -39,26 +39,34 @@ impl<'a> Fields<'a> {
     pub fn maybe(&mut self, name: &str, text: Option<&[u8]>, bytes_max: usize) -> &mut Self {
         match text {
             Some(text) => self.text(name, text, bytes_max),
-            None => self.plain(name, "null"),
+            None => self.null(name),
         }
     }
 
-    /// A number, or anything else whose text is JSON by itself.
-    pub fn plain(&mut self, name: &str, value: impl Display) -> &mut Self {
+    /// A number.
+    pub fn number(&mut self, name: &str, number: impl Into<u64>) -> &mut Self {
+        self.json(name, itoa::Buffer::new().format(number.into()))
+    }
+
+    /// Null.
+    pub fn null(&mut self, name: &str) -> &mut Self {
+        self.json(name, "null")
+    }
+
+    /// What is JSON already.
+    pub fn json(&mut self, name: &str, json: &str) -> &mut Self {
         self.name(name);
-        write(self.out, value);
+        self.out.extend_from_slice(json.as_bytes());
         self
     }
 
     /// Milliseconds with three decimals, or null.
     pub fn millis(&mut self, name: &str, duration: Option<Duration>) -> &mut Self {
-        match duration {
-            Some(duration) => {
-                let micros = duration.as_micros();
-                self.plain(name, format_args!("{}.{:03}", micros / 1000, micros % 1000))
-            }
-            None => self.plain(name, "null"),
-        }
+        let Some(duration) = duration else { return self.null(name) };
+        self.number(name, duration.as_millis() as u64);
+        let digit = |place: u32| b'0' + (duration.subsec_micros() / place % 10) as u8;
+        self.out.extend_from_slice(&[b'.', digit(100), digit(10), digit(1)]);
+        self
     }
 
     /// An array of `members`, which are JSON already, with commas between them.
@@ -82,6 +90,24 @@ impl<'a> Fields<'a> {
         self.out.push(b'"');
         self.out.extend_from_slice(name.as_bytes());
         self.out.extend_from_slice(b"\":");
+    }
+}
+
+/// The time of lines, written anew only when it reads differently: under load dozens of them share a millisecond.
+#[derive(Default)]
+pub struct Stamp {
+    unix_ms: Option<u128>,
+    json: String,
+}
+
+impl Stamp {
+    /// `now` to the millisecond (RFC 3339), in quotes. A clock that is before 1970 reads as its beginning.
+    pub fn at(&mut self, now: SystemTime) -> &str {
+        let unix = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        if self.unix_ms.replace(unix.as_millis()) != Some(unix.as_millis()) {
+            self.json = format!("\"{}\"", humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH + unix));
+        }
+        &self.json
     }
 }
 
@@ -161,12 +187,23 @@ mod tests {
         prop::collection::vec(piece, 0..6).prop_map(|pieces| pieces.concat())
     }
 
+    #[test]
+    fn a_stamp_follows_the_clock_both_ways() {
+        let mut stamp = Stamp::default();
+        for (micros, seconds) in
+            [(0, "00.000"), (999, "00.000"), (1_000, "00.001"), (7_001_000, "07.001"), (5, "00.000")]
+        {
+            let now = SystemTime::UNIX_EPOCH + Duration::from_micros(micros);
+            assert_eq!(stamp.at(now), format!("\"1970-01-01T00:00:{seconds}Z\""));
+        }
+    }
+
     proptest! {
         #[test]
         fn every_line_is_one_and_parses_back_to_what_went_in(a in texts(), b in texts(), ms in any::<u32>()) {
             let mut out = Vec::new();
             let took = Duration::from_micros(u64::from(ms));
-            Fields::begin(&mut out).text("a", &a, usize::MAX).maybe("b", Some(&b), usize::MAX).plain("n", 7).end();
+            Fields::begin(&mut out).text("a", &a, usize::MAX).maybe("b", Some(&b), usize::MAX).number("n", 7_u8).end();
             let printable = |c: char| !c.is_control();
             prop_assert!(std::str::from_utf8(&out).expect("UTF-8").chars().all(printable));
             let value: Value = serde_json::from_slice(&out).expect("JSON");

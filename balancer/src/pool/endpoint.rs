@@ -138,12 +138,19 @@ pub struct Endpoint {
     pub id_hash: u64,
     /// Since when it is known.
     born: Instant,
+    load: Load,
+    gate: Arc<Gate>,
+}
+
+/// What every worker writes. In a cache line of its own, which also keeps the counts of the `Arc` out of those that are only read.
+#[derive(Default)]
+#[repr(align(64))]
+struct Load {
     in_flight: AtomicU32,
     served: AtomicU64,
     reached: AtomicU64,
     answered: AtomicU64,
     latency: Latency,
-    gate: Arc<Gate>,
 }
 
 impl Endpoint {
@@ -159,11 +166,7 @@ impl Endpoint {
             authority,
             id_hash: mix(hash(id.as_bytes())),
             born: Instant::now(),
-            in_flight: AtomicU32::new(0),
-            served: AtomicU64::new(0),
-            reached: AtomicU64::new(0),
-            answered: AtomicU64::new(0),
-            latency: Latency::default(),
+            load: Load::default(),
             gate: Arc::default(),
         }
     }
@@ -180,56 +183,56 @@ impl Endpoint {
 
     /// Requests whose response has not ended yet, upgraded connections included.
     pub fn in_flight(&self) -> u32 {
-        self.in_flight.load(Ordering::Relaxed)
+        self.load.in_flight.load(Ordering::Relaxed)
     }
 
     /// Requests ever sent here.
     pub fn served(&self) -> u64 {
-        self.served.load(Ordering::Relaxed)
+        self.load.served.load(Ordering::Relaxed)
     }
 
     /// How often it showed that it is there: a connection was made, or a response came.
     pub fn times_reached(&self) -> u64 {
-        self.reached.load(Ordering::Relaxed) + self.times_answered()
+        self.load.reached.load(Ordering::Relaxed) + self.times_answered()
     }
 
     /// How often a response came.
     pub fn times_answered(&self) -> u64 {
-        self.answered.load(Ordering::Relaxed)
+        self.load.answered.load(Ordering::Relaxed)
     }
 
     /// It showed that it is there.
     pub fn reached(&self) {
-        self.reached.fetch_add(1, Ordering::Relaxed);
+        self.load.reached.fetch_add(1, Ordering::Relaxed);
     }
 
     /// It answered a request, which shows that it is there, too.
     pub fn answered(&self) {
-        self.answered.fetch_add(1, Ordering::Relaxed);
+        self.load.answered.fetch_add(1, Ordering::Relaxed);
     }
 
     /// How long it takes to answer as of `now`, in µs, as a peak EWMA has it; `None` if nobody has looked yet.
     pub fn latency(&self, now: Instant) -> Option<f32> {
-        self.latency.read(self.age_ms(now))
+        self.load.latency.read(self.age_ms(now))
     }
 
     /// An attempt was answered, or failed, by `now` after `took`.
     pub fn observe(&self, took: Duration, failed: bool, now: Instant) {
         match failed {
-            false => self.latency.observe(took, self.age_ms(now)),
-            true => self.latency.observe_failure(took, self.age_ms(now)),
+            false => self.load.latency.observe(took, self.age_ms(now)),
+            true => self.load.latency.observe_failure(took, self.age_ms(now)),
         }
     }
 
     /// An attempt was given up by `now`, unanswered after `took`.
     pub fn given_up(&self, took: Duration, now: Instant) {
-        self.latency.observe_given_up(took, self.age_ms(now));
+        self.load.latency.observe_given_up(took, self.age_ms(now));
     }
 
     /// Counts one request in. It counts until the guard is dropped, however that comes about.
     pub fn begin(self: &Arc<Self>) -> InFlight {
-        self.in_flight.fetch_add(1, Ordering::Relaxed);
-        self.served.fetch_add(1, Ordering::Relaxed);
+        self.load.in_flight.fetch_add(1, Ordering::Relaxed);
+        self.load.served.fetch_add(1, Ordering::Relaxed);
         InFlight(self.clone())
     }
 
@@ -239,8 +242,8 @@ impl Endpoint {
             return Some(self.begin());
         }
         let room = |n: u32| (n < limit).then_some(n + 1);
-        self.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
-        self.served.fetch_add(1, Ordering::Relaxed);
+        self.load.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
+        self.load.served.fetch_add(1, Ordering::Relaxed);
         Some(InFlight(self.clone()))
     }
 
@@ -269,7 +272,7 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let before = self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
+        let before = self.0.load.in_flight.fetch_sub(1, Ordering::SeqCst);
         assert!(before > 0, "in-flight count of {:?} fell below zero", self.0);
         self.0.gate.freed(self.0.key);
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use super::http1::Request;
 use super::trail::{self, Trail};
 use super::worker::Spares;
-use crate::access::line::Fields;
+use crate::access::line::{Fields, Stamp};
 use crate::access::reason::Reason;
 use crate::access::{FLUSH_EVERY, Pen};
 use crate::pool::Endpoint;
@@ -23,6 +23,7 @@ pub const TEXT_BYTES_MAX: usize = 256;
 pub struct Sight {
     pen: Option<RefCell<Pen>>,
     tracer: Option<Tracer>,
+    stamp: RefCell<Stamp>,
     spares: Spares<Account>,
 }
 
@@ -30,7 +31,12 @@ impl Sight {
     /// Writes with `pen` and traces with `tracer`; `None` if there is neither.
     pub fn new(pen: Option<Pen>, tracer: Option<Tracer>) -> Option<Sight> {
         let any = pen.is_some() || tracer.is_some();
-        any.then(|| Sight { pen: pen.map(RefCell::new), tracer, spares: Spares::default() })
+        any.then(|| Sight {
+            pen: pen.map(RefCell::new),
+            tracer,
+            stamp: RefCell::default(),
+            spares: Spares::default(),
+        })
     }
 
     /// The head of a request is complete.
@@ -39,7 +45,7 @@ impl Sight {
         account.begin();
         account.trail = self.tracer.as_ref().map(|tracer| Trail::begin(request, from, tracer));
         if self.pen.is_some() {
-            account.write_head(request, from, request_id);
+            account.write_head(self.stamp.borrow_mut().at(SystemTime::now()), request, from, request_id);
         }
         account
     }
@@ -69,7 +75,7 @@ impl Sight {
     fn write_refused(&self, client: &str, status: Option<u16>, reason: Reason, why: &str) {
         let Some(pen) = &self.pen else { return };
         let mut account = self.spares.take();
-        account.write_refused(client, status, reason, why);
+        account.write_refused(self.stamp.borrow_mut().at(SystemTime::now()), client, status, reason, why);
         pen.borrow_mut().write(&account.line);
         self.spares.give_back(account);
     }
@@ -150,10 +156,11 @@ impl Account {
         (self.connect, self.first_byte, self.reason, self.carried) = (None, None, None, (0, 0));
     }
 
-    fn write_head(&mut self, request: &Request, from: &Sender<'_>, request_id: &str) {
+    fn write_head(&mut self, time: &str, request: &Request, from: &Sender<'_>, request_id: &str) {
         let trace = self.trail.as_ref().map(Trail::trace).or_else(|| trail::parent(request).map(|p| p.trace));
         let agent = request.fields.called(b"user-agent").next();
-        stamp(&mut self.line)
+        Fields::begin(&mut self.line)
+            .json("time", time)
             .text("client", from.address.as_bytes(), TEXT_BYTES_MAX)
             .text("method", request.method.as_str().as_bytes(), TEXT_BYTES_MAX)
             .maybe("host", request.host(), TEXT_BYTES_MAX)
@@ -163,16 +170,17 @@ impl Account {
             .maybe("user_agent", agent, TEXT_BYTES_MAX);
         let mut fields = Fields::go_on(&mut self.line);
         match trace {
-            Some(TraceId(id)) => fields.plain("trace_id", format_args!("\"{id:032x}\"")),
-            None => fields.plain("trace_id", "null"),
+            Some(TraceId(id)) => fields.json("trace_id", &format!("\"{id:032x}\"")),
+            None => fields.null("trace_id"),
         };
     }
 
-    fn write_refused(&mut self, client: &str, status: Option<u16>, reason: Reason, why: &str) {
+    fn write_refused(&mut self, time: &str, client: &str, status: Option<u16>, reason: Reason, why: &str) {
         self.line.clear();
-        stamp(&mut self.line)
+        Fields::begin(&mut self.line)
+            .json("time", time)
             .text("client", client.as_bytes(), TEXT_BYTES_MAX)
-            .plain("status", status.map_or("null".to_owned(), |status| status.to_string()))
+            .json("status", &status.map_or("null".to_owned(), |status| status.to_string()))
             .text("reason", reason.name().as_bytes(), TEXT_BYTES_MAX)
             .text("why", why.as_bytes(), TEXT_BYTES_MAX)
             .end();
@@ -196,9 +204,9 @@ impl Account {
 
     fn write_end(&mut self, end: &End<'_>) {
         Fields::go_on(&mut self.line)
-            .plain("status", end.status)
-            .plain("bytes_in", self.carried.0)
-            .plain("bytes_out", self.carried.1)
+            .number("status", end.status)
+            .number("bytes_in", self.carried.0)
+            .number("bytes_out", self.carried.1)
             .millis("duration_ms", Some(self.began.elapsed()))
             .millis("connect_ms", self.connect)
             .millis("first_byte_ms", self.first_byte)
@@ -206,7 +214,7 @@ impl Account {
             .maybe("endpoint", end.endpoint.map(|endpoint| endpoint.id.as_bytes()), TEXT_BYTES_MAX)
             .array("failed_attempts", &self.failed)
             .maybe("reason", self.reason.map(|reason| reason.name().as_bytes()), TEXT_BYTES_MAX)
-            .plain("revision", end.revision)
+            .number("revision", end.revision)
             .end();
         self.line.push(b'\n');
     }
@@ -261,12 +269,4 @@ impl Account {
     pub fn because(&mut self, reason: Reason) {
         self.reason.get_or_insert(reason);
     }
-}
-
-/// Begins a line with the time.
-fn stamp(line: &mut Vec<u8>) -> Fields<'_> {
-    let mut fields = Fields::begin(line);
-    let now = humantime::format_rfc3339_millis(SystemTime::now());
-    fields.plain("time", format_args!("\"{now}\""));
-    fields
 }

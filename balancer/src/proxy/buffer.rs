@@ -10,6 +10,9 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+#[cfg(test)]
+mod tests;
+
 /// Room beyond the longest head, so that a page of 64 KiB and its head come in one read.
 const ROOM: usize = 4 * 1024;
 
@@ -42,10 +45,12 @@ impl Buffers {
         Rc::new(Buffers { free: RefCell::default(), size: head_bytes_max + ROOM })
     }
 
+    #[inline]
     fn take(&self) -> Box<[u8]> {
         self.free.borrow_mut().pop().unwrap_or_else(|| vec![0; self.size].into_boxed_slice())
     }
 
+    #[inline]
     fn give_back(&self, buffer: Box<[u8]>) {
         let mut free = self.free.borrow_mut();
         if free.len() < KEPT_MAX {
@@ -57,7 +62,7 @@ impl Buffers {
 /// What has been read from a socket and not been used.
 pub struct Input {
     home: Rc<Buffers>,
-    /// Holds the bytes if it is there, else `small` does.
+    /// Holds the bytes if it is there, else `small` does. Without bytes neither has any memory, and both places are 0.
     large: Option<Box<[u8]>>,
     small: Vec<u8>,
     from: usize,
@@ -98,47 +103,45 @@ impl Input {
         cx: &mut Context<'_>,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Poll<io::Result<usize>> {
-        self.make_room();
-        let large = self.large.as_mut().expect("room was made in it");
-        let mut free = ReadBuf::new(&mut large[self.to..]);
-        let result = Pin::new(stream).poll_read(cx, &mut free);
-        let read = free.filled().len();
-        self.to += read;
-        match result {
-            Poll::Ready(Ok(())) if read > 0 => return Poll::Ready(Ok(read)),
-            _ => self.settle(),
-        }
-        result.map_ok(|()| 0)
-    }
-
-    fn make_room(&mut self) {
-        let large = match &mut self.large {
+        // Most reads find nothing, and nothing waits: then this is a buffer taken and given back, and no more.
+        let mut large = match self.large.take() {
             Some(large) => large,
-            None => {
-                let mut large = self.home.take();
-                let small = &self.small[self.from..];
-                large[..small.len()].copy_from_slice(small);
-                (self.from, self.to) = (0, small.len());
-                self.small = Vec::new();
-                self.large.insert(large)
-            }
+            None if self.small.is_empty() => self.home.take(),
+            None => self.enlarged(),
         };
         if self.to == large.len() {
             large.copy_within(self.from..self.to, 0);
             (self.from, self.to) = (0, self.to - self.from);
         }
+        let mut free = ReadBuf::new(&mut large[self.to..]);
+        let result = Pin::new(stream).poll_read(cx, &mut free);
+        let read = free.filled().len();
+        self.to += read;
+        // While something is waited for, a large buffer is of use to others.
+        match self.to - self.from {
+            0 => self.home.give_back(large),
+            ..=SMALL_MAX if read == 0 => self.shrink(large),
+            _ => self.large = Some(large),
+        }
+        result.map_ok(|()| read)
     }
 
-    /// Something is waited for: a large buffer is of use to others meanwhile.
-    fn settle(&mut self) {
-        let len = self.bytes().len();
-        if len == 0 {
-            self.release();
-        } else if len <= SMALL_MAX {
-            let small = self.bytes().to_vec();
-            self.release();
-            self.small = small;
-        }
+    /// A large buffer, into which the bytes have moved.
+    #[cold]
+    fn enlarged(&mut self) -> Box<[u8]> {
+        let (mut large, small) = (self.home.take(), std::mem::take(&mut self.small));
+        let bytes = &small[self.from..];
+        large[..bytes.len()].copy_from_slice(bytes);
+        (self.from, self.to) = (0, bytes.len());
+        large
+    }
+
+    /// Moves the bytes out of `large`, and gives it back.
+    #[cold]
+    fn shrink(&mut self, large: Box<[u8]>) {
+        self.small = large[self.from..self.to].to_vec();
+        (self.from, self.to) = (0, 0);
+        self.home.give_back(large);
     }
 
     fn release(&mut self) {

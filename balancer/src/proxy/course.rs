@@ -129,7 +129,7 @@ impl Course {
         let has_home = route.picking.strategy == Strategy::StickySessions && belonging.key().is_some();
         let fresh_id = headers::request_id(&request.fields).is_none().then(|| {
             let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
-            random.into_uuid().as_hyphenated().to_string()
+            random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
         });
         let plan = Plan::new(&request.method, has_home, route.retry);
         let meter = Meter::begin(worker, &here, index, &request.method);

@@ -26,7 +26,10 @@ pub fn has_deadline(fields: &Fields) -> bool {
 /// What the head of a response would say in HTTP if its endpoint takes the call not now: UNAVAILABLE or RESOURCE_EXHAUSTED,
 /// which is also said to clients that ask for too much.
 pub fn turned_away(fields: &Fields) -> Option<StatusCode> {
-    match fields.called(b"grpc-status").next().filter(|_| is_call(fields))? {
+    if !is_call(fields) {
+        return None;
+    }
+    match fields.called(b"grpc-status").next()? {
         b"14" => Some(StatusCode::SERVICE_UNAVAILABLE),
         b"8" => Some(StatusCode::TOO_MANY_REQUESTS),
         _ => None,

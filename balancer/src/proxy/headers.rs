@@ -309,6 +309,7 @@ fn number(out: &mut Vec<u8>, name: &[u8], mut n: u64) {
 }
 
 /// Writes one field: a line with its end.
+#[inline(always)] // Most names are constants, which are then written without a call.
 pub fn field(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     out.extend_from_slice(name);
     out.extend_from_slice(b": ");

@@ -221,6 +221,14 @@ impl Upload {
         link: &mut Link,
         head: &[u8],
     ) -> Poll<Result<(), Stopped>> {
+        let has_body = !matches!(request.framing, Framing::Empty | Framing::Length(0));
+        if !has_body && !self.head_sent {
+            link.output.send(cx, &mut link.stream, &[head]).map_err(|_| Stopped::Unsent)?;
+            (self.head_sent, self.over) = (true, true);
+            if link.output.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
         let mut pieces = Pieces::default();
         loop {
             self.waiting = false;
@@ -240,16 +248,15 @@ impl Upload {
                 self.progress = deadline::now();
                 continue;
             }
-            let has_body = !matches!(request.framing, Framing::Empty | Framing::Length(0));
             pieces.clear();
             let (mut consumed, mut before) = (0, None);
-            if has_body && !client.input.is_empty() {
+            if !client.input.is_empty() {
                 before = Some(client.requests.clone());
                 match client.requests.advance(client.input.bytes(), request, &mut pieces) {
                     Ok((n, _)) => consumed = n,
                     Err(why) => return self.stop(UploadFailure::Malformed(why)),
                 }
-            } else if has_body && self.head_sent {
+            } else if self.head_sent {
                 self.waiting = true;
                 if ready!(self.poll_client(cx, client)).is_err() {
                     return self.stop(UploadFailure::Left);
@@ -275,9 +282,7 @@ impl Upload {
                 let stopped = if self.head_sent { Stopped::Endpoint } else { Stopped::Unsent };
                 return Poll::Ready(Err(stopped));
             }
-            if has_body {
-                self.kept.add(link.may_repeat(&request.method), slices.body());
-            }
+            self.kept.add(link.may_repeat(&request.method), slices.body());
             client.input.consume(consumed);
             self.head_sent = true;
             self.carried += pieces.len() as u64;

@@ -147,7 +147,7 @@ impl Fields {
         self.slots.iter().filter(|s| self.at(s.text).eq_ignore_ascii_case(text)).map(|s| self.at(s.value))
     }
 
-    /// Keeps bytes that are no field, such as a target.
+    /// Keeps bytes that are no field, such as a reason.
     pub(super) fn keep(&mut self, bytes: &[u8]) -> Span {
         let at = self.bytes.len() as u32;
         self.bytes.extend_from_slice(bytes);

@@ -32,7 +32,9 @@ pub struct Request {
     pub expects_continue: bool,
     /// All fields, in order.
     pub fields: Fields,
-    target: Span,
+    target: String,
+    /// Where its query begins, or it ends.
+    path_len: usize,
     authority: Option<Span>,
     upgrade: Option<Span>,
 }
@@ -46,7 +48,8 @@ impl Default for Request {
             keep_alive: true,
             expects_continue: false,
             fields: Fields::default(),
-            target: Span::default(),
+            target: String::new(),
+            path_len: 0,
             authority: None,
             upgrade: None,
         }
@@ -96,14 +99,12 @@ impl Request {
 
     /// The path and the query; `*` for `OPTIONS *`; the authority for CONNECT.
     pub fn target(&self) -> &str {
-        // Checked to be ASCII.
-        std::str::from_utf8(self.fields.at(self.target)).unwrap_or_default()
+        &self.target
     }
 
     /// The target without its query.
     pub fn path(&self) -> &str {
-        let target = self.target();
-        target.split_once('?').map_or(target, |(path, _)| path)
+        &self.target[..self.path_len]
     }
 
     /// The host it is for, with the port if there is one: the target's, if that names one, else the Host field's.
@@ -129,11 +130,11 @@ impl Request {
         }
         self.authority = None;
         if self.method == Method::CONNECT || target.starts_with(b"/") {
-            self.target = self.fields.keep(target);
+            self.keep_target(target);
             return Ok(());
         }
         if target == b"*" {
-            self.target = self.fields.keep(target);
+            self.keep_target(target);
             return if self.method == Method::OPTIONS { Ok(()) } else { Err(Malformed::Target) };
         }
         let after = ["http://", "https://"].iter().find_map(|scheme| {
@@ -147,13 +148,20 @@ impl Request {
             return Err(Malformed::Target);
         }
         self.authority = Some(self.fields.keep(authority));
-        self.target = match rest.first() {
-            Some(b'/') => self.fields.keep(rest),
-            _ if rest.is_empty() && self.method == Method::OPTIONS => self.fields.keep(b"*"),
+        match rest.first() {
+            Some(b'/') => self.keep_target(rest),
+            _ if rest.is_empty() && self.method == Method::OPTIONS => self.keep_target(b"*"),
             // An empty path is the root (RFC 9110 §4.2.3).
-            _ => self.fields.keep(&[b"/", rest].concat()),
-        };
+            _ => self.keep_target(&[b"/", rest].concat()),
+        }
         Ok(())
+    }
+
+    /// As text, once: it is asked for several times on a request's way.
+    fn keep_target(&mut self, ascii: &[u8]) {
+        self.target.clear();
+        self.target.push_str(std::str::from_utf8(ascii).expect("it was checked to be ASCII"));
+        self.path_len = ascii.iter().position(|&b| b == b'?').unwrap_or(ascii.len());
     }
 
     /// What its fields say together.

@@ -24,6 +24,9 @@ impl Lines {
     /// Looks at what is new in `bytes`, all that has come since the last head. Returns where the head is once all of
     /// it is there, with the empty line that ends it. `max` is its longest.
     pub fn scan(&mut self, bytes: &[u8], max: usize) -> Result<Option<Range<usize>>, Malformed> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
         let within = &bytes[..bytes.len().min(max)];
         self.check_first(within)?;
         let fresh = within.get(self.seen..).unwrap_or_default();

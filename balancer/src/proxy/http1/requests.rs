@@ -62,11 +62,12 @@ impl Requests {
         result
     }
 
-    /// The request has been answered. Returns whether another one may come: its body has been read, and it keeps its
-    /// connection.
-    pub fn finish(&mut self, request: &mut Request) -> bool {
-        let ended = matches!(self.advance(&[], request, &mut Pieces::default()), Ok((0, Event::End)));
-        ended && matches!(self.state, State::Head(_))
+    /// The request is done with. Returns whether another one may come: its body has been read, and it keeps its
+    /// connection. If not, the connection is closed.
+    pub fn finish(&mut self, request: &Request) -> bool {
+        let goes_on = request.keep_alive && self.body().is_some_and(Body::is_done);
+        self.state = if goes_on { State::default() } else { State::Closed };
+        goes_on
     }
 
     /// The body that is being read, from its head to its end.
@@ -95,10 +96,7 @@ impl Requests {
                 Ok((place.end, Event::Head))
             }
             State::Body(body) if body.is_done() => {
-                self.state = match request.keep_alive {
-                    true => State::default(),
-                    false => State::Closed,
-                };
+                self.finish(request);
                 Ok((0, Event::End))
             }
             State::Body(body) => {
