@@ -110,6 +110,20 @@ fn hosts_have_nothing_but_their_network_and_leave_nothing() {
 }
 
 #[test]
+fn a_panic_leaves_no_host_behind() {
+    let Some(network) = network("panic") else { return };
+    let names = [1, 2].map(|host| Path::new(NAMESPACES).join(network.host(host).netns.expect("a namespace")));
+    assert!(names.iter().all(|name| name.exists()));
+    let run = std::panic::AssertUnwindSafe(move || {
+        let network = network;
+        let _open = connect(&network);
+        panic!("in the middle of a run");
+    });
+    assert!(std::panic::catch_unwind(run).is_err());
+    assert!(!names.iter().any(|name| name.exists()));
+}
+
+#[test]
 fn only_the_dead_are_swept() {
     for (name, left_over) in [
         ("flux-net-1-0-run-node-1", true), // no process began at 0 but the idle one
