@@ -219,12 +219,12 @@ impl Client {
     }
 }
 
-/// Carries out `plan` until `stop`; the call in hand is finished.
-pub(super) async fn mix(mut client: Client, mut plan: Mixed, stop: CancellationToken) {
+/// Carries out `plan`, its pauses divided by `haste`, until `stop`; the call in hand is finished.
+pub(super) async fn mix(mut client: Client, mut plan: Mixed, haste: u32, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let step = plan.step();
         client.step(step, &mut plan).await;
-        let pause = plan.pause();
+        let pause = plan.pause() / haste;
         tokio::select! {
             () = stop.cancelled() => {}
             () = tokio::time::sleep(pause) => {}

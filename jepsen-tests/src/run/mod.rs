@@ -325,7 +325,7 @@ async fn drive(
     let (stop_mixing, last_orders, stop) =
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let (taped, mut positions) = watch_all(settings.seed, nodes, recorder, &watching, &stop).await?;
-    let mut clients = mix_all(settings.seed, nodes, recorder, &stop_mixing)?;
+    let mut clients = mix_all(settings.seed, settings.profile, nodes, recorder, &stop_mixing)?;
     clients.extend(keep_all(settings.seed, nodes, recorder, (&last_orders, &stop))?);
 
     info!("warming up");

@@ -19,6 +19,7 @@ use super::{CALL_TIMEOUT, LOOK_TIMEOUT, watchers};
 use crate::evidence::broken_by_own_account;
 use crate::history::Consistency;
 use crate::plan;
+use crate::plan::nemesis::Profile;
 use crate::plan::workload::{Keeper, Locker, Mixed, TTL_FOREVER};
 
 /// Clients of one node, and through flux, that write and read.
@@ -124,17 +125,20 @@ pub(super) async fn watch_all(
 
 pub(super) fn mix_all(
     seed: u64,
+    profile: Profile,
     nodes: &[(String, String)],
     recorder: &Recorder,
     stop: &CancellationToken,
 ) -> anyhow::Result<Vec<AtWork>> {
+    // Where everything fails at once, nobody leads for much of the time: as many calls have to succeed in what is left.
+    let haste = if profile == Profile::Everything { 2 } else { 1 };
     let mut started = Vec::new();
     let mut start = |door: Door, node: Option<&str>| {
         let number = started.len() as u64 + 1;
         let name = format!("mixed-{number}");
         let client = Client::new(door, recorder, name.clone(), node.map(str::to_owned));
         let plan = Mixed::new(seed, number, node.is_some());
-        started.push(at_work(name, clients::mix(client, plan, stop.clone())));
+        started.push(at_work(name, clients::mix(client, plan, haste, stop.clone())));
     };
     for (name, rest) in nodes {
         for _ in 0..MIXED_PER_NODE {
