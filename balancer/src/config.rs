@@ -174,6 +174,8 @@ pub struct Config {
     pub picking: picker::Settings,
     /// Worker threads.
     pub workers: usize,
+    /// Whether they ask the kernel for io_uring, to send with fewer calls.
+    pub io_uring: bool,
     /// Where the last known endpoints are kept.
     pub state_dir: Option<PathBuf>,
     /// Probes and passive judgement.
@@ -313,6 +315,7 @@ fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         route_lines: compiled.lines,
         warnings: compiled.warnings,
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
+        io_uring: file.io_uring.unwrap_or(true),
         state_dir: flags.state_dir.or(file.state_dir),
         probe_timeout: span("healthCheckTimeout", file.health_check_timeout, Duration::from_secs(2))?,
         probe_method: file.health_check_type.map_or(Probe::Http, |kind| kind.0),

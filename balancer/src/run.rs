@@ -199,6 +199,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         age: Arc::new(move || catalog.age()),
         access: log.as_ref().map(Log::pens),
         tracer,
+        io_uring: config.io_uring,
     };
     let workers = Workers::new(proxy::spawn(&listeners, config.workers, &shared, &stop, &cut)?);
     let done = CancellationToken::new();

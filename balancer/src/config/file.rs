@@ -30,6 +30,7 @@ pub struct File {
     pub admin: Option<SocketAddr>,
     pub name: Option<String>,
     pub workers: Option<usize>,
+    pub io_uring: Option<bool>,
     pub state_dir: Option<PathBuf>,
     pub health_check_rise: Option<u32>,
     pub health_check_fall: Option<u32>,

@@ -204,6 +204,7 @@ fn fixed(config: &Config) -> Vec<(&'static str, String)> {
         ("admin", config.admin.to_string()),
         ("serviceRegistryURL", config.registry.join(",")),
         ("workers", config.workers.to_string()),
+        ("ioUring", config.io_uring.to_string()),
         ("stateDir", format!("{:?}", config.state_dir)),
         (
             "health checks, outlierDetection, zones or slowStart",

@@ -153,7 +153,7 @@ impl Client {
             }
             match self.poll_patience(cx) {
                 // The runtime will hear of it in a moment.
-                Poll::Ready(()) if stream::has_news(&self.stream) => Poll::Pending,
+                Poll::Ready(()) if stream::has_news(&mut self.stream) => Poll::Pending,
                 over => over.map(|()| false),
             }
         })
@@ -231,7 +231,8 @@ impl Client {
         match after {
             After::Cut => {
                 // A body that ends with the connection would look whole.
-                let _ = socket2::SockRef::from(stream::socket(&self.stream)).set_linger(Some(Duration::ZERO));
+                let tcp = stream::socket(&mut self.stream).tcp();
+                let _ = socket2::SockRef::from(&*tcp).set_linger(Some(Duration::ZERO));
             }
             // Dropping a plain connection says as much.
             After::Close | After::KeepAlive | After::Http2 if self.input.is_empty() => {

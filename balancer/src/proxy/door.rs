@@ -4,12 +4,12 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
 use super::deadline;
 use super::proxy_protocol;
+use super::socket::Socket;
 use super::stream::Stream;
 use super::tls::{Certificates, Unusable};
 use super::worker::Worker;
@@ -52,7 +52,7 @@ impl Door {
     pub async fn enter(
         &self,
         worker: &Worker,
-        stream: TcpStream,
+        stream: Socket,
         peer: SocketAddr,
     ) -> Result<(Stream, SocketAddr), String> {
         if self.is_open() {
@@ -70,7 +70,7 @@ impl Door {
         .await
     }
 
-    async fn pass(&self, mut stream: TcpStream, peer: SocketAddr) -> Result<(Stream, SocketAddr), String> {
+    async fn pass(&self, mut stream: Socket, peer: SocketAddr) -> Result<(Stream, SocketAddr), String> {
         let mut client = peer;
         if let Some(trust) = &self.settings.proxy_protocol {
             if !proxy_protocol::is_trusted(trust, peer.ip()) {

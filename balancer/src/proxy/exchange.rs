@@ -294,12 +294,9 @@ impl Exchange<'_> {
             && framing != Framing::UntilClose
             && self.worker.stopping().is_none();
         self.write_response(framing, keep_alive, None);
-        let is_there = link.has_all_of(from);
-        if !is_there {
-            self.course.let_go_of_pools();
-        }
-        if !keep_alive && is_there {
-            stream::end_with_it(&self.client.stream);
+        match link.has_all_of(from) {
+            true => self.expect_one_write(keep_alive),
+            false => self.course.let_go_of_pools(),
         }
         let mut download = Download::new(from, framing == Framing::Chunked);
         let mut takes = true;
@@ -316,6 +313,18 @@ impl Exchange<'_> {
             true => self.next(),
             false if self.upload.over => After::Close,
             false => After::Linger,
+        }
+    }
+
+    /// All of the response is there, and can leave together with those for others, or with the connection's end.
+    fn expect_one_write(&mut self, keep_alive: bool) {
+        let socket = stream::socket(&mut self.client.stream);
+        // Where slots are limited, the client's next request must not find this one still in flight.
+        if self.course.route().picking.requests_max == u32::MAX {
+            socket.batch_next();
+        }
+        if !keep_alive {
+            socket.end_with_it();
         }
     }
 
@@ -353,6 +362,10 @@ impl Exchange<'_> {
             Poll::Ready(Err(Broken::Endpoint)) => {
                 self.course.meter.blame(Failure::Broke);
                 return Poll::Ready(Err(Reason::UpstreamBroke));
+            }
+            // Its end leaves in a moment, whatever else happens.
+            Poll::Pending if download.ended && stream::socket(&mut self.client.stream).is_queued() => {
+                return Poll::Pending;
             }
             Poll::Pending => {}
         }

@@ -6,7 +6,7 @@
 //!   └────▶ connection ─▶ exchange ─▶ course (what is decided) ─▶ route, picker, headers, grpc, retry (pure)
 //!              │              ├────▶ upstream (connections)        meter (what ends with a response)
 //!              │              └────▶ relay (bodies both ways), tunnel (upgrades)
-//!              └──▶ http1 (pure: what bytes mean)   buffer, deadline (bytes and time on their way)
+//!              └──▶ http1 (pure: what bytes mean)   socket, buffer, deadline (bytes and time on their way)
 //! ```
 //!
 //! One task serves a client's connection and drives the endpoint's with it: a request costs no channel, no further
@@ -36,6 +36,7 @@ mod meter;
 mod proxy_protocol;
 mod relay;
 mod retry;
+mod socket;
 mod stream;
 mod tls;
 mod trail;

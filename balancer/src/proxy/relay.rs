@@ -326,10 +326,11 @@ pub struct Download {
     pub progress: Instant,
     /// Bytes of the body that have been sent on.
     pub carried: u64,
+    /// Whether all of it has been written.
+    pub ended: bool,
     body: Body,
     is_chunked: bool,
     head_sent: bool,
-    ended: bool,
 }
 
 impl Download {

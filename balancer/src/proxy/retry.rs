@@ -91,6 +91,11 @@ impl Plan {
         Plan { allowed, idempotent, sticky, attempts: 0, replayed: false }
     }
 
+    /// Whether the request may have its effect twice.
+    pub fn is_idempotent(&self) -> bool {
+        self.idempotent
+    }
+
     /// Whether another attempt could follow one that failed by `fault`, with `upload` left.
     pub fn allows(&self, fault: Fault, upload: Upload) -> bool {
         self.clone().after(fault, upload) != Step::GiveUp

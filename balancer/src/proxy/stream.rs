@@ -3,18 +3,19 @@
 use std::mem::MaybeUninit;
 
 use socket2::SockRef;
-use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
+use super::socket::Socket;
+
 /// TCP, or TLS over it. The latter is boxed: most connections are plain, and its state is large.
-pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
 /// The socket below.
-pub fn socket(stream: &Stream) -> &TcpStream {
+pub fn socket(stream: &mut Stream) -> &mut Socket {
     match stream {
         Either::Left(stream) => stream,
-        Either::Right(stream) => stream.get_ref().0,
+        Either::Right(stream) => stream.get_mut().0,
     }
 }
 
@@ -24,14 +25,8 @@ pub fn is_plain(stream: &Stream) -> bool {
 }
 
 /// Whether something has come, as of this moment: also what the runtime has not heard of yet.
-pub fn has_news(stream: &Stream) -> bool {
-    matches!(SockRef::from(socket(stream)).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
-}
-
-/// What is written from now on leaves together with the connection's end, which has to follow at once.
-pub fn end_with_it(stream: &Stream) {
-    // Failing to do so costs a segment, nothing else.
-    let _ = SockRef::from(socket(stream)).set_tcp_cork(true);
+pub fn has_news(stream: &mut Stream) -> bool {
+    matches!(SockRef::from(&*socket(stream).tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
 }
 
 /// What requests come by: `http` or `https`.

@@ -24,6 +24,7 @@ use super::buffer::{Buffers, Input, Output};
 use super::deadline;
 use super::http1::{Framing, Lines, Malformed, Response};
 use super::retry::{Fault, is_idempotent};
+use super::socket::{Outbox, Socket};
 use crate::config::Limits;
 use crate::pool::Endpoint;
 use crate::table::Table;
@@ -58,7 +59,7 @@ pub enum ConnectError {
 }
 
 struct Kept {
-    stream: TcpStream,
+    stream: Socket,
     since: Instant,
 }
 
@@ -68,6 +69,7 @@ pub struct Upstreams {
     /// Those over which many requests go at a time.
     shared: h2c::Connections,
     buffers: Rc<Buffers>,
+    outbox: Rc<Outbox>,
     head_bytes_max: usize,
     connect_timeout: Duration,
     idle: Duration,
@@ -76,11 +78,12 @@ pub struct Upstreams {
 
 impl Upstreams {
     /// None yet.
-    pub fn new(limits: &Limits, buffers: Rc<Buffers>) -> Upstreams {
+    pub fn new(limits: &Limits, buffers: Rc<Buffers>, outbox: Rc<Outbox>) -> Upstreams {
         Upstreams {
             kept: RefCell::default(),
             shared: h2c::Connections::new(limits.upstream_idle, limits.buffer_bytes_max),
             buffers,
+            outbox,
             head_bytes_max: limits.buffer_bytes_max,
             connect_timeout: limits.connect_timeout,
             idle: limits.upstream_idle,
@@ -89,17 +92,23 @@ impl Upstreams {
     }
 
     /// A connection to the endpoint `key` from an earlier request, if there is one.
-    pub fn take(&self, key: u64) -> Option<Link> {
+    ///
+    /// Only a request that `may_repeat` waits for others to be sent with. Any other is lost if the endpoint closes meanwhile, and
+    /// has to know whether a byte of it has left.
+    pub fn take(&self, key: u64, may_repeat: bool) -> Option<Link> {
         if let Some(place) = self.shared.take(key) {
             return Some(self.stream(key, place, true));
         }
         let mut kept = self.kept.borrow_mut();
         let list = kept.get_mut(&key)?;
         // The one used last: the others get a chance to grow old.
-        while let Some(kept) = list.pop() {
+        while let Some(mut kept) = list.pop() {
             let rested = deadline::now().duration_since(kept.since);
             let is_free = if rested < RESTED { is_at_rest } else { is_silent };
             if rested < self.idle && is_free(&kept.stream) {
+                if may_repeat {
+                    kept.stream.batch_next();
+                }
                 return Some(self.link(key, Either::Left(kept.stream), true));
             }
         }
@@ -124,7 +133,8 @@ impl Upstreams {
             let place = place.map_err(|_| ConnectError::Timeout(limit))??;
             return Ok(self.stream(key, place, false));
         }
-        Ok(self.link(key, Either::Left(tcp(endpoint, limit).await?), false))
+        let socket = Socket::new(tcp(endpoint, limit).await?, self.outbox.clone());
+        Ok(self.link(key, Either::Left(socket), false))
     }
 
     /// Keeps `link` for a later request, unless there are enough. Its last response has ended, and nothing came
@@ -137,7 +147,7 @@ impl Upstreams {
         let Either::Left(stream) = link.stream else { return };
         let mut kept = self.kept.borrow_mut();
         let list = kept.entry(link.key).or_default();
-        if list.len() < self.idle_max {
+        if list.len() < self.idle_max && stream.is_flushed() {
             list.push(Kept { stream, since: deadline::now() });
         }
     }
@@ -165,7 +175,7 @@ impl Upstreams {
         Link { stake: Some(stake), ..self.link(key, Either::Right(pipe), reused) }
     }
 
-    fn link(&self, key: u64, stream: Socket, reused: bool) -> Link {
+    fn link(&self, key: u64, stream: Transport, reused: bool) -> Link {
         Link {
             stream,
             input: Input::new(self.buffers.clone()),
@@ -192,13 +202,13 @@ async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectE
 
 /// Neither closed nor sending what nobody asked for, which the next request would take for its response. Asks the
 /// kernel only if it has told of something.
-fn is_at_rest(stream: &TcpStream) -> bool {
-    matches!(stream.try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
+fn is_at_rest(stream: &Socket) -> bool {
+    matches!(stream.tcp().try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
 /// As [`is_at_rest`], as of this moment: what has come since the runtime last asked the kernel counts, too.
-fn is_silent(stream: &TcpStream) -> bool {
-    let peeked = SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+fn is_silent(stream: &Socket) -> bool {
+    let peeked = SockRef::from(&*stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
     matches!(peeked, Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
@@ -225,12 +235,12 @@ pub enum HeadError {
 }
 
 /// What leads to an endpoint: a connection of its own, or a pipe to a stream of a connection that others use, too.
-pub type Socket = Either<TcpStream, DuplexStream>;
+pub type Transport = Either<Socket, DuplexStream>;
 
 /// One connection for one request. Dropping it closes the connection.
 pub struct Link {
     /// Its socket.
-    pub stream: Socket,
+    pub stream: Transport,
     /// What the endpoint has sent and nobody has looked at.
     pub input: Input,
     /// What it has not taken yet.

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::account::Sight;
 use super::buffer::Buffers;
@@ -27,6 +27,7 @@ use super::deadline::{self, Deadline, Deadlines};
 use super::http1::{Request, Response};
 use super::listeners::{Arrival, Event, Leaving, Sockets};
 use super::retry::Budget;
+use super::socket::{Outbox, Ring, Socket};
 use super::upstream::Upstreams;
 use crate::access::Pens;
 use crate::access::reason::Reason;
@@ -95,6 +96,8 @@ pub struct Shared {
     pub access: Option<Pens>,
     /// Where steps of traces are told of.
     pub tracer: Option<Tracer>,
+    /// Whether the kernel is asked for io_uring.
+    pub io_uring: bool,
 }
 
 /// What `/metrics` answers, for all workers. Anybody may ask, and need not read; of many endpoints it is long, and takes longer
@@ -180,6 +183,7 @@ pub struct Worker {
     pub upstreams: Upstreams,
     /// For what is being read.
     pub buffers: Rc<Buffers>,
+    outbox: Rc<Outbox>,
     /// Time limits of its tasks.
     pub deadlines: Rc<Deadlines>,
     /// Heads of requests that nobody has.
@@ -204,13 +208,15 @@ impl Worker {
     /// One that has served nobody.
     pub fn new(shared: &Shared) -> Worker {
         let buffers = Buffers::new(shared.limits.buffer_bytes_max);
+        let outbox = Rc::<Outbox>::default();
         Worker {
             latest: RefCell::new(Cache::new(shared.table.clone())),
             here: RefCell::new(Here::new(shared.table.load_full())),
             turn: shared.turn.clone(),
             gate: shared.gate.clone(),
-            upstreams: Upstreams::new(&shared.limits, buffers.clone()),
+            upstreams: Upstreams::new(&shared.limits, buffers.clone(), outbox.clone()),
             buffers,
+            outbox,
             deadlines: Rc::default(),
             requests: Spares::default(),
             responses: Spares::default(),
@@ -357,6 +363,11 @@ pub fn run(
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
     let (worker, open) = (Rc::new(Worker::new(shared)), shared.open.clone());
+    match shared.io_uring.then(Ring::new) {
+        Some(Ok(ring)) => drop(runtime.spawn_local(worker.outbox.clone().run(ring))),
+        Some(Err(error)) => info!(%error, "io_uring is not to be had; this worker does without it"),
+        None => {}
+    }
     let life = async move {
         let sweeper = tokio::task::spawn_local(sweep(worker.clone()));
         let deadlines = worker.deadlines.clone();
@@ -464,7 +475,7 @@ fn start(worker: &Rc<Worker>, arrival: Arrival, permit: OwnedSemaphorePermit) {
         served.metrics.connections.inc();
         // Counts down on a panic, too.
         let _open = Open(served.metrics.connections.clone(), permit);
-        match door.enter(&served, stream, peer).await {
+        match door.enter(&served, Socket::new(stream, served.outbox.clone()), peer).await {
             Ok((stream, client)) => connection::serve(served, stream, client).await,
             Err(why) => {
                 debug!(%peer, why, "refused a connection");

@@ -169,6 +169,18 @@ async fn early_hints_pass_and_a_body_without_a_length_gets_chunks() {
     assert!(answer.contains("connection: close") && !answer.contains("chunked"), "{answer}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn early_hints_do_not_wait_for_their_response() {
+    const HINTS: &[u8] =
+        b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </b>\r\n\r\n";
+    let (_registry, _tape, lb) = tape(HINTS).await;
+    let (mut stream, mut hints) = (tokio::net::TcpStream::connect(lb.http).await.unwrap(), [0; HINTS.len()]);
+    tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+    let both = tokio::io::AsyncReadExt::read_exact(&mut stream, &mut hints);
+    tokio::time::timeout(client::PATIENCE, both).await.expect("both come").unwrap();
+    assert_eq!(hints, HINTS);
+}
+
 /// A response that is not whole must not look whole.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_that_breaks_off_is_seen_to() {

@@ -46,7 +46,8 @@ impl Attempt {
 impl Course {
     /// A connection to `endpoint`; a new one, if it has to be `fresh` or none is kept.
     pub async fn link(&mut self, endpoint: &Arc<Endpoint>, fresh: bool) -> Result<Link, Failed> {
-        let kept = (!fresh).then(|| self.worker.upstreams.take(endpoint.key)).flatten();
+        let kept =
+            (!fresh).then(|| self.worker.upstreams.take(endpoint.key, self.plan.is_idempotent())).flatten();
         match kept {
             Some(link) => Ok(link),
             // Boxed, as what else is rare: see the door.

@@ -167,6 +167,9 @@ impl Upload {
     ) -> Poll<Result<(), Stopped>> {
         loop {
             self.waiting = false;
+            if self.over && link.output.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
             if ready!(flush(cx, &mut link.output, &mut link.stream, &mut self.progress)).is_err() {
                 return Poll::Ready(Err(Stopped::Endpoint));
             }

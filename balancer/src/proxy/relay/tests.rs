@@ -35,7 +35,7 @@ async fn a_head_leaves_with_the_first_poll_also_when_what_was_before_it_is_stuck
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = Address::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let limits = Limits::default();
-    let upstreams = Upstreams::new(&limits, Buffers::new(limits.buffer_bytes_max));
+    let upstreams = Upstreams::new(&limits, Buffers::new(limits.buffer_bytes_max), Default::default());
     let mut link = upstreams.connect(&Endpoint::new(1, "e", "s", address)).await.unwrap();
     let (mut output, mut stream) = (Output::default(), Lagging { stuck: true, ..Lagging::default() });
     let mut download = Download::new(Framing::Empty, false);

@@ -1,7 +1,10 @@
 use std::io::Write;
 
+use tokio::io::AsyncWriteExt;
+
 use super::*;
 use crate::pool::Address;
+use crate::proxy::socket::tests::check;
 use ConnectError::{Local, Other, Refused};
 
 /// The runtime has not asked the kernel since: nobody but the kernel knows of it.
@@ -10,20 +13,38 @@ async fn a_connection_that_rested_is_not_used_if_anything_has_come_by_then() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = Address::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let (endpoint, limits) = (Endpoint::new(1, "e", "s", address), Limits::default());
-    let upstreams = Upstreams::new(&limits, Buffers::new(limits.buffer_bytes_max));
+    let upstreams = Upstreams::new(&limits, Buffers::new(limits.buffer_bytes_max), Default::default());
     for says in [&b""[..], b"HTTP/1.1 408 Request Timeout\r\n\r\n"] {
         let link = upstreams.connect(&endpoint).await.unwrap();
         let (mut other_end, _) = listener.accept().unwrap();
         upstreams.give_back(link);
         upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= RESTED;
         other_end.write_all(says).unwrap();
-        assert_eq!(upstreams.take(1).is_some(), says.is_empty());
+        assert_eq!(upstreams.take(1, true).is_some(), says.is_empty());
     }
     let link = upstreams.connect(&endpoint).await.unwrap();
     upstreams.give_back(link);
     upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= RESTED;
     drop(listener.accept().unwrap());
-    assert!(upstreams.take(1).is_none(), "it is closed");
+    assert!(upstreams.take(1, true).is_none(), "it is closed");
+}
+
+#[tokio::test]
+async fn what_may_not_be_repeated_is_sent_at_once() {
+    check(async |outbox| {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let upstreams = Upstreams::new(&Limits::default(), Buffers::new(0), outbox);
+        upstreams.give_back(upstreams.connect(&Endpoint::new(1, "e", "s", address)).await.unwrap());
+        for may_repeat in [true, false] {
+            let mut link = upstreams.take(1, may_repeat).unwrap();
+            link.stream.write_u8(1).await.unwrap();
+            assert!(matches!(&link.stream, Either::Left(socket) if socket.is_queued() == may_repeat));
+            link.stream.flush().await.unwrap();
+            upstreams.give_back(link);
+        }
+    })
+    .await;
 }
 
 #[test]
