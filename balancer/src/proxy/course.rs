@@ -4,21 +4,19 @@
 //! A request keeps the route that it began with, also when routes are replaced meanwhile; endpoints are picked from
 //! the latest pool of that route, so that one that is tried again sees what has changed.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use prometheus::IntGauge;
 use tracing::debug;
 
 use super::account::{Account, End, Sender};
 use super::belonging::Belonging;
 use super::deadline::Deadline;
-use super::headers::{self, PLAIN};
+use super::headers;
 use super::http1::Request;
 use super::meter::Meter;
 use super::retry::{self, Fault, Plan, Step};
@@ -28,12 +26,13 @@ use crate::access::line::write;
 use crate::access::reason::Reason;
 use crate::picker::{Key, Missing, Strategy};
 use crate::pool::{Endpoint, InFlight, Ticket};
-use crate::route::limit::By;
-use crate::route::{Action, Asked, Limits, Route, Unmatched};
+use crate::route::{Asked, Limits, Route};
 
+mod answer;
 mod attempt;
 mod pick;
 
+pub use answer::{Answer, METRICS};
 pub use attempt::{Attempt, Failed, INTERIM_MAX, INVITES_WITHIN};
 
 /// The body of a 503, the original's.
@@ -41,38 +40,6 @@ const NO_BACKEND: &str = "No healthy backend available";
 
 /// The body of a 503 where requests are limited.
 const ALL_BUSY: &str = "Every backend has as many requests as it may have";
-
-/// The balancer's own metrics, on the data port because that is where old scrape configurations look.
-pub const METRICS: &str = "/metrics";
-
-/// An answer of the balancer's own.
-pub struct Answer {
-    /// Its status.
-    pub status: StatusCode,
-    /// The type of its text.
-    pub kind: Cow<'static, str>,
-    /// Its text.
-    pub text: Bytes,
-    /// Whether its text is what `/metrics` answers, and yet to be put together: see [`Worker::exposition`].
-    pub is_scrape: bool,
-    /// Further fields, each a line with its end.
-    pub fields: Vec<u8>,
-}
-
-impl Answer {
-    /// A text for people.
-    pub fn plain(status: StatusCode, text: impl Into<Bytes>) -> Answer {
-        Answer { status, kind: PLAIN.into(), text: text.into(), is_scrape: false, fields: Vec::new() }
-    }
-}
-
-impl Answer {
-    fn too_many(wait: Duration) -> Answer {
-        let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-        let fields = format!("retry-after: {}\r\n", seconds.max(1)).into_bytes();
-        Answer { fields, ..Answer::plain(StatusCode::TOO_MANY_REQUESTS, "Too many requests") }
-    }
-}
 
 /// See the file's head.
 pub struct Course {
@@ -157,75 +124,6 @@ impl Course {
         course.account = worker.sight.as_ref().map(|s| s.open(request, from, course.request_id(request)));
         let answer = course.by_itself(request, found.err(), from);
         (course, answer)
-    }
-
-    /// What the balancer answers without asking anybody.
-    fn by_itself(
-        &mut self,
-        request: &Request,
-        unmatched: Option<Unmatched>,
-        from: &Sender<'_>,
-    ) -> Option<Answer> {
-        match (&request.method, request.path()) {
-            (&Method::CONNECT, _) => {
-                self.refuse(Reason::Method);
-                Some(Answer::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported"))
-            }
-            (&Method::GET | &Method::HEAD, METRICS) => {
-                self.meter.uncounted();
-                let kind = prometheus::TEXT_FORMAT.into();
-                Some(Answer { kind, is_scrape: true, ..Answer::plain(StatusCode::OK, "") })
-            }
-            _ => unmatched.map(|why| self.lost(why)).or_else(|| self.of_route(request, from)),
-        }
-    }
-
-    /// There is no route.
-    fn lost(&mut self, why: Unmatched) -> Answer {
-        let (reason, status) = match why {
-            Unmatched::None => (Reason::NoRoute, StatusCode::NOT_FOUND),
-            Unmatched::Misread(_) | Unmatched::Ambiguous => (Reason::Path, StatusCode::BAD_REQUEST),
-        };
-        self.refuse(reason);
-        match status {
-            StatusCode::NOT_FOUND => Answer::plain(status, "No route for this request"),
-            _ => Answer::plain(status, format!("Bad request: {why}")),
-        }
-    }
-
-    /// How long the client has to wait if there have been too many requests.
-    fn too_soon(&self, request: &Request, from: &Sender<'_>) -> Option<Duration> {
-        let rate = self.route().rate.as_ref()?;
-        let value = match &rate.allowance.by {
-            By::Field(name) => request.fields.called(name.as_bytes()).next(),
-            By::Route | By::Client => None,
-        };
-        rate.take(from.address, value).err()
-    }
-
-    /// What the route says, if that needs no endpoint.
-    fn of_route(&mut self, request: &Request, from: &Sender<'_>) -> Option<Answer> {
-        if let Some(wait) = self.too_soon(request, from) {
-            self.refuse(Reason::RateLimit);
-            return Some(Answer::too_many(wait));
-        }
-        let route = self.route();
-        match &route.action {
-            Action::Forward(_) | Action::Nowhere => None,
-            Action::Answer(own) => {
-                let fields = route.response.written().to_vec();
-                let (kind, text) = (own.kind.clone().into(), own.text.clone());
-                Some(Answer { kind, fields, ..Answer::plain(own.status, text) })
-            }
-            Action::Redirect(redirect) => {
-                let host = request.host().and_then(|host| std::str::from_utf8(host).ok()).unwrap_or_default();
-                let location = redirect.location(from.scheme, host, request.target());
-                let mut fields = route.response.written().to_vec();
-                fields.extend_from_slice(format!("location: {location}\r\n").as_bytes());
-                let text = format!("See {location}");
-                Some(Answer { fields, ..Answer::plain(redirect.status, text) })
-            }
-        }
     }
 
     /// Nobody is picked any more, and the response may last.

@@ -98,7 +98,7 @@ impl Exchange<'_> {
             return Poll::Ready(Some(told));
         }
         // While a body is on its way, nobody reads it yet, and so cannot see its end.
-        if !self.is_bodiless() || !self.client.input.is_empty() {
+        if self.request.has_body() || !self.client.input.is_empty() {
             return Poll::Pending;
         }
         match self.client.input.poll_fill(cx, &mut self.client.stream) {
@@ -108,10 +108,6 @@ impl Exchange<'_> {
                 Poll::Ready(None)
             }
         }
-    }
-
-    fn is_bodiless(&self) -> bool {
-        matches!(self.request.framing, Framing::Empty | Framing::Length(0))
     }
 
     /// One attempt at one endpoint, until the head of its response is there.
@@ -450,7 +446,7 @@ impl Exchange<'_> {
         let text = if is_scrape { self.worker.exposition.text().await } else { text };
         self.course.answered(status);
         self.course.carried(self.upload.carried, text.len() as u64);
-        let is_read = self.upload.over || self.is_bodiless();
+        let is_read = self.upload.over || !self.request.has_body();
         let keep_alive = self.request.keep_alive && is_read && self.worker.stopping().is_none();
         let id = Some(self.course.request_id(self.request))
             .filter(|_| status.is_server_error())

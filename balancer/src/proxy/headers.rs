@@ -298,14 +298,8 @@ fn switch(out: &mut Vec<u8>, protocol: &[u8]) {
     field(out, b"upgrade", protocol);
 }
 
-fn number(out: &mut Vec<u8>, name: &[u8], mut n: u64) {
-    let (mut digits, mut at) = ([0; 20], 20);
-    while n > 0 || at == 20 {
-        at -= 1;
-        digits[at] = b'0' + (n % 10) as u8;
-        n /= 10;
-    }
-    field(out, name, &digits[at..]);
+fn number(out: &mut Vec<u8>, name: &[u8], n: u64) {
+    field(out, name, itoa::Buffer::new().format(n).as_bytes());
 }
 
 /// Writes one field: a line with its end.

@@ -141,8 +141,8 @@ impl Kept {
 
     /// What is left to send of `request`.
     pub fn left(&self, request: &Request) -> retry::Upload {
-        match (request.framing, self.is_lost) {
-            (Framing::Empty | Framing::Length(0), _) => retry::Upload::None,
+        match (request.has_body(), self.is_lost) {
+            (false, _) => retry::Upload::None,
             (_, false) => retry::Upload::Whole,
             (_, true) => retry::Upload::Consumed,
         }
@@ -221,8 +221,7 @@ impl Upload {
         link: &mut Link,
         head: &[u8],
     ) -> Poll<Result<(), Stopped>> {
-        let has_body = !matches!(request.framing, Framing::Empty | Framing::Length(0));
-        if !has_body && !self.head_sent {
+        if !request.has_body() && !self.head_sent {
             link.output.send(cx, &mut link.stream, &[head]).map_err(|_| Stopped::Unsent)?;
             (self.head_sent, self.over) = (true, true);
             if link.output.is_empty() {

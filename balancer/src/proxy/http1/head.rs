@@ -102,6 +102,11 @@ impl Request {
         &self.target
     }
 
+    /// Whether anything of it follows its head.
+    pub fn has_body(&self) -> bool {
+        !matches!(self.framing, Framing::Empty | Framing::Length(0))
+    }
+
     /// The target without its query.
     pub fn path(&self) -> &str {
         &self.target[..self.path_len]
@@ -189,7 +194,7 @@ impl Request {
         self.expects_continue = match self.fields.first(Name::Expect) {
             None => false,
             Some(expected) if expected.eq_ignore_ascii_case(b"100-continue") => {
-                self.is_1_1 && !matches!(self.framing, Framing::Empty | Framing::Length(0))
+                self.is_1_1 && self.has_body()
             }
             Some(_) => return Err(Malformed::Expect),
         };

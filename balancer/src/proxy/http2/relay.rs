@@ -39,7 +39,7 @@ impl Source {
             Framing::Length(length) => Some(length),
             _ => None,
         };
-        let ended = has_no_body(request);
+        let ended = !request.has_body();
         Source { incoming, length, received: 0, trailer: Vec::new(), ended }
     }
 
@@ -78,10 +78,6 @@ impl Source {
             _ => Ok(()),
         }
     }
-}
-
-fn has_no_body(request: &Request) -> bool {
-    matches!(request.framing, Framing::Empty | Framing::Length(0))
 }
 
 /// A request on its way to an endpoint, and perhaps to another after that.
