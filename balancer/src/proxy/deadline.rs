@@ -12,6 +12,16 @@ use std::time::{Duration, Instant};
 /// How often the clock looks, and so how late a limit may be noticed.
 const TICK: Duration = Duration::from_millis(50);
 
+/// Tasks that are woken before others have a turn. The limits of thousands of slow clients may end with one tick, and closing a
+/// connection costs as much as a request.
+const DUE_AT_ONCE: usize = 8;
+
+/// For how long that may go on, and so how much later limits are noticed then. A worker that is overloaded must be rid of them.
+const CROWD_WITHIN: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests;
+
 thread_local! {
     /// When this thread last looked.
     static SEEN: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -59,20 +69,23 @@ impl Deadlines {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let now = look();
-            self.wake(|slot| slot.at.is_some_and(|at| at <= now));
+            let (now, begun) = (look(), tokio::time::Instant::now());
+            for some in self.wakers(|slot| slot.at.is_some_and(|at| at <= now)).chunks(DUE_AT_ONCE) {
+                some.iter().for_each(Waker::wake_by_ref);
+                if begun.elapsed() < CROWD_WITHIN {
+                    tokio::task::yield_now().await;
+                }
+            }
         }
     }
 
     /// Wakes everybody: something has changed that all have to look at.
     pub fn wake_all(&self) {
-        self.wake(|_| true);
+        self.wakers(|_| true).into_iter().for_each(Waker::wake);
     }
 
-    fn wake(&self, due: impl Fn(&Slot) -> bool) {
-        let wakers: Vec<Waker> =
-            self.slots.borrow().iter().filter(|s| due(s)).filter_map(|s| s.waker.clone()).collect();
-        wakers.iter().for_each(Waker::wake_by_ref);
+    fn wakers(&self, due: impl Fn(&Slot) -> bool) -> Vec<Waker> {
+        self.slots.borrow().iter().filter(|s| due(s)).filter_map(|s| s.waker.clone()).collect()
     }
 }
 
@@ -84,7 +97,7 @@ pub struct Deadline {
 
 impl Deadline {
     /// Ready once `at` is past by a tick, since it may count from a tick too early; until then the task is woken no later
-    /// than another tick after it.
+    /// than another tick after it, unless a crowd is.
     pub fn poll(&self, cx: &mut Context<'_>, at: Instant) -> Poll<()> {
         let at = at + TICK;
         if at <= now() {
