@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Clock ticks a second in `/proc/PID/stat`, on every architecture we run on (proc(5): USER_HZ).
-const TICKS_PER_SECOND: f64 = 100.0;
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 /// The load average over the last minute; zero where there is none.
 pub(crate) fn load_average() -> f64 {
@@ -33,6 +33,12 @@ pub(crate) fn tree_rss_mib(pid: i32) -> f64 {
     rss_mib(pid) + children(pid).into_iter().map(rss_mib).sum::<f64>()
 }
 
+/// Whether a process has a ring of io_uring.
+pub(crate) fn uses_io_uring(pid: i32) -> bool {
+    let mut files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.any(|file| file.path().read_link().is_ok_and(|to| to.ends_with("anon_inode:[io_uring]")))
+}
+
 /// The processes that a process has started; none if it has gone.
 pub(crate) fn children(pid: i32) -> Vec<i32> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
@@ -41,9 +47,6 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
 
 /// Processor time that a process has used, in user space and in the kernel; zero if it has gone.
 pub(crate) fn cpu_time(pid: i32) -> Duration {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The second field is the program's name in parentheses and may itself hold blanks and parentheses.
-    let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
-    let ticks: f64 = fields.skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
-    Duration::from_secs_f64(ticks / TICKS_PER_SECOND)
+    let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(pid));
+    clock.and_then(ClockId::now).map(Duration::from).unwrap_or_default()
 }

@@ -58,7 +58,7 @@ impl Many {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
             let mut changes = 0;
             // To the end of a pair: everybody is there again.
-            for n in (0..SERVICES * INSTANCES).cycle() {
+            for n in (0..SERVICES * INSTANCES).cycle().skip(fastrand::usize(..SERVICES * INSTANCES)) {
                 if stopped.is_cancelled() {
                     break;
                 }

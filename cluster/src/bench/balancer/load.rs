@@ -18,7 +18,7 @@ use tokio::{
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Bytes of a small body.
-pub(super) const SMALL: usize = 1 << 10;
+const SMALL: usize = 1 << 10;
 /// Bytes of a large one.
 pub(super) const LARGE: usize = 64 << 10;
 
@@ -31,7 +31,19 @@ pub(super) struct Work {
     pub answer_bytes: usize,
     /// A connection for each request.
     pub closes: bool,
+    /// Over HTTP/2, with so many requests at once on each connection.
+    pub http2_streams: Option<usize>,
 }
+
+/// The plainest work.
+pub(super) const GET: Work = Work {
+    what: "GET 1 KiB, 64 connections",
+    connections: 64,
+    posts: false,
+    answer_bytes: SMALL,
+    closes: false,
+    http2_streams: None,
+};
 
 impl Work {
     fn request(&self) -> Vec<u8> {
@@ -108,67 +120,112 @@ pub(super) async fn once(address: SocketAddr) -> Result<()> {
 
 /// A connection that has served a request.
 pub(super) async fn resting(address: SocketAddr) -> Result<TcpStream> {
-    let work = Work { what: "", connections: 1, posts: false, answer_bytes: SMALL, closes: false };
-    let mut caller = Caller::new(address, &work);
+    let mut caller = Caller::new(address, &GET);
     tokio::time::timeout(PATIENCE, caller.call()).await.context("no answer")??;
     caller.stream.context("the connection was not kept")
 }
 
-/// What a window has seen.
-#[derive(Debug, Default)]
-pub(super) struct Seen {
-    /// Requests answered.
-    pub answered: u64,
-    /// How long each took, in milliseconds; in no order.
-    pub millis: Vec<f64>,
+type Sender = hyper::client::conn::http2::SendRequest<Empty<Bytes>>;
+
+/// All who ask for one kind of work. Connections are kept from one time to the next.
+pub(super) struct Callers {
+    address: SocketAddr,
+    work: Work,
+    resting: Vec<Caller>,
+    senders: Vec<Sender>,
 }
 
-/// Every connection asks as soon as it has been answered, for so long; fails if any request does.
-pub(super) async fn closed_loop(address: SocketAddr, work: &Work, window: Duration) -> Result<Seen> {
-    let end = Instant::now() + window;
-    let mut callers = JoinSet::new();
-    for _ in 0..work.connections {
-        let mut caller = Caller::new(address, work);
-        callers.spawn(async move {
+impl Callers {
+    /// Nobody has connected yet.
+    pub fn new(address: SocketAddr, work: &Work) -> Callers {
+        Callers { address, work: *work, resting: Vec::new(), senders: Vec::new() }
+    }
+
+    /// Each asks as soon as it has been answered, for so long and at least once. Returns how many requests that were; fails if any does.
+    pub async fn closed_loop(&mut self, window: Duration) -> Result<u64> {
+        if let Some(streams) = self.work.http2_streams {
+            return self.closed_loop_http2(streams, window).await;
+        }
+        let end = Instant::now() + window;
+        let ask = |_, mut caller: Caller| async move {
             let mut answered = 0;
-            while Instant::now() < end {
+            while answered == 0 || Instant::now() < end {
                 caller.call().await?;
                 answered += 1;
             }
-            anyhow::Ok(Seen { answered, millis: Vec::new() })
-        });
+            Ok((caller, answered))
+        };
+        Ok(self.each(window, ask).await?.iter().sum())
     }
-    gather(callers, work.what, window).await
+
+    async fn closed_loop_http2(&mut self, streams: usize, window: Duration) -> Result<u64> {
+        while self.senders.len() < self.work.connections {
+            self.senders.push(connect_http2(self.address).await?);
+        }
+        let end = Instant::now() + window;
+        let ask = |sender: &Sender| {
+            try_join_all(
+                (0..streams).map(|_| stream_loop(sender.clone(), self.address, self.work.answer_bytes, end)),
+            )
+        };
+        let tasks = self.senders.iter().map(ask).collect();
+        Ok(gather(tasks, self.work.what, window).await?.iter().flatten().sum())
+    }
+
+    /// `rate` requests a second over HTTP/1, one connection after the other. Returns how long each took, in milliseconds.
+    ///
+    /// One that has to wait for the answer before it counts from when it was due. Any other counts from
+    /// when it is sent: timers here are up to a millisecond late, several times what a proxy takes.
+    pub async fn fixed_rate(&mut self, rate: u32, window: Duration) -> Result<Vec<f64>> {
+        if self.resting.is_empty() {
+            // All connect first.
+            self.closed_loop(Duration::ZERO).await?;
+        }
+        let (begin, apart) = (Instant::now(), Duration::from_secs(1) / rate);
+        let between = apart * u32::try_from(self.work.connections)?;
+        let ask = |nth, mut caller: Caller| async move {
+            let (mut due, mut millis) = (begin + apart * (nth + 1), Vec::new());
+            while due <= begin + window {
+                let mut since = due;
+                if millis.is_empty() || Instant::now() < due {
+                    tokio::time::sleep_until(due).await;
+                    since = Instant::now();
+                }
+                caller.call().await?;
+                millis.push(since.elapsed().as_secs_f64() * 1e3);
+                due += between;
+            }
+            Ok((caller, millis))
+        };
+        Ok(self.each(window, ask).await?.concat())
+    }
+
+    /// Lends each caller, with its number, to a task that lasts for a `window`.
+    async fn each<T, F>(&mut self, window: Duration, ask: impl Fn(u32, Caller) -> F) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<(Caller, T)>> + Send + 'static,
+    {
+        self.resting.resize_with(self.work.connections, || Caller::new(self.address, &self.work));
+        let tasks = (0..).zip(self.resting.drain(..)).map(|(nth, caller)| ask(nth, caller)).collect();
+        let (callers, seen) = gather(tasks, self.work.what, window).await?.into_iter().unzip();
+        self.resting = callers;
+        Ok(seen)
+    }
 }
 
-/// The same over HTTP/2, which the proxy takes without being asked first: so many requests at once on each connection.
-pub(super) async fn closed_loop_http2(
-    address: SocketAddr,
-    work: &Work,
-    streams: usize,
-    window: Duration,
-) -> Result<Seen> {
-    let end = Instant::now() + window;
-    let mut callers = JoinSet::new();
-    for _ in 0..work.connections {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-        let (sender, connection) = handshake.await.context("no HTTP/2")?;
-        let connection = tokio::spawn(connection);
-        let answer_bytes = work.answer_bytes;
-        callers.spawn(async move {
-            let each = (0..streams).map(|_| stream_loop(sender.clone(), address, answer_bytes, end));
-            let answered = try_join_all(each).await?.into_iter().sum();
-            connection.abort();
-            anyhow::Ok(Seen { answered, millis: Vec::new() })
-        });
-    }
-    gather(callers, work.what, window).await
+/// A connection of HTTP/2, which the proxy takes without being asked first. It ends with its last sender.
+async fn connect_http2(address: SocketAddr) -> Result<Sender> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+    let (sender, connection) = handshake.await.context("no HTTP/2")?;
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 async fn stream_loop(
-    mut sender: hyper::client::conn::http2::SendRequest<Empty<Bytes>>,
+    mut sender: Sender,
     address: SocketAddr,
     answer_bytes: usize,
     end: Instant,
@@ -190,50 +247,16 @@ async fn stream_loop(
     Ok(answered)
 }
 
-/// Requests at a fixed rate over `connections`, whose turns are spread evenly; each waits for its turn, and its time
-/// counts from there.
-pub(super) async fn fixed_rate(
-    address: SocketAddr,
-    work: &Work,
-    rate: u32,
-    window: Duration,
-) -> Result<Seen> {
-    let between = Duration::from_secs(1) * u32::try_from(work.connections)? / rate;
-    let begin = Instant::now();
-    let mut callers = JoinSet::new();
-    for nth in 0..work.connections {
-        let mut caller = Caller::new(address, work);
-        let first = begin + between * u32::try_from(nth)? / u32::try_from(work.connections)?;
-        callers.spawn(async move {
-            let (mut turn, mut seen) = (first, Seen::default());
-            caller.call().await?;
-            while turn < begin + window {
-                tokio::time::sleep_until(turn).await;
-                caller.call().await?;
-                seen.answered += 1;
-                seen.millis.push(turn.elapsed().as_secs_f64() * 1e3);
-                turn += between;
-            }
-            Ok(seen)
-        });
-    }
-    gather(callers, work.what, window).await
-}
-
-async fn gather(mut callers: JoinSet<Result<Seen>>, what: &str, window: Duration) -> Result<Seen> {
-    let mut whole = Seen::default();
+async fn gather<T: 'static>(mut callers: JoinSet<Result<T>>, what: &str, window: Duration) -> Result<Vec<T>> {
     let all = async {
-        while let Some(seen) = callers.join_next().await {
-            let seen = seen
-                .context("a caller has panicked")?
-                .with_context(|| format!("{what}: a request failed"))?;
-            whole.answered += seen.answered;
-            whole.millis.extend(seen.millis);
+        let mut all = Vec::new();
+        while let Some(ended) = callers.join_next().await {
+            let ended = ended.context("a caller has panicked")?;
+            all.push(ended.with_context(|| format!("{what}: a request failed"))?);
         }
-        anyhow::Ok(())
+        Ok(all)
     };
-    tokio::time::timeout(window + PATIENCE, all).await.with_context(|| format!("{what}: no answer"))??;
-    Ok(whole)
+    tokio::time::timeout(window + PATIENCE, all).await.with_context(|| format!("{what}: no answer"))?
 }
 
 /// A backend in this process: it answers each request with a small or a large body. Ends when dropped.

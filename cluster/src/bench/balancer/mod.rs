@@ -1,7 +1,7 @@
 //! `cluster bench balancer`: our balancer beside HAProxy and nginx.
 //!
 //! Everything runs on this machine and shares its processors: the proxies, three backends and the load, which this
-//! process makes. What is compared is measured in turns within one run, in short windows, and each round gives one
+//! process makes. What is compared is measured in short turns within one run, and each round gives one
 //! ratio; the figure is the median of the rounds. Processor time is that of the proxy's processes alone, from the
 //! kernel, and so says more on a busy machine than any rate.
 
@@ -9,6 +9,7 @@ mod churn;
 mod load;
 mod peers;
 mod slow;
+mod turns;
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -19,8 +20,9 @@ use tokio::time::Instant;
 
 use self::{
     churn::Many,
-    load::{Backend, LARGE, SMALL, Seen, Work},
-    peers::{Chores, Proxy, Registry, Setup},
+    load::{Backend, GET, LARGE, Work},
+    peers::{Proxy, Registry, Setup},
+    turns::{Sample, Side},
 };
 use super::{
     machine,
@@ -36,16 +38,12 @@ pub(crate) struct Args {
     /// Rounds; the figure is their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// How long one window is, in milliseconds.
+    /// How long each is measured in one round, in milliseconds.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(100..=60_000))]
     window_ms: u64,
     /// Connections that rest while memory is weighed.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u16).range(1..=9_000))]
     resting: u16,
-    /// Measure HAProxy and nginx a second time, in the same rounds, doing as little for a request as they can instead of
-    /// what the balancer does: an id, all of X-Forwarded-*, retries.
-    #[arg(long)]
-    bare_peers: bool,
     /// Fail if HAProxy or nginx is not installed, instead of leaving it out.
     #[arg(long)]
     require_peers: bool,
@@ -82,18 +80,10 @@ impl Section {
             Section::Http2 | Section::Latency => proxies,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
-            Section::Changes => 3,
+            Section::Changes => 5,
         }
     }
 }
-
-const GET: Work = Work {
-    what: "GET 1 KiB, 64 connections",
-    connections: 64,
-    posts: false,
-    answer_bytes: SMALL,
-    closes: false,
-};
 
 /// What is asked for, and what our processor time may be of HAProxy's and of nginx's.
 fn works() -> [(Work, Held); 5] {
@@ -126,8 +116,12 @@ enum Held {
 }
 
 /// As many requests at once as with 64 connections and more, over HTTP/2.
-const HTTP2: Work = Work { what: "HTTP/2 GET 1 KiB, 16 connections of 8 streams", connections: 16, ..GET };
-const STREAMS: usize = 8;
+const HTTP2: Work = Work {
+    what: "HTTP/2 GET 1 KiB, 16 connections of 8 streams",
+    connections: 16,
+    http2_streams: Some(8),
+    ..GET
+};
 
 /// Requests a second at which latency is looked at, and over how many connections.
 const RATE: u32 = 2_000;
@@ -149,15 +143,6 @@ struct Run<'a> {
     begun: Instant,
 }
 
-/// One window of one proxy.
-#[derive(Clone, Copy)]
-struct Sample {
-    /// Microseconds of processor time for a request.
-    micros: f64,
-    /// Requests a second.
-    rate: f64,
-}
-
 /// What was measured of each proxy, round by round.
 struct Figures<'a> {
     section: &'static str,
@@ -169,21 +154,15 @@ struct Figures<'a> {
 }
 
 impl Figures<'_> {
-    /// Ours beside theirs, and beside the bare ones if they take part; if nobody does, as it is.
+    /// Ours beside theirs; if nobody takes part, as it is.
     fn lines(&self, held: Held) -> Vec<Line> {
-        let mut lines = Vec::new();
-        let theirs =
-            [("the better", ["haproxy", "nginx"]), ("the better bare one", ["bare-haproxy", "bare-nginx"])];
-        for (better, names) in theirs {
-            match held {
-                Held::Each { haproxy, nginx } => {
-                    lines.extend(self.beside(names[0], &names[..1], haproxy));
-                    lines.extend(self.beside(names[1], &names[1..], nginx));
-                }
-                Held::Better(bound) => lines.extend(self.beside(better, &names, bound)),
-                Held::Haproxy(bound) => lines.extend(self.beside(names[0], &names[..1], bound)),
-            }
-        }
+        let beside = |name, bound| self.beside(name, &[name], bound);
+        let lines = match held {
+            Held::Each { haproxy, nginx } => [beside("haproxy", haproxy), beside("nginx", nginx)],
+            Held::Better(bound) => [self.beside("the better", &["haproxy", "nginx"], bound), None],
+            Held::Haproxy(bound) => [beside("haproxy", bound), None],
+        };
+        let mut lines: Vec<Line> = lines.into_iter().flatten().collect();
         if lines.is_empty() {
             let ours = self.rounds.iter().map(|round| round[0]).collect();
             lines.push(Line::info(self.section, self.what.clone(), ours, self.unit).with(self.shown()));
@@ -237,8 +216,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let report = Report { cores: machine::cores(), peers: found.clone(), ..Report::default() };
     let mut run = Run { args, note, report, begun: Instant::now() };
     let peers = found.iter().filter(|peer| peer.version.is_some()).count() as u32;
-    let proxies = 1 + peers * (1 + u32::from(args.bare_peers));
-    let windows: u32 = run.sections().map(|section| section.windows(proxies)).sum();
+    let windows: u32 = run.sections().map(|section| section.windows(1 + peers)).sum();
     let total = Duration::from_millis(args.window_ms) * args.rounds * windows + Duration::from_secs(45);
     note(&format!("this takes about {} s", total.as_secs()));
     run.report.load.push(("before".into(), machine::load_average()));
@@ -249,19 +227,17 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         Err(_) => run.report.failed.push("the machine is too busy to measure".into()),
     }
     run.report.load.push(("after".into(), machine::load_average()));
-    run.report.method = vec![
+    run.report.method.extend([
         format!(
-            "median of {} rounds in windows of {} s, in turns; two worker threads each, kept connections to three \
+            "median of {} rounds in windows of {} s, in short turns; two worker threads each, kept connections to three \
              backends, no access log",
             args.rounds,
             Duration::from_millis(args.window_ms).as_secs_f64()
         ),
-        "haproxy and nginx do for a request what the balancer does: id, X-Forwarded-*, retries".into(),
+        "haproxy and nginx only add X-Forwarded-For; the balancer has ids, metrics and outlier detection on"
+            .into(),
         "proxies, backends and load share the machine; processor time is the proxy's alone".into(),
-    ];
-    if args.bare_peers {
-        run.report.method.push("bare-haproxy and bare-nginx do less: they add X-Forwarded-For".into());
-    }
+    ]);
     run.report.seconds = run.begun.elapsed().as_secs_f64();
     Ok(run.report)
 }
@@ -278,15 +254,14 @@ impl<'a> Run<'a> {
         let backends = [Backend::start().await?, Backend::start().await?, Backend::start().await?];
         let addresses = backends.each_ref().map(|backend| backend.address);
         let (ours, _) = Box::pin(Proxy::ours(dir, Setup::Bare, &addresses)).await?;
+        let has = if machine::uses_io_uring(ours.pid) { "uses" } else { "cannot use" };
+        self.report.method.push(format!("the balancer {has} io_uring here"));
         let mut proxies = vec![ours];
-        let takes_part = |chores: &Chores| *chores == Chores::Same || self.args.bare_peers;
-        for chores in [Chores::Same, Chores::Few].into_iter().filter(takes_part) {
-            for peer in found.iter().filter(|peer| peer.version.is_some()) {
-                proxies.push(match peer.name {
-                    "haproxy" => Proxy::haproxy(dir, &addresses, chores).await?,
-                    _ => Proxy::nginx(dir, &addresses, chores).await?,
-                });
-            }
+        for peer in found.iter().filter(|peer| peer.version.is_some()) {
+            proxies.push(match peer.name {
+                "haproxy" => Proxy::haproxy(dir, &addresses).await?,
+                _ => Proxy::nginx(dir, &addresses).await?,
+            });
         }
         for section in self.sections() {
             match section {
@@ -317,12 +292,9 @@ impl<'a> Run<'a> {
     /// Processor time of a request with everything on, beside that of the balancer as it comes.
     async fn full(&mut self, dir: &Path, addresses: &[SocketAddr], bare: &Proxy) -> Result<()> {
         let (full, _) = Box::pin(Proxy::ours(dir, Setup::Full, addresses)).await?;
-        let (mut ratios, mut micros) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for _ in 0..self.args.rounds {
-            let samples = [self.sample(bare, &GET).await?, self.sample(&full, &GET).await?];
-            ratios.push(samples[1].micros / samples[0].micros);
-            micros.iter_mut().zip(samples).for_each(|(all, sample)| all.push(sample.micros));
-        }
+        let rounds = self.rounds(&[bare.into(), Side::from(&full)], &GET).await?;
+        let micros = [0, 1].map(|side| of_side(&rounds, side, Sample::micros));
+        let ratios = ratios(&micros[1], &micros[0]);
         let shown = format!("with {:.1} µs, without {:.1} µs", median(&micros[1]), median(&micros[0]));
         let line = Line::info(CPU, "GET 1 KiB with routes and access log: of without", ratios, "x");
         self.line(line.held_to(Bound::AtMost { must: 1.3, goal: 1.15 }).with(shown));
@@ -337,16 +309,14 @@ impl<'a> Run<'a> {
         let (elsewhere, unfollowed) = Box::pin(Registry::unfollowed(dir)).await?;
         let own = Many::register(registry, addresses[0]).await?;
         let others = Many::register(unfollowed, addresses[0]).await?;
-        let (mut rates, mut changes) = ([Vec::new(), Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
-        for _ in 0..self.args.rounds {
-            for (nth, (many, proxy)) in [(&own, &among), (&others, alone)].into_iter().enumerate() {
-                let (changing, begun) = (many.change(), Instant::now());
-                rates[nth].push(self.sample(proxy, &GET).await?.rate);
-                changes[nth].push(changing.end().await? as f64 / begun.elapsed().as_secs_f64());
-            }
-            rates[2].push(self.sample(alone, &GET).await?.rate);
-        }
-        let of = |whole: &[f64]| rates[0].iter().zip(whole).map(|(rate, whole)| rate / whole).collect();
+        let sides = [
+            Side { proxy: &among, changing: Some(&own) },
+            Side { proxy: alone, changing: Some(&others) },
+            alone.into(),
+        ];
+        let rounds = self.rounds(&sides, &GET).await?;
+        let rates = [0, 1, 2].map(|side| of_side(&rounds, side, Sample::rate));
+        let of = |whole| ratios(&rates[0], whole);
         let [beside, without, quiet] = rates.each_ref().map(|rates| with_unit(median(rates), "/s"));
         let what = "GET 1 KiB among 1 000 services of 10 that change: of";
         let line = Line::info(RATES, format!("{what} without them"), of(&rates[1]), "x");
@@ -354,7 +324,7 @@ impl<'a> Run<'a> {
         self.line(line.held_to(Bound::AtLeast { must: 0.9, goal: 0.97 }).with(shown));
         let line = Line::info(RATES, format!("{what} where nothing changes"), of(&rates[2]), "x");
         self.line(line.with(format!("there {quiet}; the registry works on the same processors")));
-        let [changes, elsewhere_changes] = changes;
+        let [changes, elsewhere_changes] = [0, 1].map(|side| of_side(&rounds, side, Sample::change_rate));
         let shown = format!("elsewhere {}", with_unit(median(&elsewhere_changes), "/s"));
         let line = Line::info(RATES, "changes of those services meanwhile", changes, "/s");
         self.line(line.held_to(CHANGES).with(shown));
@@ -363,41 +333,28 @@ impl<'a> Run<'a> {
         among.shutdown().await
     }
 
-    /// One window.
-    async fn sample(&self, proxy: &Proxy, work: &Work) -> Result<Sample> {
-        let before = machine::tree_cpu_time(proxy.pid);
-        let begun = Instant::now();
-        let seen = match work.what == HTTP2.what {
-            true => load::closed_loop_http2(proxy.http2, work, STREAMS, self.window()).await,
-            false => load::closed_loop(proxy.address, work, self.window()).await,
-        };
-        let seen = seen.with_context(|| format!("{} by way of {}", work.what, proxy.name))?;
-        let cpu = machine::tree_cpu_time(proxy.pid).saturating_sub(before);
-        Ok(Sample {
-            micros: cpu.as_secs_f64() * 1e6 / seen.answered as f64,
-            rate: seen.answered as f64 / begun.elapsed().as_secs_f64(),
-        })
+    /// A sample of each of `sides`, round by round.
+    async fn rounds(&self, sides: &[Side<'_>], work: &Work) -> Result<Vec<Vec<Sample>>> {
+        let mut rounds = Vec::new();
+        for _ in 0..self.args.rounds {
+            rounds.push(turns::round(sides, work, self.window()).await?);
+        }
+        Ok(rounds)
     }
 
     /// Processor time and rate of one kind of work.
     async fn compare(&mut self, proxies: &[Proxy], work: &Work, held: Held) -> Result<()> {
-        let mut rounds: Vec<Vec<Sample>> = Vec::new();
-        for _ in 0..self.args.rounds {
-            let mut round = Vec::new();
-            for proxy in proxies {
-                round.push(self.sample(proxy, work).await?);
-            }
-            rounds.push(round);
-        }
+        let sides: Vec<Side<'_>> = proxies.iter().map(Side::from).collect();
+        let rounds = self.rounds(&sides, work).await?;
         let figures = |section, unit, of: fn(&Sample) -> f64| {
             let rounds = rounds.iter().map(|round| round.iter().map(of).collect()).collect();
             Figures { section, what: work.what.into(), unit, proxies, rounds }
         };
-        self.report.lines.extend(figures(CPU, "µs", |sample| sample.micros).lines(held));
-        if work.what != HTTP2.what {
+        self.report.lines.extend(figures(CPU, "µs", Sample::micros).lines(held));
+        if work.http2_streams.is_none() {
             let must = if work.connections > 64 { 0.95 } else { 1.0 };
             let held = Held::Better(Bound::AtLeast { must, goal: must });
-            self.report.lines.extend(figures(RATES, "/s", |sample| sample.rate).lines(held));
+            self.report.lines.extend(figures(RATES, "/s", Sample::rate).lines(held));
         }
         Ok(())
     }
@@ -405,16 +362,12 @@ impl<'a> Run<'a> {
     /// Latency at a fixed rate, far below what any of them can do.
     async fn latency(&mut self, proxies: &[Proxy]) -> Result<()> {
         let work = AT_RATE;
-        let mut rounds: Vec<Vec<Seen>> = Vec::new();
+        let mut rounds = Vec::new();
         for _ in 0..self.args.rounds {
-            let mut round = Vec::new();
-            for proxy in proxies {
-                round.push(load::fixed_rate(proxy.address, &work, RATE, self.window()).await?);
-            }
-            rounds.push(round);
+            rounds.push(turns::round_at_rate(proxies, &work, RATE, self.window()).await?);
         }
         for (share, name) in [(0.5, "p50"), (0.99, "p99")] {
-            let of = |seen: &Seen| quantile(&seen.millis, share);
+            let of = |millis: &Vec<f64>| quantile(millis, share);
             let rounds = rounds.iter().map(|round| round.iter().map(of).collect()).collect();
             let what = format!("{}, {name}", work.what);
             let figures = Figures { section: LATENCY, what, unit: "ms", proxies, rounds };
@@ -429,8 +382,8 @@ impl<'a> Run<'a> {
         let tails = async || -> Result<Vec<f64>> {
             let mut tails = Vec::new();
             for _ in 0..self.args.rounds {
-                let seen = load::fixed_rate(ours.address, &AT_RATE, RATE, self.window()).await?;
-                tails.push(quantile(&seen.millis, 0.99));
+                let millis = ours.callers(&AT_RATE).fixed_rate(RATE, self.window()).await?;
+                tails.push(quantile(&millis, 0.99));
             }
             Ok(tails)
         };
@@ -438,8 +391,10 @@ impl<'a> Run<'a> {
         let slow = slow::Slow::begin(ours.address).await?;
         let beside = tails().await?;
         drop(slow);
-        let ratios = beside.iter().zip(&without).map(|(beside, without)| beside / without).collect();
-        let shown = format!("beside them {:.2} ms, without {:.2} ms", median(&beside), median(&without));
+        let ratios = ratios(&beside, &without);
+        let (usual, worst, alone) = (median(&beside), quantile(&beside, 1.0), median(&without));
+        let shown =
+            format!("beside them {usual:.2} ms, in the worst round {worst:.2} ms, without {alone:.2} ms");
         let what = format!("{}, beside {} slow heads: p99, of without", AT_RATE.what, slow::CONNECTIONS);
         let line = Line::info(LATENCY, what, ratios, "x").held_to(Bound::AtMost { must: 2.0, goal: 1.25 });
         self.line(line.with(shown));
@@ -474,4 +429,14 @@ impl<'a> Run<'a> {
     fn progress(&self, what: &str) {
         (self.note)(&format!("{:5.1} s  {what}", self.begun.elapsed().as_secs_f64()));
     }
+}
+
+/// One `figure` of one `side`, round by round.
+fn of_side(rounds: &[Vec<Sample>], side: usize, figure: fn(&Sample) -> f64) -> Vec<f64> {
+    rounds.iter().map(|round| figure(&round[side])).collect()
+}
+
+/// Each of `parts` as a multiple of its whole.
+fn ratios(parts: &[f64], wholes: &[f64]) -> Vec<f64> {
+    parts.iter().zip(wholes).map(|(part, whole)| part / whole).collect()
 }

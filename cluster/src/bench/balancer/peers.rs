@@ -1,6 +1,6 @@
 //! Who proxies: our balancer as the cluster runs it, HAProxy and nginx as Debian has them, set up for the same work: two
-//! worker threads, kept connections to three backends, no access log. They do for each request what our balancer does unasked: an
-//! id, all of `X-Forwarded-*`, another backend if one breaks off. With [`Chores::Few`] they add `X-Forwarded-For` and no more.
+//! worker threads, kept connections to three backends, no access log. They add `X-Forwarded-For` and no more, while ours also gives each
+//! request an id and all of `X-Forwarded-*`, counts it and judges its backend. Buffers are as each has them by default.
 
 use std::{
     net::SocketAddr,
@@ -19,6 +19,7 @@ use proto::registry::v1::registry_client::RegistryClient;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use super::load::{self, Callers, Work};
 use crate::{
     Cluster, Kind, Options, Ports,
     bench::{
@@ -35,47 +36,6 @@ const ASK_EVERY: Duration = Duration::from_millis(50);
 const CONNECTIONS_MAX: usize = 9_500;
 /// Longer than any run.
 const TTL_MS: u32 = 3_600_000;
-
-/// What HAProxy and nginx do with each request besides passing it on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Chores {
-    /// What our balancer does.
-    Same,
-    /// Hardly anything.
-    Few,
-}
-
-const HAPROXY_HEADERS: &str = "\
-    \x20   http-request set-header X-Request-Id %[uuid] unless { req.hdr(X-Request-Id) -m found }
-    http-request set-header X-Forwarded-Proto http unless { req.hdr(X-Forwarded-Proto) -m found }
-    http-request set-header X-Forwarded-Host %[req.hdr(Host)] unless { req.hdr(X-Forwarded-Host) -m found }
-";
-const HAPROXY_RETRIES: &str = "\
-    \x20   option redispatch
-    retries 3
-    retry-on conn-failure empty-response
-    option httpchk GET /health
-    default-server check
-";
-
-/// nginx tries another backend unasked; it does not probe.
-const NGINX_MAPS: &str = "\
-    \x20   map $http_x_request_id $id { default $http_x_request_id; '' $request_id; }
-    map $http_x_forwarded_proto $came_by { default $http_x_forwarded_proto; '' $scheme; }
-    map $http_x_forwarded_host $came_to { default $http_x_forwarded_host; '' $http_host; }
-";
-const NGINX_HEADERS: &str = "\
-    \x20           proxy_set_header X-Request-Id $id;
-            proxy_set_header X-Forwarded-Proto $came_by;
-            proxy_set_header X-Forwarded-Host $came_to;
-";
-
-impl Chores {
-    /// `lines` of a configuration, or none.
-    fn with(self, lines: &'static str) -> &'static str {
-        if self == Chores::Same { lines } else { "" }
-    }
-}
 
 /// What `program`'s first line about itself says last, if it is installed.
 fn version(program: &str, flag: &str) -> Option<String> {
@@ -158,7 +118,7 @@ pub(super) struct Proxy {
     pub name: &'static str,
     pub address: SocketAddr,
     /// Where it speaks HTTP/2.
-    pub http2: SocketAddr,
+    http2: SocketAddr,
     pub pid: i32,
     process: Process,
 }
@@ -244,9 +204,9 @@ impl Proxy {
         Ok((proxy.ready(backends.len()).await?, registry))
     }
 
-    /// HAProxy: `haproxy`, or `bare-haproxy` with few chores.
-    pub async fn haproxy(dir: &Path, backends: &[SocketAddr], chores: Chores) -> Result<Proxy> {
-        let name = if chores == Chores::Same { "haproxy" } else { "bare-haproxy" };
+    /// HAProxy.
+    pub async fn haproxy(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
+        let name = "haproxy";
         let (port, http2) = (free_port()?, free_port()?);
         let servers: String = backends
             .iter()
@@ -257,10 +217,8 @@ impl Proxy {
             "global\n    nbthread 2\n    maxconn {CONNECTIONS_MAX}\n\
              defaults\n    mode http\n    option http-keep-alive\n    http-reuse always\n    option forwardfor\n\
              \x20   timeout connect 2s\n    timeout client 60s\n    timeout server 60s\n\
-             frontend f\n    bind 127.0.0.1:{port}\n    bind 127.0.0.1:{http2} proto h2\n{headers}    default_backend b\n\
-             backend b\n    balance roundrobin\n{retries}{servers}",
-            headers = chores.with(HAPROXY_HEADERS),
-            retries = chores.with(HAPROXY_RETRIES),
+             frontend f\n    bind 127.0.0.1:{port}\n    bind 127.0.0.1:{http2} proto h2\n    default_backend b\n\
+             backend b\n    balance roundrobin\n{servers}",
         );
         let file = dir.join(name).with_extension("cfg");
         std::fs::write(&file, config)?;
@@ -271,9 +229,9 @@ impl Proxy {
             .with_context(|| last_words(&log))
     }
 
-    /// nginx: `nginx`, or `bare-nginx` with few chores.
-    pub async fn nginx(dir: &Path, backends: &[SocketAddr], chores: Chores) -> Result<Proxy> {
-        let name = if chores == Chores::Same { "nginx" } else { "bare-nginx" };
+    /// nginx.
+    pub async fn nginx(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
+        let name = "nginx";
         let (port, http2) = (free_port()?, free_port()?);
         let dir = dir.join(name);
         std::fs::create_dir_all(dir.join("tmp"))?;
@@ -285,16 +243,14 @@ impl Proxy {
         let config = format!(
             "daemon off;\nworker_processes 2;\npid {dir}/pid;\nerror_log {dir}/error.log;\n\
              events {{ worker_connections 12000; }}\n\
-             http {{\n    access_log off;\n    keepalive_requests 1000000000;\n    tcp_nodelay on;\n{temporary}{maps}\
+             http {{\n    access_log off;\n    keepalive_requests 1000000000;\n    tcp_nodelay on;\n{temporary}\
              \x20   upstream b {{\n{servers}        keepalive 256;\n        keepalive_requests 1000000000;\n    }}\n\
              \x20   server {{\n        listen 127.0.0.1:{port} backlog=4096 reuseport;\n\
              \x20       listen 127.0.0.1:{http2} http2 backlog=4096 reuseport;\n        http2_max_requests 1000000000;\n\
              \x20       location / {{\n            proxy_pass http://b;\n            proxy_http_version 1.1;\n\
              \x20           proxy_set_header Connection \"\";\n            proxy_set_header Host $host;\n\
-             \x20           proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;\n{headers}        }}\n    }}\n}}\n",
+             \x20           proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;\n        }}\n    }}\n}}\n",
             dir = dir.display(),
-            maps = chores.with(NGINX_MAPS),
-            headers = chores.with(NGINX_HEADERS),
         );
         let file = dir.join("nginx.conf");
         std::fs::write(&file, config)?;
@@ -319,7 +275,7 @@ impl Proxy {
             if Instant::now() >= deadline {
                 bail!("{} does not proxy within {READY_WITHIN:?}", self.name);
             }
-            match super::load::once(self.address).await {
+            match load::once(self.address).await {
                 Ok(()) => answered += 1,
                 Err(_) => tokio::time::sleep(ASK_EVERY).await,
             }
@@ -327,11 +283,16 @@ impl Proxy {
         Ok(self)
     }
 
+    /// Who asks it for `work`.
+    pub fn callers(&self, work: &Work) -> Callers {
+        Callers::new(if work.http2_streams.is_some() { self.http2 } else { self.address }, work)
+    }
+
     /// So many connections, each of which has served a request.
     pub async fn rest(&self, count: usize) -> Result<Vec<TcpStream>> {
         let mut resting = Vec::with_capacity(count);
         for _ in 0..count {
-            resting.push(super::load::resting(self.address).await?);
+            resting.push(load::resting(self.address).await?);
         }
         Ok(resting)
     }

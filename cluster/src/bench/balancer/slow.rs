@@ -7,9 +7,10 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    task::JoinSet,
+    sync::oneshot,
     time::timeout,
 };
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// So many of them.
 pub(super) const CONNECTIONS: usize = 2_000;
@@ -23,30 +24,37 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Goes on until dropped; a connection that is closed is opened again.
 #[derive(Debug)]
 pub(super) struct Slow {
-    _clients: JoinSet<()>,
+    _stop: DropGuard,
 }
 
 impl Slow {
-    /// All of them have begun.
+    /// All of them have begun. They have a thread of their own: those who are measured must not queue behind them here.
     pub async fn begin(address: SocketAddr) -> Result<Slow> {
-        let opened = stream::iter(0..CONNECTIONS).map(|_| begun(address));
-        let streams: Vec<_> = opened.buffer_unordered(AT_ONCE).try_collect().await.context("slow heads")?;
-        let mut clients = JoinSet::new();
-        for (nth, stream) in streams.into_iter().enumerate() {
-            clients.spawn(async move {
-                tokio::time::sleep(EVERY.mul_f64(nth as f64 / CONNECTIONS as f64)).await;
-                let mut stream = stream;
-                loop {
-                    trickle(stream).await;
-                    stream = match begun(address).await {
-                        Ok(again) => again,
-                        Err(_) => return,
-                    };
-                }
-            });
-        }
-        Ok(Slow { _clients: clients })
+        let (stop, (tell, told)) = (CancellationToken::new(), oneshot::channel());
+        let slow = Slow { _stop: stop.clone().drop_guard() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        std::thread::spawn(move || {
+            drop(tell.send(runtime.block_on(spawn_all(address))));
+            runtime.block_on(stop.cancelled());
+        });
+        told.await?.context("slow heads")?;
+        Ok(slow)
     }
+}
+
+async fn spawn_all(address: SocketAddr) -> Result<()> {
+    let opened = stream::iter(0..CONNECTIONS).map(|_| begun(address));
+    let streams: Vec<_> = opened.buffer_unordered(AT_ONCE).try_collect().await?;
+    for (nth, stream) in streams.into_iter().enumerate() {
+        tokio::spawn(async move {
+            tokio::time::sleep(EVERY.mul_f64(nth as f64 / CONNECTIONS as f64)).await;
+            trickle(stream).await;
+            while let Ok(again) = begun(address).await {
+                trickle(again).await;
+            }
+        });
+    }
+    Ok(())
 }
 
 /// A head has begun.
