@@ -10,18 +10,24 @@ use crate::pool::{Entry, Pool, Slot};
 /// As Finagle has it.
 const UNKNOWN: f32 = 1e9;
 
-/// Looks at all. Ties go to whoever's turn it is, so that idle endpoints share alike.
+/// Looks at all, or until one of the heaviest is idle. Ties go to whoever's turn it is, so that idle endpoints share alike.
 pub fn least_connections<'a>(pool: &'a Pool, turn: usize, need: &Need<'_>) -> Option<&'a Entry> {
     let (before, from) = pool.slots().split_at(pool.scheduled(turn)?);
     let mut best: Option<&Slot> = None;
     // More than anybody has.
     let (mut least, mut weight) = (u32::MAX, 1);
-    for slots in [from, before] {
-        for slot in slots {
+    // With so many nobody can be picked, whatever the weight: most are passed over by one comparison.
+    let mut too_many = need.requests_max;
+    for mut slots in [from.iter(), before.iter()] {
+        while too_many > 0
+            && let Some(slot) = slots.find(|slot| slot.endpoint.in_flight() < too_many)
+        {
             let load = slot.endpoint.in_flight();
-            let is_less = lighter(load, slot.weight, least, weight).is_lt();
-            if is_less && load < need.requests_max && !need.tried.contains(&slot.endpoint.key) {
+            if lighter(load, slot.weight, least, weight).is_lt() && need.admits(&slot.endpoint) {
                 (best, least, weight) = (Some(slot), load, slot.weight);
+                let as_heavy =
+                    ((u64::from(load) + 1) * u64::from(pool.weight_max())).div_ceil(weight.into()) - 1;
+                too_many = as_heavy.min(too_many.into()) as u32;
             }
         }
     }
@@ -63,8 +69,8 @@ fn two_choices<'a>(
     }
     let (one, other) = (&slots[one], &slots[other]);
     let picked = match (need.admits(&one.endpoint), need.admits(&other.endpoint)) {
-        (true, true) if compare(other, one).is_lt() => other,
-        (true, _) => one,
+        (true, true) => std::hint::select_unpredictable(compare(other, one).is_lt(), other, one),
+        (true, false) => one,
         (false, true) => other,
         (false, false) => return round_robin(pool, draw as usize, need),
     };

@@ -7,7 +7,7 @@
 //! survive from one pool to the next. What only some strategies need (the table of consistent hashing, the index
 //! of sessions) is made when it is first asked for.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 mod endpoint;
@@ -152,19 +152,17 @@ pub struct Pool {
     panics: bool,
     /// The weights of those that [`Pool::takes`] names, together.
     able_weight: u64,
+    weight_max: u32,
     maglev: Arc<OnceLock<Maglev>>,
     /// Entries by the hash of their ids.
     homes: Arc<OnceLock<Vec<(u64, u32)>>>,
-    load: Load,
+    /// Upper half: requests in flight at those that [`Pool::takes`] names, counted now and then. Lower half, signed: picks until
+    /// they are counted anew.
+    load: AtomicU64,
 }
 
-/// Requests in flight at those that [`Pool::takes`] names, counted now and then.
-#[derive(Debug, Default)]
-struct Load {
-    total: AtomicU64,
-    /// Picks until they are counted anew.
-    left: AtomicU32,
-}
+/// Added to a pool's load: one request more, one pick fewer.
+const ONE_PICK: u64 = (1 << 32) - 1;
 
 impl Pool {
     /// Builds a pool. `entries` are ordered by id, so the order of the rotation never depends on chance.
@@ -198,6 +196,7 @@ impl Pool {
         pool.spares = (0..pool.entries.len()).filter(|&i| tier(i).is_some() && !rotates[i]).collect();
         pool.spares.sort_by_key(|&i| pool.entries[i].standing.tier());
         let weights: Vec<u32> = pool.rotation.iter().map(|slot| slot.weight).collect();
+        pool.weight_max = weights.iter().copied().max().unwrap_or(1);
         pool.schedule = schedule::turns(&weights);
         if let Some(before) = before {
             pool.inherit(before);
@@ -232,6 +231,11 @@ impl Pool {
     /// The same, for a quick look at all of them.
     pub fn slots(&self) -> &[Slot] {
         &self.rotation
+    }
+
+    /// The greatest weight among them.
+    pub fn weight_max(&self) -> u32 {
+        self.weight_max
     }
 
     /// The endpoint of a slot of this pool.
@@ -312,14 +316,14 @@ impl Pool {
     /// so the bound may be too high by an eighth of a request for each endpoint, and never too low for what this pool
     /// sent.
     pub fn bound(&self, percent: u32) -> Bound {
-        let able = || self.entries.iter().enumerate().filter(|(i, _)| self.takes(*i)).map(|(_, e)| e);
-        let step = |left: u32| left.checked_sub(1);
-        let total = match self.load.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step) {
-            Ok(_) => self.load.total.fetch_add(1, Ordering::Relaxed) + 1,
-            Err(_) => {
-                let total = able().map(|e| u64::from(e.endpoint.in_flight())).sum();
-                self.load.total.store(total, Ordering::Relaxed);
-                self.load.left.store(self.entries.len() as u32 / 8, Ordering::Relaxed);
+        let before = self.load.fetch_add(ONE_PICK, Ordering::Relaxed);
+        let total = match before as i32 {
+            1.. => (before >> 32) + 1,
+            _ => {
+                let able =
+                    self.rotation.iter().map(|slot| &slot.endpoint).chain(self.peers().map(|e| &e.endpoint));
+                let total: u64 = able.map(|endpoint| u64::from(endpoint.in_flight())).sum();
+                self.load.store((total << 32) | (self.entries.len() as u64 / 8), Ordering::Relaxed);
                 total
             }
         };
