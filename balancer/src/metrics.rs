@@ -41,6 +41,26 @@ pub const RETRY_REASONS: [&str; 4] = ["connect", "unsent", "stale", "broke"];
 pub const REFUSAL_REASONS: [&str; 9] =
     ["malformed", "method", "no_endpoint", "full", "waited", "handshake", "no_route", "path", "rate_limit"];
 
+/// What became of a request that was to be copied to a mirror.
+#[derive(Clone, Copy, Debug)]
+pub enum Copied {
+    /// The copy was answered.
+    Answered,
+    /// It was answered with a 5xx.
+    ServerError,
+    /// It was not answered, or not to the end.
+    Failed,
+    /// None was sent: the body was too long, or the response came before its end.
+    Incomplete,
+    /// None was sent: the mirror had nobody.
+    NoEndpoint,
+    /// None was sent: all of the mirror had too many.
+    Full,
+}
+
+/// The labels of [`Copied`], in its order.
+const COPIED: [&str; 6] = ["answered", "server_error", "failed", "incomplete", "no_endpoint", "full"];
+
 const REQUEST_LABELS: [&str; 5] = ["path", "method", "status", "backend_id", "strategy"];
 const BACKEND_LABELS: [&str; 2] = ["backend_host", "backend_id"];
 const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
@@ -56,6 +76,7 @@ pub struct Metrics {
     endpoints: IntGaugeVec,
     pool_revision: IntGauge,
     pool_age: Gauge,
+    mirrored: IntCounterVec,
     /// Attempts beyond a request's first, by why the one before failed.
     pub retries: IntCounterVec,
     /// Requests that failed because further attempts would have been too many.
@@ -169,6 +190,7 @@ impl Metrics {
                     "Time since the registry was last heard of; infinite if it never was",
                 ),
             ),
+            mirrored: counters(r, "balancer_mirrored_total", "Requests that were to be copied", &["result"]),
             retries: counters(r, "balancer_retries_total", "Further attempts of requests", &["reason"]),
             retries_unaffordable: counter(
                 r,
@@ -222,6 +244,11 @@ impl Metrics {
     /// Where other libraries may add theirs.
     pub fn registry(&self) -> &Registry {
         &self.registry
+    }
+
+    /// Counts a request that was to be copied.
+    pub fn copied(&self, result: Copied) {
+        self.mirrored.with_label_values(&[COPIED[result as usize]]).inc();
     }
 
     /// Adds the series of backends that came and removes those of backends that went. Looks at services that changed
@@ -359,6 +386,9 @@ impl Metrics {
         }
         for result in crate::config::reload::RESULTS {
             self.config_reloads.with_label_values(&[result]);
+        }
+        for result in COPIED {
+            self.mirrored.with_label_values(&[result]);
         }
         for reason in REFUSAL_REASONS {
             self.refused.with_label_values(&[reason]);

@@ -11,7 +11,7 @@ use super::Admin;
 use crate::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 use crate::pool::{Entry, RAMP_FULL, Standing};
 use crate::proxy::explain::named;
-use crate::route::Action;
+use crate::route::{Action, Mirror};
 use crate::table::Table;
 
 /// Endpoints in one overview. A page is asked for every second; whoever wants all of more asks `/v1/endpoints`.
@@ -176,7 +176,7 @@ impl Routes {
                 Action::Forward(targets) => targets.iter().map(|target| target.selector).collect(),
                 Action::Redirect(_) | Action::Answer(_) | Action::Nowhere => Vec::new(),
             };
-            let takes = match &route.action {
+            let mut takes = match &route.action {
                 Action::Forward(targets) => targets
                     .iter()
                     .map(|t| {
@@ -188,6 +188,9 @@ impl Routes {
                 Action::Answer(own) => format!("nobody: it answers {}", own.status),
                 Action::Nowhere => "nobody: it answers what no route takes".to_owned(),
             };
+            if let Some(Mirror { selector, percent }) = route.mirror {
+                takes += &format!("; {percent} % copied to {}", named(&table.routes.selectors()[selector]));
+            }
             let pools = || selectors.iter().map(|&n| &table.pools[n]);
             Route {
                 name: route.name.clone(),

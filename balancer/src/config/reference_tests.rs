@@ -9,7 +9,7 @@ use super::*;
 const README: &str = include_str!("../../README.md");
 
 /// Every block with the file in which its keys are asked for.
-const BLOCKS: [(&str, &str); 20] = [
+const BLOCKS: [(&str, &str); 21] = [
     ("key", "?"),
     ("key of `listeners`", "listeners: [{ ? }]"),
     ("key of `tls`", "listeners: [{ tls: { ? } }]"),
@@ -23,6 +23,7 @@ const BLOCKS: [(&str, &str); 20] = [
     ("key of `headers` and `query`", "routes: [{ match: { headers: { x: { ? } } } }]"),
     ("key of `headers` and `query`", "routes: [{ match: { query: { x: { ? } } } }]"),
     ("key of `split`", "routes: [{ split: [{ ? }] }]"),
+    ("key of `mirror`", "routes: [{ mirror: { ? } }]"),
     ("key of `redirect`", "routes: [{ redirect: { ? } }]"),
     ("key of `respond`", "routes: [{ respond: { ? } }]"),
     ("key of `rewrite`", "routes: [{ rewrite: { ? } }]"),

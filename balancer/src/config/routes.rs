@@ -10,12 +10,16 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde_saphyr::{Location, Spanned};
 
 use super::picking::balance;
-use super::schema::{ByFile, RateLimitFile, RetryFile, RetryOn, RouteFile, ShareFile, TimeoutsFile};
+use super::schema::{
+    ByFile, MirrorFile, RateLimitFile, RetryFile, RetryOn, RouteFile, ShareFile, TimeoutsFile,
+};
 use crate::picker::{Settings, Strategy};
 use crate::route::limit::{Allowance, By};
 use crate::route::rewrite::Answer;
 use crate::route::rules::{Host, PathRule, Rules, ValueRule};
-use crate::route::{ALL_SERVICES, Action, Limiter, Limits, NONE, Retry, Route, Routes, Selector, Target};
+use crate::route::{
+    ALL_SERVICES, Action, Limiter, Limits, Mirror, NONE, Retry, Route, Routes, Selector, Target,
+};
 
 mod changes;
 mod rules;
@@ -160,6 +164,7 @@ fn route(
     let of = &file.value;
     let action = action(file, rules, selectors)?;
     let needs_endpoint = [
+        of.mirror.as_ref().map(|s| ("mirror", s.referenced)),
         of.rewrite.as_ref().map(|s| ("rewrite", s.referenced)),
         of.strategy.as_ref().map(|s| ("strategy", s.referenced)),
         of.hash_on.as_ref().map(|s| ("hashOn", s.referenced)),
@@ -174,6 +179,9 @@ fn route(
         return flaw(place, format!("{key} says nothing where no backend is asked"));
     }
     let mut route = Route::new(name, picking(of, &defaults.picking)?, action, defaults.limits.clone());
+    if let Some(file) = &of.mirror {
+        route.mirror = Some(mirror(&file.value, &route, selectors)?);
+    }
     if let Some(timeouts) = &of.timeouts {
         set_limits(&mut route.limits, &timeouts.value)?;
     }
@@ -327,6 +335,22 @@ fn split(shares: &Spanned<Vec<ShareFile>>, selectors: &mut Vec<Selector>) -> Res
     }
 }
 
+/// No instance may be among both those of `route` and those of its mirror: it would do twice what must happen once.
+fn mirror(file: &MirrorFile, route: &Route, selectors: &mut Vec<Selector>) -> Result<Mirror, Flaw> {
+    let selector = selector(&file.service, file.version.as_ref(), selectors)?;
+    if route.targets(0).any(|target| selectors[target.selector].overlaps(&selectors[selector])) {
+        let message = "an instance could get both a request and its copy; \
+                       mirror to another service, or name different versions here and in the route";
+        return flaw(file.service.referenced, message);
+    }
+    match &file.percent {
+        Some(given) if !(0.0..=100.0).contains(&given.value) => {
+            flaw(given.referenced, format!("percent must be from 0 to 100, not {}", given.value))
+        }
+        given => Ok(Mirror { selector, percent: given.as_ref().map_or(100.0, |given| given.value) }),
+    }
+}
+
 fn status(of: &Spanned<u16>, least: u16, most: u16) -> Result<StatusCode, Flaw> {
     match StatusCode::from_u16(of.value).ok().filter(|_| (least..=most).contains(&of.value)) {
         Some(status) => Ok(status),
@@ -444,12 +468,19 @@ fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
         };
         format!(", {} requests in {per} {by}", rate.allowance.requests)
     });
-    format!("{}: {} -> {does}{rate}", route.name, demands.join(" "))
+    let mirror = route.mirror.map_or(String::new(), |Mirror { selector, percent }| {
+        format!(", {percent} % copied to {}", instances(&selectors[selector]))
+    });
+    format!("{}: {} -> {does}{mirror}{rate}", route.name, demands.join(" "))
 }
 
 fn share(target: &Target, of: usize, selector: &Selector) -> String {
+    let weight = if of > 1 { format!(" ({})", target.weight) } else { String::new() };
+    format!("{}{weight}", instances(selector))
+}
+
+fn instances(selector: &Selector) -> String {
     let service = selector.service.as_deref().unwrap_or("all services");
     let version = selector.version.as_deref().map_or(String::new(), |v| format!(" {v}"));
-    let weight = if of > 1 { format!(" ({})", target.weight) } else { String::new() };
-    format!("{service}{version}{weight}")
+    format!("{service}{version}")
 }

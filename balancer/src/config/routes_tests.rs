@@ -40,6 +40,7 @@ routes:
     split:
       - { service: orders, version: v1, weight: 90 }
       - { service: orders, version: v2, weight: 10 }
+    mirror: { service: orders, version: v3, percent: 0.5 }
     strategy: least_request
     timeouts: { response: 5s, bodyIdle: 10s, total: 1m }
     retry: { attempts: 2, on: connect }
@@ -57,12 +58,34 @@ routes:
     service: web
 "#,
         expect![[r#"
-            orders: GET POST shop.example.com/ *.shop.example.com/ /orders x-any x-beta=1 ?debug~[0-9]+ -> orders v1 (90) + orders v2 (10), least_request, 100 requests in 1s per x-api-key
+            orders: GET POST shop.example.com/ *.shop.example.com/ /orders x-any x-beta=1 ?debug~[0-9]+ -> orders v1 (90) + orders v2 (10), least_request, 0.5 % copied to orders v3, 100 requests in 1s per x-api-key
             /old: =/old ~/o[0-9]+ -> redirect 301
             /up: /up -> respond 204
             /: everything -> all services, round_robin
             dead: /up -> web, round_robin
             warning: route "dead" never takes a request: "/up" takes them all"#]],
+    );
+}
+
+#[test]
+fn a_mirror_has_instances_of_its_own_and_a_share_that_can_be() {
+    let twice = "an instance could get both a request and its copy; mirror to another service, or name different versions here and in the route";
+    for (route, mirror) in [
+        ("service: a", "service: a, version: v2"),
+        ("service: a, version: v1", "service: a"),
+        ("service: '*'", "service: b"),
+        ("split: [{ service: a }, { service: b }]", "service: b"),
+    ] {
+        let refusal = config(&format!("routes: [{{ {route}, mirror: {{ {mirror} }} }}]")).expect_err(mirror);
+        assert!(refusal.to_string().ends_with(twice), "{refusal}");
+    }
+    refused_route(
+        "service: a\nmirror: { service: b, percent: 101 }",
+        expect!["c.yaml:4:36: percent must be from 0 to 100, not 101"],
+    );
+    refused_route(
+        "respond: { status: 200 }\nmirror: { service: b }",
+        expect!["c.yaml:4:13: mirror says nothing where no backend is asked"],
     );
 }
 
@@ -79,7 +102,7 @@ fn unknown_keys_are_named_however_deep() {
     refused(
         "routes:\n  - nmae: x\n    service: a\n",
         expect![[
-            r#"c.yaml:2:5: unknown key "nmae"; known are name, match, service, version, split, redirect, respond, rewrite, requestHeaders, responseHeaders, strategy, hashOn, hashBalanceFactor, timeouts, retry, rateLimit, upgrades"#
+            r#"c.yaml:2:5: unknown key "nmae"; known are name, match, service, version, split, redirect, respond, mirror, rewrite, requestHeaders, responseHeaders, strategy, hashOn, hashBalanceFactor, timeouts, retry, rateLimit, upgrades"#
         ]],
     );
     refused(

@@ -27,6 +27,7 @@ pub struct RouteFile {
     pub split: Option<Spanned<Vec<ShareFile>>>,
     pub redirect: Option<Spanned<RedirectFile>>,
     pub respond: Option<Spanned<RespondFile>>,
+    pub mirror: Option<Spanned<MirrorFile>>,
     pub rewrite: Option<Spanned<RewriteFile>>,
     pub request_headers: Option<EditsFile>,
     pub response_headers: Option<EditsFile>,
@@ -73,6 +74,15 @@ pub struct ShareFile {
     pub service: Spanned<String>,
     pub version: Option<Spanned<String>>,
     pub weight: Option<Spanned<u32>>,
+}
+
+/// `mirror`.
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct MirrorFile {
+    pub service: Spanned<String>,
+    pub version: Option<Spanned<String>>,
+    pub percent: Option<Spanned<f64>>,
 }
 
 /// `redirect`.

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWrite;
 use tracing::debug;
 
+use super::account::Sender;
 use super::buffer::{Input, Output};
 use super::deadline::{self, Deadline};
 use super::exchange;
@@ -103,6 +104,12 @@ pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {
 }
 
 impl Client {
+    /// It, as who has sent `request`.
+    pub fn sender(&self, request: &Request) -> Sender<'_> {
+        let protocol = if request.is_1_1 { "HTTP/1.1" } else { "HTTP/1.0" };
+        Sender { address: &self.address, scheme: stream::scheme(&self.stream), protocol }
+    }
+
     async fn serve_next(&mut self) -> After {
         if !self.rest().await {
             return After::Close;

@@ -16,20 +16,20 @@ use tracing::debug;
 use super::account::{Account, End, Sender};
 use super::belonging::Belonging;
 use super::deadline::Deadline;
-use super::headers;
+use super::headers::{self, Arrival};
 use super::http1::Request;
 use super::meter::Meter;
 use super::retry::{self, Fault, Plan, Step};
-use super::trail::Trail;
 use super::worker::{Here, Worker};
 use crate::access::line::write;
 use crate::access::reason::Reason;
 use crate::picker::{Key, Missing, Strategy};
 use crate::pool::{Endpoint, InFlight, Ticket};
-use crate::route::{Asked, Limits, Route};
+use crate::route::{Asked, Limits, Mirror, Route};
 
 mod answer;
 mod attempt;
+mod mirror;
 mod pick;
 
 pub use answer::{Answer, METRICS};
@@ -48,6 +48,8 @@ pub struct Course {
     route: usize,
     /// Which of the route's targets it goes to.
     draw: u64,
+    /// The selector of those who get a copy of it.
+    mirror: Option<usize>,
     /// Its target, if the route changes it.
     target: Option<String>,
     /// When all of it has to be over.
@@ -106,7 +108,9 @@ impl Course {
             (Some(Key::Hash(key)), true) => route.draw(key),
             (Some(Key::Home(session)), true) => route.draw(session.key()),
         };
+        let is_copied = |mirror: &Mirror| mirror.takes(fastrand::u64(..));
         let mut course = Course {
+            mirror: route.mirror.filter(is_copied).map(|mirror| mirror.selector),
             until: route.limits.total.map(|total| meter.began() + total),
             target: route.rewrite.target(request.target()),
             meter,
@@ -147,19 +151,33 @@ impl Course {
         self.until
     }
 
-    /// The path and the query that an endpoint is asked for.
-    pub fn target<'a>(&'a self, request: &'a Request) -> &'a str {
-        self.target.as_deref().unwrap_or_else(|| request.target())
+    /// Replaces `head` by that of `request` as `endpoint` gets it.
+    pub fn write_request(
+        &self,
+        request: &Request,
+        from: &Sender<'_>,
+        endpoint: &Endpoint,
+        head: &mut Vec<u8>,
+    ) {
+        let route = self.route();
+        let arrival = Arrival {
+            client: from.address,
+            scheme: from.scheme,
+            target: self.target.as_deref().unwrap_or_else(|| request.target()),
+            told_host: route.rewrite.host.as_deref(),
+            edits: &route.request,
+            base_path: &endpoint.address.base_path,
+            host: &endpoint.authority,
+            id: self.request_id(request),
+            trail: self.account.as_ref().and_then(|account| account.trail()),
+        };
+        head.clear();
+        headers::to_upstream(request, &arrival, head);
     }
 
     /// Names the request in logs, here and at the endpoint.
     pub fn request_id<'a>(&'a self, request: &'a Request) -> &'a str {
         self.fresh_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
-    }
-
-    /// Its trace, if it is traced here.
-    pub fn trail(&self) -> Option<&Trail> {
-        self.account.as_ref().and_then(|account| account.trail())
     }
 
     /// The session that the client is told to keep to, as `NAME=VALUE`.

@@ -11,11 +11,10 @@ use std::task::{Context, Poll, ready};
 
 use http::StatusCode;
 
-use super::account::Sender;
 use super::connection::{After, Client};
 use super::course::{Answer, Attempt, Course, Failed, INTERIM_MAX, INVITES_WITHIN};
 use super::deadline;
-use super::headers::{self, Arrival, Own, Return};
+use super::headers::{self, Own, Return};
 use super::http1::{Framing, Request, Response};
 use super::relay::{Broken, Download, Stopped, Upload, UploadFailure};
 use super::stream;
@@ -31,11 +30,9 @@ const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 /// Serves `request`, which `client` has sent the head of.
 pub async fn serve(worker: &Rc<Worker>, client: &mut Client, request: &mut Request) -> After {
     let mut response = worker.responses.take();
-    let protocol = if request.is_1_1 { "HTTP/1.1" } else { "HTTP/1.0" };
-    let from = Sender { address: &client.address, scheme: stream::scheme(&client.stream), protocol };
-    let (course, answer) = Course::begin(worker, request, &from);
+    let (course, answer) = Course::begin(worker, request, &client.sender(request));
     request.limit_upgrade(|protocol| course.route().allows_upgrade(protocol));
-    let upload = Upload::new();
+    let upload = Upload::new(course.is_mirrored());
     let mut exchange = Exchange { worker, client, request, response: &mut response, course, upload };
     let after = match answer {
         None => exchange.run().await,
@@ -114,30 +111,14 @@ impl Exchange<'_> {
     async fn attempt(&mut self, endpoint: &Arc<Endpoint>, fresh: bool) -> Result<Link, Failed> {
         let mut link = self.course.link(endpoint, fresh).await?;
         self.upload.restart();
-        self.write_request(endpoint);
+        // It is sent before anybody else writes one.
+        let from = self.client.sender(self.request);
+        self.course.write_request(self.request, &from, endpoint, &mut self.worker.head.borrow_mut());
         let mut state = Attempt::new();
         poll_fn(|cx| self.poll_attempt(cx, &mut link, &mut state)).await?;
         self.course.crossed(self.response, &link, self.upload.left(self.request))?;
         self.course.meter.heard(self.response);
         Ok(link)
-    }
-
-    /// The head for `endpoint`, to be sent before anybody else writes one.
-    fn write_request(&self, endpoint: &Endpoint) {
-        let mut head = self.worker.head.borrow_mut();
-        head.clear();
-        let arrival = Arrival {
-            client: &self.client.address,
-            scheme: stream::scheme(&self.client.stream),
-            target: self.course.target(self.request),
-            told_host: self.course.route().rewrite.host.as_deref(),
-            edits: &self.course.route().request,
-            base_path: &endpoint.address.base_path,
-            host: &endpoint.authority,
-            id: self.course.request_id(self.request),
-            trail: self.course.trail(),
-        };
-        headers::to_upstream(self.request, &arrival, &mut head);
     }
 
     /// Sends the request while waiting for the head of the response.
@@ -277,6 +258,7 @@ impl Exchange<'_> {
             return Box::pin(self.switch(endpoint, link)).await;
         }
         self.course.answered(self.response.status);
+        self.course.mirror(self.request, &self.client.sender(self.request), || self.upload.copy());
         self.upload.answered();
         let from = self.response.framing.unwrap_or(Framing::UntilClose);
         let framing = match (from, self.request.is_1_1) {

@@ -3,7 +3,7 @@
 //!
 //! Each reads from one side only when the other has taken everything before, so that a slow reader slows the sender
 //! down and nothing piles up here. A head leaves together with what there is of its body. A short body is kept until its
-//! request is answered, if the request may have to be sent again.
+//! request is answered, if the request may have to be sent again or is to be copied.
 
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -113,16 +113,22 @@ pub enum Stopped {
 pub struct Kept {
     bytes: Vec<u8>,
     is_lost: bool,
+    is_mirrored: bool,
 }
 
 impl Kept {
-    /// `slices` were sent. They are kept if that `may` be of use and it does not become too much.
-    pub fn add(&mut self, may: bool, slices: &[&[u8]]) {
+    /// Nothing was sent yet, of a request that `is_mirrored` or not.
+    pub fn new(is_mirrored: bool) -> Kept {
+        Kept { is_mirrored, ..Kept::default() }
+    }
+
+    /// `slices` were sent. They are kept for a copy, or if the request `may_repeat`, unless it becomes too much.
+    pub fn add(&mut self, may_repeat: bool, slices: &[&[u8]]) {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
         if len == 0 || self.is_lost {
             return;
         }
-        if !may || self.bytes.len() + len > KEPT_BYTES_MAX {
+        if !(may_repeat || self.is_mirrored) || self.bytes.len() + len > KEPT_BYTES_MAX {
             return self.lose();
         }
         self.bytes.reserve(len);
@@ -131,12 +137,17 @@ impl Kept {
 
     /// Nothing will be sent again.
     pub fn lose(&mut self) {
-        *self = Kept { bytes: Vec::new(), is_lost: true };
+        (self.bytes, self.is_lost) = (Vec::new(), true);
     }
 
     /// All that was sent, to be sent again.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.bytes)
+    }
+
+    /// All that was sent, unless it is lost.
+    pub fn all(&self) -> Option<&[u8]> {
+        (!self.is_lost).then_some(&self.bytes)
     }
 
     /// What is left to send of `request`.
@@ -169,8 +180,8 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// Nothing has been sent. A request without a body has nothing else to come.
-    pub fn new() -> Upload {
+    /// Nothing has been sent, of a request that `is_mirrored` or not.
+    pub fn new(is_mirrored: bool) -> Upload {
         Upload {
             over: false,
             failed: None,
@@ -178,7 +189,7 @@ impl Upload {
             progress: deadline::now(),
             carried: 0,
             head_sent: false,
-            kept: Kept::default(),
+            kept: Kept::new(is_mirrored),
             invited: false,
         }
     }
@@ -193,6 +204,11 @@ impl Upload {
     /// Whether something is still to be done for it over `link`.
     pub fn goes_on(&self, link: &Link) -> bool {
         !self.over || !link.output.is_empty()
+    }
+
+    /// The body as it was sent, if that was all of it and it is still at hand.
+    pub fn copy(&self) -> Option<Vec<u8>> {
+        self.kept.all().filter(|_| self.over).map(<[u8]>::to_vec)
     }
 
     /// The response has begun: an invitation to send the body would stand in the middle of it, and nothing is sent again.

@@ -74,6 +74,8 @@ pub struct Route {
     pub picking: Settings,
     /// What becomes of a request.
     pub action: Action,
+    /// Who gets copies of requests.
+    pub mirror: Option<Mirror>,
     /// How long a request may take.
     pub limits: Limits,
     /// When it is tried again.
@@ -113,6 +115,22 @@ pub struct Target {
     pub selector: usize,
     /// Its share, relative to the others.
     pub weight: u32,
+}
+
+/// Instances that get copies of a route's requests, and whose answers nobody gets.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Mirror {
+    /// Which of [`Routes::selectors`].
+    pub selector: usize,
+    /// How many of the requests, from 0 to 100.
+    pub percent: f64,
+}
+
+impl Mirror {
+    /// Whether a request is copied, as `draw`, a random number, has it.
+    pub fn takes(&self, draw: u64) -> bool {
+        f64::from(draw as u32) < self.percent / 100.0 * (f64::from(u32::MAX) + 1.0)
+    }
 }
 
 /// How long a request may take, in its parts and as a whole.
@@ -175,6 +193,12 @@ impl Selector {
             && self.version.as_deref().is_none_or(|v| v == version)
     }
 
+    /// Whether an instance can be meant by both.
+    pub fn overlaps(&self, other: &Selector) -> bool {
+        let agree = |a: &Option<Arc<str>>, b: &Option<Arc<str>>| a.is_none() || b.is_none() || a == b;
+        agree(&self.service, &other.service) && agree(&self.version, &other.version)
+    }
+
     /// Names it, in every process and every release.
     pub fn key(&self) -> u64 {
         let text = |part: &Option<Arc<str>>| part.as_deref().unwrap_or_default().to_owned();
@@ -191,6 +215,7 @@ impl Route {
             name: name.into(),
             picking: picking.into(),
             action,
+            mirror: None,
             limits,
             retry: Retry::default(),
             rewrite: Rewrite::default(),

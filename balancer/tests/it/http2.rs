@@ -109,6 +109,17 @@ pub async fn send(
     whole(response.expect("an answer")).await.0
 }
 
+/// A POST whose length is not told.
+pub async fn in_pieces(address: SocketAddr, pieces: &[&'static str]) -> Answer {
+    let (mut sender, (body, stream)) = (connect(address).await, frames());
+    let response = sender.send_request(request(Method::POST, "/", stream));
+    for piece in pieces {
+        body.send(Frame::data(Bytes::from(*piece))).await.unwrap();
+    }
+    drop(body);
+    whole(within(response).await.expect("an answer")).await.0
+}
+
 async fn nothing_is_in_flight(lb: &Balancer) {
     eventually("nothing is in flight", async || {
         let all = lb.endpoints().await;

@@ -13,6 +13,7 @@ mod h2c;
 mod http2;
 mod limits;
 mod listeners;
+mod mirror;
 mod operation;
 mod picking;
 mod protocol;

@@ -15,7 +15,7 @@ use crate::http2;
 use crate::registry::Registry;
 
 /// A registry, a backend for each `id service version`, and a balancer with these lines in its file.
-async fn system(instances: &[&str], settings: &str) -> (Registry, Vec<Backend>, Balancer) {
+pub async fn system(instances: &[&str], settings: &str) -> (Registry, Vec<Backend>, Balancer) {
     let registry = Registry::start().await;
     let mut backends = Vec::new();
     for instance in instances {

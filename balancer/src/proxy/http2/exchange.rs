@@ -22,7 +22,7 @@ use crate::proxy::account::Sender;
 use crate::proxy::course::{Answer, Attempt, Course, Failed, INTERIM_MAX, INVITES_WITHIN};
 use crate::proxy::deadline::{self, Deadline};
 use crate::proxy::grpc;
-use crate::proxy::headers::{self, Arrival, Own, Return};
+use crate::proxy::headers::{self, Own, Return};
 use crate::proxy::http1::{Framing, Request, Response};
 use crate::proxy::relay::{Broken, Stopped, UploadFailure};
 use crate::proxy::upstream::Link;
@@ -42,10 +42,10 @@ pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<Re
             let from =
                 Sender { address: &client.peer.address, protocol: "HTTP/2", scheme: client.peer.scheme };
             let (course, answer) = Course::begin(&worker, &request, &from);
-            let upload = Upload::new(Source::new(incoming, &request));
+            let upload = Upload::new(Source::new(incoming, &request), course.is_mirrored());
             let mut exchange = Exchange {
                 worker: &worker,
-                client: &client,
+                from,
                 request: &request,
                 response: &mut response,
                 writer: &writer,
@@ -111,7 +111,7 @@ async fn taken(worker: &Worker, writer: &Writer) {
 /// What does not change from attempt to attempt.
 struct Exchange<'a> {
     worker: &'a Rc<Worker>,
-    client: &'a Client,
+    from: Sender<'a>,
     request: &'a Request,
     response: &'a mut Response,
     writer: &'a Writer,
@@ -172,28 +172,12 @@ impl Exchange<'_> {
     async fn attempt(&mut self, endpoint: &Arc<Endpoint>, fresh: bool) -> Result<Link, Failed> {
         let mut link = self.course.link(endpoint, fresh).await?;
         self.upload.restart();
-        self.write_request(endpoint);
+        self.course.write_request(self.request, &self.from, endpoint, &mut self.head);
         let mut state = Attempt::new();
         poll_fn(|cx| self.poll_attempt(cx, &mut link, &mut state)).await?;
         self.course.crossed(self.response, &link, self.upload.left(self.request))?;
         self.course.meter.heard(self.response);
         Ok(link)
-    }
-
-    fn write_request(&mut self, endpoint: &Endpoint) {
-        self.head.clear();
-        let arrival = Arrival {
-            client: &self.client.peer.address,
-            scheme: self.client.peer.scheme,
-            target: self.course.target(self.request),
-            told_host: self.course.route().rewrite.host.as_deref(),
-            edits: &self.course.route().request,
-            base_path: &endpoint.address.base_path,
-            host: &endpoint.authority,
-            id: self.course.request_id(self.request),
-            trail: self.course.trail(),
-        };
-        headers::to_upstream(self.request, &arrival, &mut self.head);
     }
 
     /// Sends the request while waiting for the head of the response.
@@ -326,6 +310,7 @@ impl Exchange<'_> {
             return Err(Answer::plain(StatusCode::BAD_GATEWAY, text));
         };
         self.course.answered(self.response.status);
+        self.course.mirror(self.request, &self.from, || self.upload.copy(self.request));
         self.upload.answered();
         let from = self.response.framing.unwrap_or(Framing::UntilClose);
         let mut download = Download::new(from);

@@ -3,7 +3,7 @@
 //!
 //! Each reads from one side only when the other has taken everything before; what is not read stays within the
 //! stream's window, and so the sender waits. Nothing is collected but a short body, which is kept until its request is
-//! answered: it may have to be sent again.
+//! answered: it may have to be sent again, or copied.
 
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
@@ -71,6 +71,19 @@ impl Source {
         Poll::Ready(Ok(None))
     }
 
+    /// The latest `data` as HTTP/1 frames it, with the end of the body if that has come. A chunk's head is written into `room`.
+    fn framed<'a>(&'a self, request: &Request, data: &'a [u8], room: &'a mut [u8; 18]) -> [&'a [u8]; 6] {
+        let is_chunked = request.framing == Framing::Chunked;
+        let (before, after): (&[u8], &[u8]) = match is_chunked && !data.is_empty() {
+            true => (chunk_head(data.len(), room), b"\r\n"),
+            false => (b"", b""),
+        };
+        match is_chunked && self.ended {
+            true => [before, data, after, b"0\r\n", &self.trailer, b"\r\n"],
+            false => [before, data, after, b"", b"", b""],
+        }
+    }
+
     fn end(&mut self) -> Result<(), UploadFailure> {
         self.ended = true;
         match self.length {
@@ -103,8 +116,8 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// Nothing has been sent.
-    pub fn new(source: Source) -> Upload {
+    /// Nothing has been sent, of a request that `is_mirrored` or not.
+    pub fn new(source: Source, is_mirrored: bool) -> Upload {
         Upload {
             over: false,
             failed: None,
@@ -113,7 +126,7 @@ impl Upload {
             carried: 0,
             source,
             held: None,
-            kept: Kept::default(),
+            kept: Kept::new(is_mirrored),
             head_sent: false,
             invited: false,
         }
@@ -130,6 +143,12 @@ impl Upload {
         self.head_sent = false;
         self.over = false;
         self.progress = deadline::now();
+    }
+
+    /// The body as it was sent, if that was all of it and it is still at hand.
+    pub fn copy(&self, request: &Request) -> Option<Vec<u8>> {
+        let data = self.kept.all().filter(|_| self.over)?;
+        Some(self.source.framed(request, data, &mut [0; 18]).concat())
     }
 
     /// The response has begun: nothing is sent again.
@@ -163,6 +182,7 @@ impl Upload {
     ) -> Poll<Result<(), Stopped>> {
         loop {
             self.waiting = false;
+            // Without a flush, which would wait for the outbox: that costs a wake-up, and the write leaves by itself.
             if self.over && link.output.is_empty() {
                 return Poll::Ready(Ok(()));
             }
@@ -202,17 +222,9 @@ impl Upload {
         head: &[u8],
     ) -> std::io::Result<()> {
         let data = self.held.as_deref().unwrap_or_default();
-        let is_chunked = request.framing == Framing::Chunked;
         let mut room = [0; 18];
-        let (before, after): (&[u8], &[u8]) = match is_chunked && !data.is_empty() {
-            true => (chunk_head(data.len(), &mut room), b"\r\n"),
-            false => (b"", b""),
-        };
-        let (zero, end): (&[u8], &[u8]) =
-            if is_chunked && self.source.ended { (b"0\r\n", b"\r\n") } else { (b"", b"") };
-        let trailer: &[u8] = if zero.is_empty() { b"" } else { &self.source.trailer };
-        let slices = [head, before, data, after, zero, trailer, end];
-        link.output.send(cx, &mut link.stream, &slices)?;
+        let [before, data, after, zero, trailer, end] = self.source.framed(request, data, &mut room);
+        link.output.send(cx, &mut link.stream, &[head, before, data, after, zero, trailer, end])?;
         self.carried += data.len() as u64;
         self.kept.add(link.may_repeat(&request.method), &[data]);
         self.held = None;
