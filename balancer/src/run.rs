@@ -5,7 +5,7 @@
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -151,9 +151,8 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         gate: gate.clone(),
         metrics: metrics.clone(),
     });
-    let (turn, open) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    let open = CancellationToken::new();
     let admin = Arc::new(Admin {
-        turn: turn.clone(),
         open: open.clone(),
         name: config.name.clone(),
         table: table.clone(),
@@ -189,7 +188,6 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
     let shared = proxy::Shared {
         open,
         table,
-        turn: turn.clone(),
         gate,
         limits,
         reporter,

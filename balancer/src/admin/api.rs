@@ -1,8 +1,6 @@
 //! What is served under which path and method. The table is all there is: what is not in it is a problem, and
 //! `openapi.json` describes exactly it.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use http::header::{
     ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS,
@@ -107,7 +105,7 @@ fn page() -> Reply {
 }
 
 fn explain(admin: &Admin, query: &str) -> Reply {
-    match query::question(query, admin.turn.load(Ordering::Relaxed)) {
+    match query::question(query) {
         Ok(question) => json(StatusCode::OK, &explain::explain(&admin.table.load(), &question)),
         Err(why) => problem(&Problem::bad_query(why)),
     }

@@ -5,7 +5,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -62,8 +62,6 @@ pub struct Admin {
     pub catalog: Catalog,
     /// Counts.
     pub metrics: Arc<Metrics>,
-    /// Counts picks, over all workers.
-    pub turn: Arc<AtomicUsize>,
     /// Cancelled once requests are taken.
     pub open: CancellationToken,
     /// When the process began.

@@ -4,9 +4,8 @@ use percent_encoding::percent_decode_str;
 
 use crate::proxy::explain::Question;
 
-/// What `/v1/explain` is asked, with what is not said filled in; `turn` is whose turn it is. Fails with what is wrong,
-/// and what to do.
-pub fn question(query: &str, turn: usize) -> Result<Question, String> {
+/// What `/v1/explain` is asked, with what is not said filled in. Fails with what is wrong, and what to do.
+pub fn question(query: &str) -> Result<Question, String> {
     let mut question = Question {
         method: "GET".to_owned(),
         path: "/".to_owned(),
@@ -14,7 +13,6 @@ pub fn question(query: &str, turn: usize) -> Result<Question, String> {
         fields: Vec::new(),
         client: "127.0.0.1".to_owned(),
         tried: Vec::new(),
-        turn,
     };
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));

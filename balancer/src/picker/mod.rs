@@ -127,7 +127,7 @@ pub struct Queue {
 /// One pick, besides the pool.
 #[derive(Clone, Copy, Debug)]
 pub struct Ask<'a> {
-    /// Counts picks over all workers.
+    /// Counts the pool's picks: see [`Pool::take_turn`].
     pub turn: usize,
     /// A random number.
     pub draw: u64,

@@ -3,11 +3,11 @@
 //! Owns [`Pool`], [`Entry`] and [`Endpoint`]. The control side builds a pool and publishes it with one atomic
 //! swap; the proxy side only reads it. Nothing here does I/O or draws a random number, and time is an argument.
 //!
-//! What changes in place is an endpoint's load and latency: they are counted on the worker threads, in atomics that
+//! What changes in place is whose turn it is, and an endpoint's load and latency: they are counted on the worker threads, in atomics that
 //! survive from one pool to the next. What only some strategies need (the table of consistent hashing, the index
 //! of sessions) is made when it is first asked for.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 mod endpoint;
@@ -146,6 +146,9 @@ pub struct Pool {
     rotation: Vec<Slot>,
     spares: Vec<usize>,
     schedule: Vec<u16>,
+    /// Picks so far, over all workers and the pools before this one. One count for several pools would leave endpoints out: of
+    /// two that are asked by turns, each would only get to every other number.
+    turns: Arc<AtomicUsize>,
     /// The fallback that takes requests; `None` if nobody does.
     best: Option<u8>,
     /// Whether all that may serve do, however they stand.
@@ -205,6 +208,7 @@ impl Pool {
     }
 
     fn inherit(&mut self, before: &Pool) {
+        self.turns = before.turns.clone();
         let share = |e: &Entry| (e.endpoint.id_hash, e.weight, e.standing.tier().is_some());
         if self.entries.iter().map(share).eq(before.entries.iter().map(share)) {
             (self.maglev, self.homes) = (before.maglev.clone(), before.homes.clone());
@@ -257,6 +261,16 @@ impl Pool {
     /// The `n`th endpoint of the rotation. Panics if `n` is not below [`Pool::rotation_len`].
     pub fn rotated(&self, n: usize) -> &Entry {
         self.entry(&self.rotation[n])
+    }
+
+    /// The number of the next turn.
+    pub fn turn(&self) -> usize {
+        self.turns.load(Ordering::Relaxed)
+    }
+
+    /// The same, which nobody else is given.
+    pub fn take_turn(&self) -> usize {
+        self.turns.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Who has the `turn`th turn, as a position in the rotation: weights are respected, and turns of one

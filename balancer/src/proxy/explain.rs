@@ -33,8 +33,6 @@ pub struct Question {
     pub client: String,
     /// The ids of endpoints that it was tried at in vain.
     pub tried: Vec<String>,
-    /// Whose turn it is, for strategies that go by turns.
-    pub turn: usize,
 }
 
 /// See the file's head.
@@ -170,7 +168,13 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
     let tried: Vec<u64> = table.entries().filter(tried).map(|e| e.endpoint.key).collect();
     let belonging = Belonging::of(route, request, &question.client);
     let key = belonging.key();
-    let ask = Ask { turn: question.turn, draw: fastrand::u64(..), now: Instant::now(), key, tried: &tried };
+    let ask = |pool: &Pool| Ask {
+        turn: pool.turn(),
+        draw: fastrand::u64(..),
+        now: Instant::now(),
+        key,
+        tried: &tried,
+    };
     let draw = match key {
         None => fastrand::u64(..),
         Some(Key::Hash(key)) => route.draw(key),
@@ -182,10 +186,12 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
         // A session that names its endpoint goes where that is.
         selectors.sort_by_key(|&n| table.pools[n].home(session.endpoint).is_none());
     }
-    let mut picks = selectors.iter().map(|&n| (n, picker::pick(picking, &table.pools[n], &ask)));
+    let mut picks =
+        selectors.iter().map(|&n| (n, picker::pick(picking, &table.pools[n], &ask(&table.pools[n]))));
     let picked = picks.find(|(_, picked)| !matches!(picked, Err(Missing::Nobody)));
     let spare = || {
-        let spare = |&n: &usize| Some((n, picker::spare(picking, &table.pools[n], question.turn, &tried)?));
+        let spare =
+            |&n: &usize| Some((n, picker::spare(picking, &table.pools[n], table.pools[n].turn(), &tried)?));
         selectors.iter().find_map(spare)
     };
     let (target, picked, outcome, mut why) = match picked {

@@ -6,7 +6,6 @@ use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -76,8 +75,6 @@ pub struct Shared {
     pub open: CancellationToken,
     /// The latest table.
     pub table: Arc<ArcSwap<Table>>,
-    /// Counts picks, so that round robin is one round over all workers.
-    pub turn: Arc<AtomicUsize>,
     /// Where requests wait for a slot.
     pub gate: Arc<Gate>,
     /// Limits of the data path.
@@ -162,7 +159,6 @@ impl Here {
 pub struct Worker {
     latest: RefCell<Cache<Arc<ArcSwap<Table>>, Arc<Table>>>,
     here: RefCell<Rc<Here>>,
-    turn: Arc<AtomicUsize>,
     /// Where requests wait for a slot.
     pub gate: Arc<Gate>,
     /// Limits of the data path.
@@ -212,7 +208,6 @@ impl Worker {
         Worker {
             latest: RefCell::new(Cache::new(shared.table.clone())),
             here: RefCell::new(Here::new(shared.table.load_full())),
-            turn: shared.turn.clone(),
             gate: shared.gate.clone(),
             upstreams: Upstreams::new(&shared.limits, buffers.clone(), outbox.clone()),
             buffers,
@@ -251,11 +246,6 @@ impl Worker {
     /// How long a client may take nothing of its responses, where no route says anything else: as it is configured now.
     pub fn body_idle(&self) -> Duration {
         self.here().table.routes.limits().body_idle
-    }
-
-    /// Whose turn it is, counted over all workers.
-    pub fn turn(&self) -> usize {
-        self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Since when it serves what it has and takes nothing new.

@@ -360,3 +360,17 @@ routes:
     assert_eq!((ask(&lb, Method::GET, "/unsent", &[]).await.status, asked()), (502, 2));
     assert_eq!((ask(&lb, Method::GET, "/again", &[]).await.status, asked()), (502, 4));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_pool_has_a_round_of_its_own_which_goes_on_when_it_changes() {
+    let routes = "routes: [{ service: a, match: { path: /a } }, { service: b, match: { path: /b } }]";
+    let (registry, _backends, lb) = system(&["a0 a", "a1 a", "b0 b", "b1 b"], routes).await;
+    let mut served = Vec::new();
+    for path in ["/a", "/b"].repeat(3) {
+        served.push(who(&lb, Method::GET, path, &[]).await);
+    }
+    assert_eq!(served, ["a0", "b0", "a1", "b1", "a0", "b0"]);
+    registry.register_as("a2", "ftp://nowhere", &json!({"service": "a"}));
+    eventually("it is known", async || lb.endpoint("a2", "state").await == "unusable").await;
+    assert_eq!(who(&lb, Method::GET, "/a", &[]).await, "a1");
+}

@@ -33,7 +33,7 @@ impl Course {
             _ => self.meter.began(),
         };
         for _ in 0..PICKS_MAX {
-            let (turn, draw) = (self.worker.turn(), fastrand::u64(..));
+            let (turn, draw) = (pool.take_turn(), fastrand::u64(..));
             let ask = Ask { turn, draw, now, key: self.belonging.key(), tried: &self.tried };
             let entry = picker::pick(picking, pool, &ask)?;
             // Another worker may have taken the last slot in between.
@@ -49,10 +49,9 @@ impl Course {
     pub(super) fn spare(&mut self) -> Option<InFlight> {
         let (here, latest) = (self.here.clone(), self.worker.here());
         let route = here.table.routes.get(self.route);
-        let turn = self.worker.turn();
         self.selectors(route, &latest.table).find_map(|selector| {
             let pool = here.table.pool(selector, &latest.table);
-            let entry = picker::spare(&route.picking, pool, turn, &self.tried)?;
+            let entry = picker::spare(&route.picking, pool, pool.take_turn(), &self.tried)?;
             let in_flight = entry.endpoint.begin_within(route.picking.requests_max)?;
             self.belonging.settle(route, pool, entry);
             Some(in_flight)

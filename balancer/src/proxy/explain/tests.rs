@@ -32,7 +32,6 @@ fn explained(table: &Table, cookie: &str) -> Explanation {
         fields: vec![("cookie".into(), cookie.into())],
         client: "10.0.0.1".into(),
         tried: Vec::new(),
-        turn: 0,
     };
     explain(table, &question)
 }

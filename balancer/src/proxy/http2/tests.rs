@@ -246,7 +246,6 @@ fn worker(table: Table) -> Rc<Worker> {
         io_uring: false,
         open: CancellationToken::new(),
         table: Arc::new(ArcSwap::from_pointee(table)),
-        turn: Arc::default(),
         gate: Arc::default(),
         limits: Limits::default(),
         reporter,
