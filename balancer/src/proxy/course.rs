@@ -274,7 +274,7 @@ impl Course {
             (Some(Err(_)), Step::ElsewhereOrAgain) => None,
             (next, _) => next,
         };
-        if !self.worker.budget.borrow_mut().pay_out(Instant::now()) {
+        if !self.worker.budget(self.route()).pay_out(Instant::now()) {
             self.worker.metrics.retries_unaffordable.inc();
             return None;
         }
@@ -288,7 +288,7 @@ impl Course {
         match picked {
             Ok(in_flight) => {
                 if self.tried.is_empty() {
-                    self.worker.budget.borrow_mut().pay_in();
+                    self.worker.budget(self.route()).pay_in();
                 }
                 let endpoint = in_flight.endpoint().clone();
                 self.attempt(in_flight);

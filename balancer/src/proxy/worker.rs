@@ -2,8 +2,8 @@
 //! connections to endpoints. Nothing a request needs is shared with another thread, except the pool (read
 //! only), whose turn it is and the counts of its endpoint, of connections and of refusals (atomics).
 
-use std::cell::{Cell, OnceCell, Ref, RefCell};
-use std::collections::HashMap;
+use std::cell::{Cell, OnceCell, Ref, RefCell, RefMut};
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -32,7 +32,7 @@ use crate::access::Pens;
 use crate::access::reason::Reason;
 use crate::config::{Limits, Telling};
 use crate::metrics::{Metrics, Tally};
-use crate::pool::{Endpoint, Gate};
+use crate::pool::{Endpoint, Gate, hash};
 use crate::report::Reporter;
 use crate::route::Route;
 use crate::table::Table;
@@ -188,8 +188,8 @@ pub struct Worker {
     pub responses: Spares<Response>,
     /// For a head that is written and sent at once.
     pub head: RefCell<Vec<u8>>,
-    /// What further attempts may cost.
-    pub budget: RefCell<Budget>,
+    /// By the hashes of the names of routes: what was saved outlasts a reload.
+    budgets: RefCell<HashMap<u64, Budget, RandomState>>,
     stopping: Cell<Option<Instant>>,
     /// The time as HTTP has it, and when it was looked at.
     date: RefCell<Option<(Instant, String)>>,
@@ -216,7 +216,7 @@ impl Worker {
             requests: Spares::default(),
             responses: Spares::default(),
             head: RefCell::default(),
-            budget: RefCell::new(Budget::new(Instant::now())),
+            budgets: RefCell::default(),
             stopping: Cell::default(),
             date: RefCell::default(),
             limits: shared.limits.clone(),
@@ -246,6 +246,22 @@ impl Worker {
     /// How long a client may take nothing of its responses, where no route says anything else: as it is configured now.
     pub fn body_idle(&self) -> Duration {
         self.here().table.routes.limits().body_idle
+    }
+
+    /// What further attempts of `route` may cost. One that fails takes nothing from the others.
+    pub fn budget(&self, route: &Route) -> RefMut<'_, Budget> {
+        RefMut::map(self.budgets.borrow_mut(), |budgets| {
+            budgets.entry(hash(route.name.as_bytes())).or_insert_with(|| Budget::new(Instant::now()))
+        })
+    }
+
+    /// Lets go of what is kept for endpoints and routes that have gone, and of idle connections.
+    fn sweep(&self) {
+        let table = &self.here().table;
+        self.upstreams.sweep(table);
+        let routes: HashSet<u64> =
+            table.routes.all().iter().map(|route| hash(route.name.as_bytes())).collect();
+        self.budgets.borrow_mut().retain(|key, _| routes.contains(key));
     }
 
     /// Since when it serves what it has and takes nothing new.
@@ -402,7 +418,7 @@ async fn sweep(worker: Rc<Worker>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {
         ticks.tick().await;
-        worker.upstreams.sweep(&worker.here().table);
+        worker.sweep();
     }
 }
 
@@ -421,7 +437,7 @@ async fn serve(worker: &Rc<Worker>, mut sockets: Sockets, connections_max: usize
             Event::Came(permit, Ok(arrival)) => start(worker, arrival, permit),
             Event::Came(_, Err(error)) => {
                 debug!(%error, "cannot accept");
-                worker.upstreams.sweep(&worker.here().table);
+                worker.sweep();
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
             Event::Changed => drop(close(worker, sockets.follow(), &permits)),

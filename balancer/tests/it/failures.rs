@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::backend::{Backend, Breaker};
 use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
+use crate::routes;
 
 /// GETs on kept connections until told to stop; counts, and keeps what failed.
 pub struct Load {
@@ -314,4 +315,28 @@ async fn a_service_that_fails_is_not_buried_under_retries() {
     assert!(sent <= REQUESTS + REQUESTS / 5 + 100 + with_time, "{sent} for {REQUESTS}");
     assert!(sent > REQUESTS, "some were tried again");
     assert!(!lb.metrics().await.contains("balancer_retries_unaffordable_total 0\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_that_fails_leaves_the_others_their_retries() {
+    let routes = "workers: 1\noutlierDetection: { enabled: false }
+routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
+    let (registry, _backends, lb) = routes::system(&["w web"], routes).await;
+    let breaker = Breaker::start().await;
+    for (id, service) in [("l0", "lost"), ("l1", "lost"), ("broken", "web")] {
+        registry.register_as(id, &breaker.url(), &json!({"service": service}));
+    }
+    lb.rotates(&["broken", "l0", "l1", "w"]).await;
+    let mut connection = Client::connect(lb.http).await.unwrap();
+    eventually("its retries are used up", async || {
+        for _ in 0..50 {
+            assert_eq!(connection.get("/lost").await.unwrap().status, 502);
+        }
+        lb.metric("balancer_retries_unaffordable_total").await > 0.0
+    })
+    .await;
+    for _ in 0..40 {
+        assert_eq!(connection.get("/").await.unwrap().status, 200);
+    }
+    assert_eq!(lb.metric("balancer_ejections_total").await, 0.0, "that is switched off");
 }
