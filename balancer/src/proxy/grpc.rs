@@ -13,7 +13,11 @@ const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// Whether a request is a call of gRPC, or a response the answer to one.
 pub fn is_call(fields: &Fields) -> bool {
-    let kind = fields.first(Name::ContentType).unwrap_or_default();
+    is_its_type(fields.first(Name::ContentType).unwrap_or_default())
+}
+
+/// Whether a Content-Type is gRPC's.
+pub fn is_its_type(kind: &[u8]) -> bool {
     let rest = kind.strip_prefix(b"application/grpc");
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }

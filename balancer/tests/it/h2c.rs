@@ -159,6 +159,18 @@ async fn answer(
             let trailers = trailers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
             stream.send_trailers(HeaderMap::from_iter(trailers))?;
         }
+        // With a length, of the type and with the announcement that the request has.
+        "/counted" => {
+            let mut response = Response::builder().header("content-length", 4);
+            for name in ["content-type", "trailer"] {
+                if let Some(value) = head.headers.get(format!("x-{name}")) {
+                    response = response.header(name, value);
+                }
+            }
+            let mut stream = respond.send_response(response.body(()).unwrap(), false)?;
+            send(&mut stream, Bytes::from_static(b"part")).await?;
+            stream.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]))?;
+        }
         "/big" => {
             let mut stream = respond.send_response(Response::new(()), false)?;
             send(&mut stream, Bytes::from(vec![b'x'; 8 * 1024 * 1024])).await?;
@@ -319,6 +331,18 @@ async fn bodies_pass_whole_both_ways() {
     assert_eq!(answer.json()["body_bytes"], body.len());
     let answer = client::get(lb.http, "/big").await.unwrap();
     assert_eq!(answer.body.len(), 8 * 1024 * 1024);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trailers_that_are_announced_pass_behind_a_length_too() {
+    let (_registry, _peer, lb) = plain_system(100).await;
+    for announcement in ["x-content-type: application/grpc+proto", "x-trailer: grpc-status"] {
+        let request =
+            format!("GET /counted HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{announcement}\r\n\r\n");
+        let answer = client::raw(lb.http, request.as_bytes()).await;
+        assert!(answer.ends_with("\r\n4\r\npart\r\n0\r\ngrpc-status: 0\r\n\r\n"), "{answer}");
+        assert!(!answer.contains("content-length"), "{answer}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

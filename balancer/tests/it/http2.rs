@@ -326,11 +326,14 @@ async fn trailers_pass_both_ways() {
     let lb = Balancer::start(&registry, &[]).await;
     lb.rotates(&["trailing"]).await;
     let mut sender = connect(lb.http).await;
-    for trailing in [true, false] {
+    let counted = [("content-length", "4"), ("trailer", "x-mine")];
+    for (trailing, fields) in [(true, &[][..]), (false, &[]), (true, &counted)] {
         let (body, stream) = frames();
-        let mut sender = sender.clone();
-        let answer =
-            tokio::spawn(async move { sender.send_request(request(Method::PUT, "/", stream)).await });
+        let (mut sender, mut request) = (sender.clone(), request(Method::PUT, "/", stream));
+        for (name, value) in fields {
+            request.headers_mut().insert(*name, value.parse().unwrap());
+        }
+        let answer = tokio::spawn(async move { sender.send_request(request).await });
         body.send(Frame::data(Bytes::from_static(b"data"))).await.unwrap();
         if trailing {
             let trailers = HeaderMap::from_iter([("x-mine".parse().unwrap(), "1".parse().unwrap())]);

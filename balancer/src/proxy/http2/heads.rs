@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Response, StatusCode, request};
 
-use crate::proxy::headers;
 use crate::proxy::http1::{Malformed, Name, Request, check_request_trailer};
+use crate::proxy::{grpc, headers};
 
 /// Why a request is refused before the codec sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,15 +51,31 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
         (_, None, _) => b"/",
     };
     let named = authority.into_iter().chain(hosts().filter(|_| authority.is_none()));
-    let others = head.headers.iter().filter(|(name, _)| !matches!(**name, header::HOST | header::COOKIE));
+    let is_framed = match head.headers.get_all(header::CONTENT_LENGTH).iter().count() {
+        0 => is_over,
+        1 => is_over || !head.headers.contains_key(header::TRAILER),
+        // For the codec to refuse.
+        _ => true,
+    };
+    let others = head.headers.iter().filter(|(name, _)| match **name {
+        header::HOST | header::COOKIE => false,
+        header::CONTENT_LENGTH => is_framed,
+        _ => true,
+    });
     let cookies = cookies(&head.headers);
-    let is_framed = is_over || head.headers.contains_key(header::CONTENT_LENGTH);
     let fields = named
         .map(|host| (&b"host"[..], host))
         .chain(others.map(|(name, value)| (name.as_str().as_bytes(), value.as_bytes())))
         .chain(cookies.as_deref().map(|cookies| (&b"cookie"[..], cookies)))
         .chain((!is_framed).then_some((&b"transfer-encoding"[..], &b"chunked"[..])));
     Ok(request.take(head.method.clone(), target, true, fields)?)
+}
+
+/// Whether a response says that trailers follow. HTTP/1 has none behind a length, so it has to go on in chunks, as does a request
+/// that names its trailers; h2 holds either to the length that it said.
+pub fn announces_trailers(response: &HeaderMap) -> bool {
+    response.contains_key(header::TRAILER)
+        || response.get(header::CONTENT_TYPE).is_some_and(|kind| grpc::is_its_type(kind.as_bytes()))
 }
 
 fn check(headers: &HeaderMap) -> Result<(), Refused> {

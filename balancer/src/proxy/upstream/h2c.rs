@@ -459,10 +459,12 @@ async fn answer(
     head_only: bool,
     mut out: WriteHalf<DuplexStream>,
 ) -> io::Result<()> {
-    let (parts, mut body) = response.into_parts();
+    let (mut parts, mut body) = response.into_parts();
     let is_bodiless = head_only || matches!(parts.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    if !is_bodiless && heads::announces_trailers(&parts.headers) {
+        parts.headers.remove(header::CONTENT_LENGTH);
+    }
     let is_delimited = is_bodiless || parts.headers.contains_key(header::CONTENT_LENGTH);
-    // HTTP/1 has no trailers behind a length, so gRPC's responses come in chunks.
     let is_chunked = !is_delimited && !body.is_end_stream();
     let mut text = head(&parts);
     text.extend_from_slice(match (is_delimited, is_chunked) {
