@@ -87,11 +87,7 @@ impl Course {
     pub fn begin(worker: &Rc<Worker>, request: &Request, from: &Sender<'_>) -> (Course, Option<Answer>) {
         let here = worker.here();
         let routes = &here.table.routes;
-        let found = if routes.are_many() {
-            asked(request, |asked| routes.find(request.path(), asked))
-        } else {
-            Ok(0)
-        };
+        let found = asked(request, |asked| routes.find(request.path(), asked));
         let index = found.unwrap_or_else(|_| routes.nowhere());
         let route = routes.get(index);
         let belonging = Belonging::of(route, request, from.address);

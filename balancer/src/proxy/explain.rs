@@ -136,7 +136,7 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
     let passed_over =
         others.into_iter().map(|(route, why)| PassedOver { name: route.name.to_string(), why }).collect();
     let mut explanation = match &route.action {
-        Action::Forward(_) => forwarded(table, route, question, &request),
+        Action::Forward(_) if found.is_ok() => forwarded(table, route, question, &request),
         Action::Redirect(redirect) => {
             let why = format!("the route redirects with {}", redirect.status);
             Explanation::without_endpoint(table, Outcome::AnsweredHere, why)
@@ -146,7 +146,9 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
             Outcome::AnsweredHere,
             format!("the route answers {}", own.status),
         ),
-        Action::Nowhere => Explanation::without_endpoint(table, Outcome::Refused, routes.because(found)),
+        Action::Forward(_) | Action::Nowhere => {
+            Explanation::without_endpoint(table, Outcome::Refused, routes.because(found))
+        }
     };
     let chosen = || Chosen {
         name: route.name.to_string(),

@@ -350,7 +350,11 @@ impl Routes {
 
     /// The number of the route that takes a request for `path`, which comes without its query.
     pub fn find(&self, path: &str, asked: &Asked<'_>) -> Result<usize, Unmatched> {
-        self.matcher.as_ref().map_or(Ok(0), |matcher| matcher.find(path, asked))
+        match &self.matcher {
+            Some(matcher) => matcher.find(path, asked),
+            // What leads above the root would lead out of an instance's own path.
+            None => Ok(path::read(path).map(|_| 0)?),
+        }
     }
 
     /// The number of the route for requests that have none.

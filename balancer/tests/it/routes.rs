@@ -374,3 +374,18 @@ async fn each_pool_has_a_round_of_its_own_which_goes_on_when_it_changes() {
     eventually("it is known", async || lb.endpoint("a2", "state").await == "unusable").await;
     assert_eq!(who(&lb, Method::GET, "/a", &[]).await, "a1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_routes_no_path_leads_out_of_an_instances_own() {
+    let (registry, _, lb) = system(&[], "").await;
+    let backend = Backend::start("b");
+    registry.register("b", &format!("{}/public", backend.url()));
+    lb.rotates(&["b"]).await;
+    for (target, want) in
+        [("/a/../b", "b"), ("/../admin", "400"), ("/%2e%2e/admin", "400"), ("/..%2fadmin", "400")]
+    {
+        assert_eq!(who(&lb, Method::GET, target, &[]).await, want, "{target}");
+    }
+    let explained = client::get(lb.admin, "/v1/explain?path=/../admin").await.unwrap().json();
+    assert_eq!(explained["why"], "a path that leads above its root");
+}
