@@ -32,7 +32,7 @@ mod attempt;
 mod mirror;
 mod pick;
 
-pub use answer::{Answer, METRICS};
+pub use answer::{Answer, is_scrape};
 pub use attempt::{Attempt, Failed, INTERIM_MAX, INVITES_WITHIN};
 
 /// The body of a 503, the original's.

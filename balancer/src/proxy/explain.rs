@@ -8,7 +8,7 @@ use http::Method;
 use serde::Serialize;
 
 use super::belonging::Belonging;
-use super::course::{METRICS, asked};
+use super::course::{asked, is_scrape};
 use super::http1::Request;
 use crate::picker::{self, Ask, Key, Missing, Queue, Settings, Strategy};
 use crate::pool::{Entry, Pool, Standing};
@@ -114,23 +114,16 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
             format!("the request is malformed: {why}"),
         );
     }
-    match (&request.method, request.path()) {
-        (&Method::CONNECT, _) => {
-            return Explanation::without_endpoint(
-                table,
-                Outcome::Refused,
-                "CONNECT is not supported".to_owned(),
-            );
-        }
-        (&Method::GET | &Method::HEAD, METRICS) => {
-            let why = "the balancer answers with its own metrics".to_owned();
-            return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
-        }
-        _ => {}
+    if request.method == Method::CONNECT {
+        return Explanation::without_endpoint(table, Outcome::Refused, "CONNECT is not supported".to_owned());
     }
     let routes = &table.routes;
     let found = asked(&request, |asked| routes.find(request.path(), asked));
     let index = found.unwrap_or_else(|_| routes.nowhere());
+    if is_scrape(&request, routes) {
+        let why = "the balancer answers with its own metrics".to_owned();
+        return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
+    }
     let route = routes.get(index);
     let others = asked(&request, |asked| routes.others(index, request.path(), asked));
     let passed_over =

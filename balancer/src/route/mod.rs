@@ -30,7 +30,7 @@ pub use rules::Asked;
 
 use matcher::Matcher;
 use rewrite::{Answer, Edits, Redirect, Rewrite};
-use rules::Rules;
+use rules::{PathRule, Rules};
 
 #[cfg(test)]
 mod tests;
@@ -355,6 +355,12 @@ impl Routes {
             // What leads above the root would lead out of an instance's own path.
             None => Ok(path::read(path).map(|_| 0)?),
         }
+    }
+
+    /// Whether any route names this very `path`, as its own or as its prefix.
+    pub fn name(&self, path: &str) -> bool {
+        let mut paths = self.matcher.iter().flat_map(Matcher::rules).flat_map(|rules| &rules.paths);
+        paths.any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
     }
 
     /// The number of the route for requests that have none.

@@ -389,3 +389,17 @@ async fn without_routes_no_path_leads_out_of_an_instances_own() {
     let explained = client::get(lb.admin, "/v1/explain?path=/../admin").await.unwrap().json();
     assert_eq!(explained["why"], "a path that leads above its root");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn once_a_route_names_the_path_of_the_metrics_it_is_routed_like_any_other() {
+    let routes =
+        "routes:\n- { match: { host: own }, service: web }\n- { match: { path: / }, service: web }\n";
+    let (_registry, _backends, lb) = system(&["w web"], routes).await;
+    assert!(ask(&lb, Method::GET, "/metrics", &[]).await.text().contains("balancer_pool_revision"));
+
+    let routes = format!("{routes}- {{ match: {{ path: /metrics }}, respond: {{ status: 403 }} }}");
+    let (_registry, _backends, lb) = system(&["w web"], &routes).await;
+    assert_eq!(who(&lb, Method::GET, "/metrics", &[]).await, "403");
+    assert_eq!(who(&lb, Method::GET, "/metrics", &[("host", "own")]).await, "w");
+    assert!(lb.metrics().await.contains("balancer_pool_revision"));
+}

@@ -12,10 +12,16 @@ use crate::proxy::account::Sender;
 use crate::proxy::headers::PLAIN;
 use crate::proxy::http1::Request;
 use crate::route::limit::By;
-use crate::route::{Action, Unmatched};
+use crate::route::{Action, Routes, Unmatched};
 
 /// The balancer's own metrics, on the data port because that is where old scrape configurations look.
-pub const METRICS: &str = "/metrics";
+const METRICS: &str = "/metrics";
+
+/// Whether `request` is for the balancer's metrics. None is once a route names their path, whichever requests that is for: a
+/// more specific route must not bring back what was to be hidden.
+pub fn is_scrape(request: &Request, routes: &Routes) -> bool {
+    request.path() == METRICS && matches!(request.method, Method::GET | Method::HEAD) && !routes.name(METRICS)
+}
 
 /// An answer of the balancer's own.
 pub struct Answer {
@@ -52,12 +58,12 @@ impl Course {
         unmatched: Option<Unmatched>,
         from: &Sender<'_>,
     ) -> Option<Answer> {
-        match (&request.method, request.path()) {
-            (&Method::CONNECT, _) => {
+        match request.method {
+            Method::CONNECT => {
                 self.refuse(Reason::Method);
                 Some(Answer::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported"))
             }
-            (&Method::GET | &Method::HEAD, METRICS) => {
+            _ if is_scrape(request, &self.here.table.routes) => {
                 self.meter.uncounted();
                 let kind = prometheus::TEXT_FORMAT.into();
                 Some(Answer { kind, is_scrape: true, ..Answer::plain(StatusCode::OK, "") })
