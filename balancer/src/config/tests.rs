@@ -172,6 +172,7 @@ outlierDetection:
     assert_eq!((health.rise, health.fall), (4, 5));
     assert_eq!((health.slow_start, outlier.window), (Duration::from_secs(30), Duration::from_secs(30)));
     assert_eq!((outlier.failures_min, outlier.in_a_row_max), (None, Some(7)));
+    assert_eq!(outlier.share_min_percent, 20);
     assert_eq!((outlier.base, outlier.max), (Duration::from_secs(10), Duration::from_secs(300)));
     assert_eq!((outlier.ejected_max_percent, health.rules.panic_percent), (30, 40));
     assert_eq!(health.rules.zones.as_ref().map(|z| (&*z.own, z.fit_min_percent)), Some(("a", 50)));

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 
 /// Nothing in these tests takes as long, unless it hangs.
 pub const PATIENCE: Duration = Duration::from_secs(15);
@@ -53,6 +53,13 @@ pub struct Client {
 impl Client {
     pub async fn connect(address: SocketAddr) -> anyhow::Result<Client> {
         Client::over(TcpStream::connect(address).await?).await
+    }
+
+    /// From one of this machine's addresses.
+    pub async fn connect_from(ip: [u8; 4], address: SocketAddr) -> anyhow::Result<Client> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(SocketAddr::from((ip, 0)))?;
+        Client::over(socket.connect(address).await?).await
     }
 
     /// Over what is connected already.

@@ -68,6 +68,12 @@ routes:
         }
         assert_eq!(homes.len(), distinct, "{path}");
     }
+    let mut homes = BTreeSet::new();
+    for last in 1..=30 {
+        let mut client = client::Client::connect_from([127, 0, 0, last], lb.http).await.unwrap();
+        homes.insert(client.get("/").await.unwrap().header("x-instance"));
+    }
+    assert_eq!(homes.len(), 3, "of thirty addresses");
 }
 
 #[tokio::test(flavor = "multi_thread")]

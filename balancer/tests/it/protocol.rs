@@ -62,10 +62,11 @@ async fn malformed_requests_are_refused_and_service_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_trickles_its_head_is_cut_off() {
-    // Nothing at all, a head that never ends, and a connection at rest after a request.
+    // Nothing at all, a first head and a second one that never end, and a connection at rest after a request.
     for (limit, bytes, rest) in [
         ("headerTimeout: 300ms\n", "", false),
         ("headerTimeout: 300ms\n", "GET / HTTP/1.1\r\n", false),
+        ("headerTimeout: 300ms\n", "GET / HTTP/1.1\r\nhost: a\r\n\r\nGET / HTTP/1.1\r\n", true),
         ("keepAliveTimeout: 500ms\n", "GET / HTTP/1.1\r\nhost: a\r\n\r\n", true),
     ] {
         let (_registry, _backends, lb) = system_with(0, limit).await;

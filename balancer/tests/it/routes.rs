@@ -1,12 +1,10 @@
 //! Routes: which service gets a request, and what happens to it on the way.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use http::Method;
 use serde_json::json;
-use tokio::net::TcpSocket;
 
 use crate::backend::{Backend, Breaker};
 use crate::balancer::{Balancer, eventually};
@@ -293,9 +291,7 @@ routes:
         assert_eq!(status("/all", key).await, 200);
     }
     for ip in [[127, 0, 0, 1], [127, 0, 0, 2]] {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind(SocketAddr::from((ip, 0))).unwrap();
-        let mut kept = Client::over(socket.connect(lb.http).await.unwrap()).await.unwrap();
+        let mut kept = Client::connect_from(ip, lb.http).await.unwrap();
         for want in [200, 429] {
             assert_eq!(kept.get("/each").await.unwrap().status, want, "{ip:?}");
         }
