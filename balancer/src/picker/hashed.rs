@@ -51,5 +51,5 @@ pub fn at_home<'a>(
 fn is_overloaded(entry: &Entry, bound: Option<Bound>) -> bool {
     let Some(bound) = bound else { return false };
     let load = entry.endpoint.in_flight();
-    load >= SMALL_LOAD && u64::from(load) >= bound.of(entry.weight)
+    bound.is_reached(load, entry.weight) & (load >= SMALL_LOAD)
 }

@@ -44,12 +44,14 @@ pub fn least_request<'a>(pool: &'a Pool, draw: u64, need: &Need<'_>) -> Option<&
 /// The likelier of two to answer soon: the least latency times requests in flight, the one to come included, after
 /// Finagle's `PeakEwma`; the latency counts failures, see [`crate::pool::Endpoint::observe`].
 pub fn peak_ewma<'a>(pool: &'a Pool, draw: u64, now: Instant, need: &Need<'_>) -> Option<&'a Entry> {
-    let cost = |slot: &Slot| {
+    let cost = |slot: &Slot, latency: Option<f32>| {
         let load = slot.endpoint.in_flight() as f32;
-        let latency = slot.endpoint.latency(now);
         latency.unwrap_or(if load == 0.0 { 0.0 } else { UNKNOWN }) * (load + 1.0) / slot.weight as f32
     };
-    two_choices(pool, draw, need, |a, b| cost(a).total_cmp(&cost(b)))
+    two_choices(pool, draw, need, |a, b| {
+        let (of_a, of_b) = a.endpoint.latency_beside(&b.endpoint, now);
+        cost(a, of_a).total_cmp(&cost(b, of_b))
+    })
 }
 
 /// The power of two choices (Mitzenmacher 2001): nearly as even as looking at all, at a cost that does not grow with
@@ -61,8 +63,8 @@ fn two_choices<'a>(
     compare: impl Fn(&Slot, &Slot) -> Ordering,
 ) -> Option<&'a Entry> {
     let slots = pool.slots();
-    let one = pool.scheduled((draw >> 32) as usize)?;
-    let mut other = pool.scheduled(draw as u32 as usize)?;
+    let one = pool.drawn((draw >> 32) as u32)?;
+    let mut other = pool.drawn(draw as u32)?;
     if other == one && slots.len() > 1 {
         // Any of the others: the next in order would get whatever a heavy endpoint cannot take.
         other = (one + 1 + (draw >> 16) as usize % (slots.len() - 1)) % slots.len();

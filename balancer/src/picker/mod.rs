@@ -174,7 +174,8 @@ struct Need<'a> {
 
 impl Need<'_> {
     fn admits(&self, endpoint: &Endpoint) -> bool {
-        !self.tried.contains(&endpoint.key)
+        // Nearly always nobody was, and the key would be one more cache line.
+        (self.tried.is_empty() || !self.tried.contains(&endpoint.key))
             && (self.requests_max == u32::MAX || endpoint.in_flight() < self.requests_max)
     }
 }

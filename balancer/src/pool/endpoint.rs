@@ -4,8 +4,8 @@
 //! is offered to whoever waits for one.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use super::gate::Gate;
@@ -136,8 +136,6 @@ pub struct Endpoint {
     pub authority: Arc<str>,
     /// A hash of `id`, the same in every balancer: what a signed session names.
     pub id_hash: u64,
-    /// Since when it is known.
-    born: Instant,
     load: Load,
     gate: Arc<Gate>,
 }
@@ -156,6 +154,7 @@ struct Load {
 impl Endpoint {
     /// An endpoint without load.
     pub fn new(key: u64, id: &str, service: &str, address: Address) -> Endpoint {
+        LazyLock::force(&EPOCH);
         let authority = address.authority().into();
         Endpoint {
             key,
@@ -165,7 +164,6 @@ impl Endpoint {
             protocol: Protocol::default(),
             authority,
             id_hash: mix(hash(id.as_bytes())),
-            born: Instant::now(),
             load: Load::default(),
             gate: Arc::default(),
         }
@@ -213,20 +211,25 @@ impl Endpoint {
 
     /// How long it takes to answer as of `now`, in µs, as a peak EWMA has it; `None` if nobody has looked yet.
     pub fn latency(&self, now: Instant) -> Option<f32> {
-        self.load.latency.read(self.age_ms(now))
+        self.load.latency.read(clock_ms(now))
+    }
+
+    /// Its [latency](Endpoint::latency) and that of `other`, up to a common factor: good for comparing them, at half the cost.
+    pub fn latency_beside(&self, other: &Endpoint, now: Instant) -> (Option<f32>, Option<f32>) {
+        self.load.latency.beside(&other.load.latency, clock_ms(now))
     }
 
     /// An attempt was answered, or failed, by `now` after `took`.
     pub fn observe(&self, took: Duration, failed: bool, now: Instant) {
         match failed {
-            false => self.load.latency.observe(took, self.age_ms(now)),
-            true => self.load.latency.observe_failure(took, self.age_ms(now)),
+            false => self.load.latency.observe(took, clock_ms(now)),
+            true => self.load.latency.observe_failure(took, clock_ms(now)),
         }
     }
 
     /// An attempt was given up by `now`, unanswered after `took`.
     pub fn given_up(&self, took: Duration, now: Instant) {
-        self.load.latency.observe_given_up(took, self.age_ms(now));
+        self.load.latency.observe_given_up(took, clock_ms(now));
     }
 
     /// Counts one request in. It counts until the guard is dropped, however that comes about.
@@ -246,11 +249,14 @@ impl Endpoint {
         self.load.served.fetch_add(1, Ordering::Relaxed);
         Some(InFlight(self.clone()))
     }
+}
 
-    /// Wraps after 49 days, which [`Latency`] bears.
-    fn age_ms(&self, now: Instant) -> u32 {
-        now.saturating_duration_since(self.born).as_millis() as u32
-    }
+/// What all latencies count from, so that those of two endpoints can be compared. It is no later than the first endpoint.
+static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// Wraps after 49 days, which [`Latency`] bears.
+fn clock_ms(now: Instant) -> u32 {
+    now.saturating_duration_since(*EPOCH).as_millis() as u32
 }
 
 impl fmt::Debug for Endpoint {

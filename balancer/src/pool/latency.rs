@@ -26,7 +26,7 @@ const MAX: Duration = Duration::from_secs(10);
 /// The average of one endpoint, without a lock: two observations at once may come to only one of them.
 #[derive(Debug, Default)]
 pub struct Latency {
-    /// When it was last observed, in ms since the endpoint was made (it may wrap), and the average in µs as the bits
+    /// When it was last observed, in ms (it may wrap), and the average in µs as the bits
     /// of an `f32`. All zero: nothing was observed.
     packed: AtomicU64,
 }
@@ -35,6 +35,16 @@ impl Latency {
     /// The average as of `now_ms`, in µs; `None` if nothing was observed.
     pub fn read(&self, now_ms: u32) -> Option<f32> {
         unpack(self.packed.load(Ordering::Relaxed)).map(|(at, average)| average * faded(at, now_ms))
+    }
+
+    /// This average and the `other`, up to a common factor: both fade alike, so only the time between them counts.
+    pub fn beside(&self, other: &Latency, now_ms: u32) -> (Option<f32>, Option<f32>) {
+        match [self, other].map(|latency| unpack(latency.packed.load(Ordering::Relaxed))) {
+            [Some((at, average)), Some((other_at, other))] => {
+                (Some(average * left_after(past_ms(at, now_ms) - past_ms(other_at, now_ms))), Some(other))
+            }
+            [one, other] => (one.map(|(_, average)| average), other.map(|(_, average)| average)),
+        }
     }
 
     /// An attempt was answered after `took`.
@@ -92,12 +102,16 @@ fn peak(average: Option<f32>, took: Duration) -> Observed {
 
 /// What is left at `now_ms` of what was observed at `at`.
 fn faded(at: u32, now_ms: u32) -> f32 {
-    match now_ms.wrapping_sub(at) {
-        0 => 1.0,
-        // Another thread was later.
-        past if past > u32::MAX / 2 => 1.0,
-        past => (-(past as f32) / DECAY.as_millis() as f32).exp(),
-    }
+    left_after(past_ms(at, now_ms))
+}
+
+/// None, if another thread was later.
+fn past_ms(at: u32, now_ms: u32) -> f32 {
+    (now_ms.wrapping_sub(at) as i32).max(0) as f32
+}
+
+fn left_after(ms: f32) -> f32 {
+    (ms * (-1.0 / DECAY.as_millis() as f32)).exp()
 }
 
 fn micros(time: Duration) -> f32 {
@@ -143,6 +157,26 @@ mod tests {
         latency.observe(ms(1000), 0);
         assert!((360.0..375.0).contains(&read(&latency, 10_000)));
         assert!(read(&latency, 60_000) < 3.0);
+    }
+
+    #[test]
+    fn side_by_side_two_compare_as_each_does_by_itself() {
+        let observed = |took, at| {
+            let latency = Latency::default();
+            latency.observe(ms(took), at);
+            latency
+        };
+        let (old, new) = (observed(1000, 0), observed(100, 20_000));
+        let ratio = |(a, b): (Option<f32>, Option<f32>)| a.expect("observed") / b.expect("observed");
+        let alone = read(&old, 25_000) / read(&new, 25_000);
+        assert!((ratio(old.beside(&new, 25_000)) / alone - 1.0).abs() < 1e-3);
+        assert!((ratio(new.beside(&old, 25_000)) * alone - 1.0).abs() < 1e-3);
+        let day_later = observed(1, 86_400_000);
+        assert!(
+            ratio(old.beside(&day_later, 86_400_000)) < 1.0
+                && ratio(day_later.beside(&old, 86_400_000)) > 1.0
+        );
+        assert_eq!(Latency::default().beside(&new, 20_000), (None, Some(100_000.0)));
     }
 
     #[test]

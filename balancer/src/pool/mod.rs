@@ -282,6 +282,13 @@ impl Pool {
         }
     }
 
+    /// As [`Pool::scheduled`], for a random number, and without a division (Lemire 2019, "Fast random integer generation in an
+    /// interval").
+    pub fn drawn(&self, draw: u32) -> Option<usize> {
+        let turn = (u64::from(draw) * self.schedule.len() as u64) >> 32;
+        self.schedule.get(turn as usize).map(|&position| usize::from(position))
+    }
+
     /// The share of turns that each of the rotation has, in its order; they sum up to 1.
     pub fn shares(&self) -> impl Iterator<Item = (&Entry, f64)> {
         let total: f64 = self.rotation.iter().map(|slot| f64::from(slot.weight)).sum();
@@ -355,8 +362,9 @@ pub struct Bound {
 }
 
 impl Bound {
-    /// Most requests for an endpoint of this weight.
-    pub fn of(&self, weight: u32) -> u64 {
-        (self.loads * u64::from(weight.max(1))).div_ceil((self.weights * 100).max(1))
+    /// Whether an endpoint of this weight may have no more than the `load` that it has.
+    pub fn is_reached(&self, load: u32, weight: u32) -> bool {
+        u128::from(load) * u128::from(self.weights * 100)
+            >= u128::from(self.loads) * u128::from(weight.max(1))
     }
 }
