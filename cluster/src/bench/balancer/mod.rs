@@ -280,7 +280,7 @@ impl<'a> Run<'a> {
                 Section::Memory => self.memory(&proxies).await?,
                 Section::Full => self.full(dir, &addresses, &proxies[0]).await?,
                 Section::Changes => self.among(dir, &addresses, &proxies[0]).await?,
-                Section::Slow => self.beside_slow_heads(&proxies[0]).await?,
+                Section::Slow => self.beside_slow_heads(dir, &addresses, &proxies[0]).await?,
             }
         }
         for proxy in proxies {
@@ -342,6 +342,15 @@ impl<'a> Run<'a> {
         Ok(rounds)
     }
 
+    /// How many milliseconds each request to each of `proxies` took, round by round.
+    async fn rounds_at_rate(&self, proxies: &[&Proxy], begins: impl Fn(usize)) -> Result<Vec<Vec<Vec<f64>>>> {
+        let mut rounds = Vec::new();
+        for _ in 0..self.args.rounds {
+            rounds.push(turns::round_at_rate(proxies, &AT_RATE, RATE, self.window(), &begins).await?);
+        }
+        Ok(rounds)
+    }
+
     /// Processor time and rate of one kind of work.
     async fn compare(&mut self, proxies: &[Proxy], work: &Work, held: Held) -> Result<()> {
         let sides: Vec<Side<'_>> = proxies.iter().map(Side::from).collect();
@@ -362,10 +371,7 @@ impl<'a> Run<'a> {
     /// Latency at a fixed rate, far below what any of them can do.
     async fn latency(&mut self, proxies: &[Proxy]) -> Result<()> {
         let work = AT_RATE;
-        let mut rounds = Vec::new();
-        for _ in 0..self.args.rounds {
-            rounds.push(turns::round_at_rate(proxies, &work, RATE, self.window()).await?);
-        }
+        let rounds = self.rounds_at_rate(&Vec::from_iter(proxies), |_| ()).await?;
         for (share, name) in [(0.5, "p50"), (0.99, "p99")] {
             let of = |millis: &Vec<f64>| quantile(millis, share);
             let rounds = rounds.iter().map(|round| round.iter().map(of).collect()).collect();
@@ -377,20 +383,15 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Latency of others beside clients that never get to the end of a head, of that without them.
-    async fn beside_slow_heads(&mut self, ours: &Proxy) -> Result<()> {
-        let tails = async || -> Result<Vec<f64>> {
-            let mut tails = Vec::new();
-            for _ in 0..self.args.rounds {
-                let millis = ours.callers(&AT_RATE).fixed_rate(RATE, self.window()).await?;
-                tails.push(quantile(&millis, 0.99));
-            }
-            Ok(tails)
-        };
-        let without = tails().await?;
-        let slow = slow::Slow::begin(ours.address).await?;
-        let beside = tails().await?;
+    /// Latency of others beside clients that never get to the end of a head, of that at a balancer without them. They send only
+    /// during the turns of their own: the two share their processors.
+    async fn beside_slow_heads(&mut self, dir: &Path, addresses: &[SocketAddr], alone: &Proxy) -> Result<()> {
+        let (beset, _) = Box::pin(Proxy::ours(dir, Setup::Beset, addresses)).await?;
+        let slow = slow::Slow::begin(beset.address).await?;
+        let rounds = self.rounds_at_rate(&[&beset, alone], |whose| slow.send(whose == 0)).await?;
         drop(slow);
+        let tails = |side: usize| Vec::from_iter(rounds.iter().map(|round| quantile(&round[side], 0.99)));
+        let (beside, without) = (tails(0), tails(1));
         let ratios = ratios(&beside, &without);
         let (usual, worst, alone) = (median(&beside), quantile(&beside, 1.0), median(&without));
         let shown =
@@ -399,7 +400,7 @@ impl<'a> Run<'a> {
         let line = Line::info(LATENCY, what, ratios, "x").held_to(Bound::AtMost { must: 2.0, goal: 1.25 });
         self.line(line.with(shown));
         self.progress("beside slow heads");
-        Ok(())
+        beset.shutdown().await
     }
 
     /// What resting connections weigh, all else included.

@@ -128,6 +128,8 @@ pub(super) struct Proxy {
 pub(super) enum Setup {
     /// As it comes: one pool, metrics, retries, outlier detection.
     Bare,
+    /// The same, for slow clients to come to.
+    Beset,
     /// With routes and an access log besides.
     Full,
     /// With a route to one service among many others.
@@ -137,7 +139,7 @@ pub(super) enum Setup {
 impl Setup {
     fn config(self, dir: &Path) -> Option<String> {
         match self {
-            Setup::Bare => None,
+            Setup::Bare | Setup::Beset => None,
             Setup::Full => {
                 let elsewhere: String = (0..20)
                     .map(|n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n"))

@@ -1,6 +1,13 @@
 //! Clients that never get to the end of a request's head (slowloris): they cost connections, and nobody else's time.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -24,6 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Goes on until dropped; a connection that is closed is opened again.
 #[derive(Debug)]
 pub(super) struct Slow {
+    sends: Arc<AtomicBool>,
     _stop: DropGuard,
 }
 
@@ -31,26 +39,33 @@ impl Slow {
     /// All of them have begun. They have a thread of their own: those who are measured must not queue behind them here.
     pub async fn begin(address: SocketAddr) -> Result<Slow> {
         let (stop, (tell, told)) = (CancellationToken::new(), oneshot::channel());
-        let slow = Slow { _stop: stop.clone().drop_guard() };
+        let sends = Arc::new(AtomicBool::new(true));
+        let slow = Slow { sends: sends.clone(), _stop: stop.clone().drop_guard() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
-            drop(tell.send(runtime.block_on(spawn_all(address))));
+            drop(tell.send(runtime.block_on(spawn_all(address, sends))));
             runtime.block_on(stop.cancelled());
         });
         told.await?.context("slow heads")?;
         Ok(slow)
     }
+
+    /// Whether they go on with their heads. They stay connected either way.
+    pub fn send(&self, sends: bool) {
+        self.sends.store(sends, Ordering::Relaxed);
+    }
 }
 
-async fn spawn_all(address: SocketAddr) -> Result<()> {
+async fn spawn_all(address: SocketAddr, sends: Arc<AtomicBool>) -> Result<()> {
     let opened = stream::iter(0..CONNECTIONS).map(|_| begun(address));
     let streams: Vec<_> = opened.buffer_unordered(AT_ONCE).try_collect().await?;
     for (nth, stream) in streams.into_iter().enumerate() {
+        let sends = sends.clone();
         tokio::spawn(async move {
             tokio::time::sleep(EVERY.mul_f64(nth as f64 / CONNECTIONS as f64)).await;
-            trickle(stream).await;
+            trickle(stream, &sends).await;
             while let Ok(again) = begun(address).await {
-                trickle(again).await;
+                trickle(again, &sends).await;
             }
         });
     }
@@ -64,8 +79,8 @@ async fn begun(address: SocketAddr) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Goes on with it, byte by byte, until the other side has had enough.
-async fn trickle(mut stream: TcpStream) {
+/// Goes on with it, byte by byte while it `sends`, until the other side has had enough.
+async fn trickle(mut stream: TcpStream, sends: &AtomicBool) {
     let mut answer = [0; 256];
     loop {
         tokio::select! {
@@ -74,7 +89,7 @@ async fn trickle(mut stream: TcpStream) {
                 Ok(0) | Err(_) => return,
             },
             () = tokio::time::sleep(EVERY) => {
-                if stream.write_all(b"x").await.is_err() {
+                if sends.load(Ordering::Relaxed) && stream.write_all(b"x").await.is_err() {
                     return;
                 }
             }

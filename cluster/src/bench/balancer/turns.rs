@@ -91,15 +91,18 @@ pub(super) async fn round(sides: &[Side<'_>], work: &Work, window: Duration) -> 
 }
 
 /// A `window` of `work` at `rate` requests a second for each of `proxies`: how many milliseconds each request took.
+/// `begins` is told whose turn does.
 pub(super) async fn round_at_rate(
-    proxies: &[Proxy],
+    proxies: &[&Proxy],
     work: &Work,
     rate: u32,
     window: Duration,
+    begins: impl Fn(usize),
 ) -> Result<Vec<Vec<f64>>> {
     let mut callers: Vec<Callers> = proxies.iter().map(|proxy| proxy.callers(work)).collect();
     let mut millis = vec![Vec::new(); proxies.len()];
     for (nth, turn) in order(proxies.len(), window) {
+        begins(nth);
         millis[nth].extend(callers[nth].fixed_rate(rate, turn).await?);
     }
     Ok(millis)
