@@ -335,8 +335,10 @@ routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
         lb.metric("balancer_retries_unaffordable_total").await > 0.0
     })
     .await;
+    let before = breaker.requests();
     for _ in 0..40 {
         assert_eq!(connection.get("/").await.unwrap().status, 200);
     }
+    assert_eq!(breaker.requests() - before, 20, "it has every other turn, and no more");
     assert_eq!(lb.metric("balancer_ejections_total").await, 0.0, "that is switched off");
 }

@@ -33,7 +33,9 @@ impl Course {
             _ => self.meter.began(),
         };
         for _ in 0..PICKS_MAX {
-            let (turn, draw) = (pool.take_turn(), fastrand::u64(..));
+            let draw = fastrand::u64(..);
+            // If a further attempt took a turn, the next request's would be that of the one that has just failed.
+            let turn = if self.tried.is_empty() { pool.take_turn() } else { draw as usize };
             let ask = Ask { turn, draw, now, key: self.belonging.key(), tried: &self.tried };
             let entry = picker::pick(picking, pool, &ask)?;
             // Another worker may have taken the last slot in between.
@@ -51,7 +53,7 @@ impl Course {
         let route = here.table.routes.get(self.route);
         self.selectors(route, &latest.table).find_map(|selector| {
             let pool = here.table.pool(selector, &latest.table);
-            let entry = picker::spare(&route.picking, pool, pool.take_turn(), &self.tried)?;
+            let entry = picker::spare(&route.picking, pool, fastrand::usize(..), &self.tried)?;
             let in_flight = entry.endpoint.begin_within(route.picking.requests_max)?;
             self.belonging.settle(route, pool, entry);
             Some(in_flight)
