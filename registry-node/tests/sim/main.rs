@@ -33,7 +33,12 @@ use std::{
 };
 
 use run::{How, Plant, Report, run};
+use tikv_jemallocator::Jemalloc;
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
+
+/// As a node has it.
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// What `cargo test` runs.
 const SEEDS: u64 = 2_000;
