@@ -1,10 +1,8 @@
 //! The balancer as a program of its own.
 
-use tikv_jemallocator::Jemalloc;
-
-/// As in `cluster`, where the balancer is measured.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
     balancer::main(clap::Parser::parse())

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
-use daemon::Lines;
+use flux_runtime::Lines;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -68,7 +68,7 @@ pub fn main(args: Args) -> ExitCode {
             return ExitCode::from(EXIT_CONFIG);
         }
     };
-    let planted = match sabotage::from_environment() {
+    let planted = match failpoints::from_environment() {
         Ok(planted) => planted,
         Err(error) => {
             eprintln!("error: {error}");
@@ -80,7 +80,7 @@ pub fn main(args: Args) -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_max_level(tracing::Level::INFO)
         .try_init();
-    daemon::log_panics();
+    flux_runtime::log_panics();
     if let Some(bug) = planted {
         error!(%bug, "A BUG IS PLANTED IN THIS PROCESS: it is for tests alone, and will fail requests");
     }
@@ -267,7 +267,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
 /// need a connection to an endpoint as well. That is enough for HTTP/1. A client of HTTP/2 may have 128 requests under way, each
 /// with a connection of its own; where many do, files run out before this bound, and requests fail until some are closed.
 fn within_descriptors(limits: Limits) -> Limits {
-    let files = daemon::raise_open_files();
+    let files = flux_runtime::raise_open_files();
     let connections = (files.saturating_sub(FILES_RESERVED) / 2).max(1);
     if connections < limits.connections_max {
         warn!(files, connections, "the limit of open files bounds the connections of clients");

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
-use daemon::Lines;
+use flux_runtime::Lines;
 use tokio::{
     net::TcpListener,
     runtime,
@@ -51,7 +51,7 @@ pub fn main(args: Args) -> ExitCode {
         Some(Command::Recover(recover)) => return offline::recover(recover),
         None => {}
     }
-    let planted = match sabotage::from_environment() {
+    let planted = match failpoints::from_environment() {
         Ok(planted) => planted,
         Err(error) => {
             eprintln!("registry-node: {error}");
@@ -67,7 +67,7 @@ pub fn main(args: Args) -> ExitCode {
         }
     };
     log_to_stderr();
-    daemon::log_panics();
+    flux_runtime::log_panics();
     if let Some(bug) = planted {
         error!(%bug, "A BUG IS PLANTED IN THIS PROCESS: it is for tests alone, and will lose or invent data");
     }
@@ -185,7 +185,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
 /// Raises the process's limit of open files as far as it may, and keeps the clients' share of it below what the
 /// store and the peers need.
 fn within_descriptors(limits: Limits) -> Limits {
-    let files = daemon::raise_open_files();
+    let files = flux_runtime::raise_open_files();
     // Two client ports, each with those that are told that they are too many.
     let each = (files.saturating_sub(FILES_RESERVED) / 2).saturating_sub(api::TOLD_AT_ONCE);
     if each < limits.connections_max {

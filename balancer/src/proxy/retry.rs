@@ -8,8 +8,8 @@
 
 use std::time::{Duration, Instant};
 
+use failpoints::Bug;
 use http::Method;
-use sabotage::Bug;
 
 use crate::access::reason::Reason;
 use crate::route::Retry;
@@ -87,7 +87,7 @@ pub struct Plan {
 impl Plan {
     /// For a request with `method`; `sticky` if it has a session at its endpoint. No more than `allowed` is done.
     pub fn new(method: &Method, sticky: bool, allowed: Retry) -> Plan {
-        let idempotent = is_idempotent(method) || sabotage::is(Bug::PostRetried);
+        let idempotent = is_idempotent(method) || failpoints::is(Bug::PostRetried);
         Plan { allowed, idempotent, sticky, attempts: 0, replayed: false }
     }
 

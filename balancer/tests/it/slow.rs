@@ -44,7 +44,7 @@ fn is_ended(stream: &TcpStream) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_slow_clients_are_ended_and_cost_the_others_nothing() {
-    let most = daemon::raise_open_files() / FILES_EACH;
+    let most = flux_runtime::raise_open_files() / FILES_EACH;
     let limit = LIMIT.as_secs();
     let (_registry, _backends, lb) =
         system_with(2, &format!("headerTimeout: {limit}s\nbodyIdleTimeout: {limit}s\n")).await;

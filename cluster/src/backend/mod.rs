@@ -23,8 +23,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use daemon::Lines;
 use flux::{Client, Instance, Registration, ShutdownOptions, Status};
+use flux_runtime::Lines;
 use tokio::{
     net::{TcpListener, lookup_host},
     signal::unix::{Signal, SignalKind, signal},
@@ -80,7 +80,7 @@ pub struct Args {
 pub fn main(args: Args) -> ExitCode {
     let stderr = Mutex::new(Lines::new(io::stderr()));
     tracing_subscriber::fmt().with_writer(stderr).with_ansi(false).with_target(false).init();
-    daemon::log_panics();
+    flux_runtime::log_panics();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.context("cannot build a runtime").and_then(|runtime| runtime.block_on(run(args))) {
         Ok(()) => ExitCode::SUCCESS,

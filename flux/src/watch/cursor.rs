@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use failpoints::Bug;
 use proto::registry::v1 as wire;
-use sabotage::Bug;
 use wire::watch_response::Kind;
 
 use crate::calls::Known;
@@ -44,7 +44,7 @@ impl Cursor {
     /// was left of an unfinished snapshot is dropped.
     pub(crate) fn open(&mut self, service: &str, watcher: &str, known: Known) -> wire::WatchOpen {
         self.snapshot = None;
-        if sabotage::is(Bug::RevisionAdvances) && known.cluster_id == self.cluster_id {
+        if failpoints::is(Bug::RevisionAdvances) && known.cluster_id == self.cluster_id {
             self.revision = self.revision.max(known.revision);
         }
         let (cluster_id, min_revision) = match self.cluster_id.is_empty() {
@@ -81,7 +81,7 @@ impl Cursor {
             return Verdict::Leave("the snapshot names no cluster");
         }
         let older = header.cluster_id == self.cluster_id && header.revision < self.revision;
-        if older && !sabotage::is(Bug::OlderSnapshotAccepted) {
+        if older && !failpoints::is(Bug::OlderSnapshotAccepted) {
             return Verdict::Leave("the node is behind what is held");
         }
         if reset.first {

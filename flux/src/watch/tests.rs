@@ -314,11 +314,11 @@ fn planted_bugs_of_the_position_are_found() {
     let look_for = |bug| {
         let config = Config { cases: 50, failure_persistence: None, ..Config::default() };
         let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
-        sabotage::here(bug, || {
+        failpoints::here(bug, || {
             runner.run(&(changes(), streams()), |(changes, streams)| wander(changes, streams))
         })
     };
-    for bug in [sabotage::Bug::RevisionAdvances, sabotage::Bug::OlderSnapshotAccepted] {
+    for bug in [failpoints::Bug::RevisionAdvances, failpoints::Bug::OlderSnapshotAccepted] {
         let Err(TestError::Fail(why, _)) = look_for(Some(bug)) else {
             panic!("50 watches did not find {bug}")
         };

@@ -22,9 +22,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use failpoints::Bug;
 use hash::SpecHash;
 use retired::Retired;
-use sabotage::Bug;
 use sessions::{Done, Sessions};
 
 pub use codec::{FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome, encode_proposal};
@@ -75,7 +75,7 @@ impl Catalog {
             Command::Register { spec, .. } => Some(SpecHash::of(spec)),
             _ => None,
         };
-        let numbered = origin.as_ref().filter(|_| !sabotage::is(Bug::NoDedupe));
+        let numbered = origin.as_ref().filter(|_| !failpoints::is(Bug::NoDedupe));
         let ticket = numbered.map(|origin| (origin, hash::command_digest(command, spec)));
         if let Some(outcome) = ticket.and_then(|(origin, digest)| self.sessions.recall(origin, digest)) {
             return Applied { revision: self.revision, outcome, events: Vec::new() };
@@ -84,7 +84,7 @@ impl Catalog {
         if let Some((origin, digest)) = ticket {
             self.sessions.remember(origin, self.revision, Done::new(digest, outcome.clone(), spec));
         }
-        let events = if sabotage::is(Bug::HashOrder) { sabotage::in_hash_order(events) } else { events };
+        let events = if failpoints::is(Bug::HashOrder) { failpoints::in_hash_order(events) } else { events };
         Applied { revision: self.revision, outcome, events }
     }
 
@@ -180,7 +180,7 @@ impl Catalog {
             Command::Register { spec, expected } => self.register(spec, hash, *expected, cause),
             Command::Deregister { id, reg_rev } => self.deregister(id, *reg_rev, cause),
             Command::SetStatus { id, status, reg_rev } => self.set_status(id, *status, *reg_rev, cause),
-            Command::Expire { term, .. } if *term != entry_term && !sabotage::is(Bug::ExpireUnchecked) => {
+            Command::Expire { term, .. } if *term != entry_term && !failpoints::is(Bug::ExpireUnchecked) => {
                 refused(Refusal::StaleTerm)
             }
             Command::Expire { victims, .. } => self.expire(victims, cause),
@@ -259,7 +259,7 @@ impl Catalog {
     fn expire(&mut self, victims: &[(InstanceId, u64)], cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
         let mut gone = Vec::new();
         for (id, reg_rev) in victims {
-            let named = Some(*reg_rev).filter(|_| !sabotage::is(Bug::ExpireUnchecked));
+            let named = Some(*reg_rev).filter(|_| !failpoints::is(Bug::ExpireUnchecked));
             if self.incarnation(id, named).is_ok() {
                 gone.extend(self.take(id));
             }

@@ -9,11 +9,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use failpoints::Bug;
 use openraft::{
     OptionalSend,
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
-use sabotage::Bug;
 
 use super::{
     codec,
@@ -174,7 +174,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// The vote is on disk before anyone is told of it.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        if !sabotage::is(Bug::VoteNotPersisted) {
+        if !failpoints::is(Bug::VoteNotPersisted) {
             self.store.put(Slot::Vote, codec::encode_vote(vote)).await?;
         }
         self.shared().vote = Some(*vote);

@@ -42,8 +42,8 @@ use std::{
     time::Duration,
 };
 
+use failpoints::Bug;
 use openraft::{Config, Raft, RaftMetrics, ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver};
-use sabotage::Bug;
 use tokio::{
     sync::{
         mpsc::{self, error::TrySendError},
@@ -234,7 +234,7 @@ impl Consensus {
         let place = bootstrap::find_place(config, &recovered, server, &dial).await?;
         let log = LogStore::open(store.clone(), &recovered).await.map_err(damaged)?;
         let mut machine = Machine::open(hub.clone(), store.clone(), recovered.snapshot).map_err(damaged)?;
-        if sabotage::is(Bug::AppliedIndexApart) {
+        if failpoints::is(Bug::AppliedIndexApart) {
             machine.take_for_applied(log.committed());
         }
         let (applied, marks, no_room) = (machine.applied(), machine.marks(), machine.no_room());

@@ -15,8 +15,8 @@ use std::{
     time::Duration,
 };
 
+use failpoints::Bug;
 use openraft::ReadPolicy;
-use sabotage::Bug;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -141,7 +141,7 @@ impl Consensus {
     /// One round of this leader's quorum.
     async fn ask_quorum(&self) -> Result<u64, Error> {
         self.0.reads.rounds[0].fetch_add(1, Ordering::Relaxed);
-        if sabotage::is(Bug::ReadWithoutQuorum) {
+        if failpoints::is(Bug::ReadWithoutQuorum) {
             return (*self.0.applied.borrow()).map(|id| id.index).ok_or(Error::NoLeader);
         }
         let asked = async {
@@ -221,7 +221,7 @@ impl Questions {
                 continue;
             }
             let mut point = round().await;
-            if sabotage::is(Bug::ReadPointReused) {
+            if failpoints::is(Bug::ReadPointReused) {
                 point = point.or_else(|error| last.ok_or(error));
                 last = point.as_ref().ok().copied();
             }

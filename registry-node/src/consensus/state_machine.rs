@@ -3,12 +3,12 @@
 use std::{collections::BTreeSet, error::Error, io, sync::Arc};
 
 use bytes::Bytes;
+use failpoints::Bug;
 use futures_util::{Stream, TryStreamExt};
 use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
-use sabotage::Bug;
 use tracing::{info, warn};
 
 use super::{
@@ -128,7 +128,7 @@ impl RaftStateMachine<Types> for Machine {
             let effects = match entry.payload {
                 EntryPayload::Blank => self.hub.apply(id.leader_id.term, id.index, []),
                 EntryPayload::Normal(_)
-                    if sabotage::is(Bug::AppliedIndexApart) && id.index < self.skipped =>
+                    if failpoints::is(Bug::AppliedIndexApart) && id.index < self.skipped =>
                 {
                     Vec::new()
                 }

@@ -15,7 +15,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use sabotage::Bug;
+use failpoints::Bug;
 
 use crate::catalog::InstanceId;
 
@@ -157,7 +157,7 @@ impl Lessor {
     ) {
         self.clear();
         self.leases.extend(instances.into_iter().map(|(id, reg_rev, ttl)| {
-            let late = if sabotage::is(Bug::NoGrace) { Duration::ZERO } else { ttl + ttl / 3 + grace };
+            let late = if failpoints::is(Bug::NoGrace) { Duration::ZERO } else { ttl + ttl / 3 + grace };
             let deadline = now + late;
             (id, Lease { reg_rev, ttl, deadline, place: Place::Filed(deadline) })
         }));

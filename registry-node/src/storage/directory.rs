@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use sabotage::Bug;
+use failpoints::Bug;
 
 use super::{
     database::Database,
@@ -117,7 +117,7 @@ impl Medium for Directory {
     }
 
     fn sync_sidecar(&mut self) -> io::Result<()> {
-        if sabotage::is(Bug::SkipFdatasync) {
+        if failpoints::is(Bug::SkipFdatasync) {
             return Ok(());
         }
         tried(self.sidecar()?.sync_data())

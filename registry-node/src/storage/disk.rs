@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use sabotage::Bug;
+use failpoints::Bug;
 
 /// The trees of a store. Their numbers lie on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -169,7 +169,7 @@ impl Barrier {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        if sabotage::is(Bug::SkipFdatasync) {
+        if failpoints::is(Bug::SkipFdatasync) {
             return Ok(());
         }
         self.db.sync_data()?;

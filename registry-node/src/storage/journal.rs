@@ -30,7 +30,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use sabotage::Bug;
+use failpoints::Bug;
 
 use super::{
     disk::{Disk, Pair, Tree, tried},
@@ -242,7 +242,7 @@ impl Disk for Journal {
             self.batch.resize((self.length - self.end) as usize, 0);
         }
         tried(file.write_all_at(&self.batch, self.end))?;
-        if !sabotage::is(Bug::SkipFdatasync) {
+        if !failpoints::is(Bug::SkipFdatasync) {
             tried(file.sync_data())?;
         }
         self.end = end;

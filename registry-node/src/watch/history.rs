@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sabotage::Bug;
+use failpoints::Bug;
 
 use crate::catalog::{Event, EventKind, InstanceId, Record};
 
@@ -111,7 +111,7 @@ impl History {
 
     /// What follows `after_revision`. Nothing, if that is in the future.
     pub fn since(&self, after_revision: u64) -> Slice<'_> {
-        let early = u64::from(sabotage::is(Bug::CompactionOffByOne));
+        let early = u64::from(failpoints::is(Bug::CompactionOffByOne));
         if after_revision.saturating_add(early) < self.compact_revision {
             return Slice::Compacted { compact_revision: self.compact_revision };
         }

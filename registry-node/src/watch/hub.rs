@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use sabotage::Bug;
+use failpoints::Bug;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
@@ -169,7 +169,7 @@ impl Hub {
         let bells: Vec<_> = {
             let mut state = self.write();
             (state.catalog, state.index) = (Arc::new(catalog), index);
-            if sabotage::is(Bug::SilentInstall) {
+            if failpoints::is(Bug::SilentInstall) {
                 drop(state);
                 return self.publish(revision);
             }
@@ -296,7 +296,7 @@ impl Hub {
     /// A watcher that resumes after a revision, or starts with a reset. None if there are too many.
     pub fn watcher(&self, service: Option<ServiceName>, resume: Option<u64>) -> Option<Watcher> {
         let (follows, bell) = Following::begin(self, service)?;
-        let resume = resume.map(|after| after.saturating_sub(u64::from(sabotage::is(Bug::ResumeAtR))));
+        let resume = resume.map(|after| after.saturating_sub(u64::from(failpoints::is(Bug::ResumeAtR))));
         let progress_at = Instant::now() + PROGRESS_EVERY;
         Some(Watcher { follows, bell, cursor: resume, progress_at })
     }
@@ -489,7 +489,7 @@ impl Watcher {
             (state.catalog.revision(), found)
         };
         if let Some((batches, _)) = &mut found
-            && sabotage::is(Bug::SlowWatcherDrops)
+            && failpoints::is(Bug::SlowWatcherDrops)
         {
             batches.drain(..batches.len().saturating_sub(16));
         }

@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     if options.verbose {
         log_to_stderr();
     }
-    let named = match sabotage::from_environment() {
+    let named = match failpoints::from_environment() {
         Ok(named) => named,
         Err(error) => {
             eprintln!("{error}");
@@ -113,12 +113,12 @@ fn main() -> ExitCode {
 }
 
 #[cfg(debug_assertions)]
-fn all_planted(named: Option<sabotage::Bug>) -> ExitCode {
+fn all_planted(named: Option<failpoints::Bug>) -> ExitCode {
     planted::run_all(named)
 }
 
 #[cfg(not(debug_assertions))]
-fn all_planted(_: Option<sabotage::Bug>) -> ExitCode {
+fn all_planted(_: Option<failpoints::Bug>) -> ExitCode {
     eprintln!("a release has no bugs to plant: build with debug assertions, as `cargo planted` does");
     ExitCode::from(64)
 }

@@ -10,7 +10,7 @@ use std::{
     time::Instant,
 };
 
-use sabotage::{Bug, here};
+use failpoints::{Bug, here};
 
 use crate::{guarded, run::How};
 
@@ -40,7 +40,9 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
     let bugs = Bug::ALL.iter().filter(|bug| named.is_none_or(|named| named == **bug));
     let bugs: Vec<(Bug, u64)> = bugs.filter_map(|bug| Some((*bug, effort(*bug)?))).collect();
     if bugs.is_empty() {
-        eprintln!("that bug lies outside of what is simulated: proto/sabotage/README.md says what finds it");
+        eprintln!(
+            "that bug lies outside of what is simulated: jepsen-tests/failpoints/README.md says what finds it"
+        );
         return ExitCode::from(64);
     }
     let (began, next, missed) = (Instant::now(), AtomicUsize::new(0), AtomicUsize::new(0));

@@ -120,7 +120,7 @@ fn planted_repetitions_are_found() {
         let config = Config { cases: 50, failure_persistence: None, ..Config::default() };
         let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
         let requests = (prop::collection::vec(fault(), 10), any::<bool>());
-        sabotage::here(bug, || runner.run(&requests, |(faults, sticky)| post(faults, sticky)))
+        failpoints::here(bug, || runner.run(&requests, |(faults, sticky)| post(faults, sticky)))
     };
     let Err(TestError::Fail(why, _)) = look_for(Some(Bug::PostRetried)) else {
         panic!("50 requests did not find it")

@@ -3,14 +3,14 @@
 use std::io::{Read, pipe};
 use std::sync::Mutex;
 
-use daemon::Lines;
+use flux_runtime::Lines;
 
 /// Whoever looks for panics in logs looks for the first two words.
 #[test]
 fn a_panic_is_told_in_the_log() {
     let (mut reader, writer) = pipe().unwrap();
     tracing_subscriber::fmt().with_writer(Mutex::new(Lines::new(writer))).with_ansi(false).init();
-    daemon::log_panics();
+    flux_runtime::log_panics();
     let ended = std::thread::spawn(|| panic!("a reason,\nand more")).join();
     assert!(ended.is_err());
     let mut bytes = vec![0; 4096];
