@@ -1,27 +1,14 @@
-//! A registry node: service records replicated with Raft, leases, watches, gRPC and REST.
+//! The registry server: command line, startup, the gRPC and REST API, and the offline commands.
 //!
-//! One registration runs down through the rooms: `api` (wire) → `registry` (use case) → `consensus` (replicate)
-//! → `storage` (durable), and comes back through `catalog` (apply) to `watch` and `lease`. `offline` looks at what a stopped
-//! node has left.
+//! A registration passes from `api` to [`registry_core`], which replicates it with Raft, makes it durable in
+//! [`registry_storage`] and applies it to the [`registry_catalog`]. `offline` works on the data directory of a stopped node.
 
-pub mod api;
-mod begun;
-pub mod catalog;
-pub mod config;
-pub mod consensus;
-pub mod envelope;
-pub mod latest;
-pub mod lease;
-pub mod metrics;
-pub mod offline;
-pub mod registry;
+mod api;
+mod cli;
+mod offline;
 mod run;
-#[doc(hidden)]
-pub mod scope;
-pub mod storage;
 #[cfg(test)]
 mod tidy;
-pub mod watch;
 
-pub use config::Args;
+pub use cli::Args;
 pub use run::main;

@@ -9,6 +9,15 @@ use std::{
 
 use anyhow::Context;
 use flux_runtime::Lines;
+use registry_core::{
+    config::{Config, Limits},
+    consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, sound},
+    lease::Keeper,
+    metrics::Metrics,
+    registry::Registry,
+    watch::Hub,
+};
+use registry_storage::{self as storage, Recovered, Space, Store};
 use tokio::{
     net::TcpListener,
     runtime,
@@ -20,14 +29,8 @@ use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::Sub
 
 use crate::{
     api,
-    config::{Args, Command, Config, Limits},
-    consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, sound},
-    lease::Keeper,
-    metrics::Metrics,
+    cli::{Args, Command},
     offline,
-    registry::Registry,
-    storage::{self, Recovered, Space, Store},
-    watch::Hub,
 };
 
 /// Exit codes, as `sysexits.h` has them, so that a supervisor can tell "start me again" from "look at me".

@@ -1,23 +1,24 @@
-//! Which folder may name which library: the map in README.md, held by a test.
+//! Checks the dependency rules of the registry packages that the compiler cannot enforce.
 
 use std::{fs, path::Path};
 
 /// A library's crate name, and the only places that may name it.
 const HOMES: [(&str, &[&str]); 6] = [
-    ("openraft", &["consensus/"]),
+    ("openraft", &["core/src/consensus"]),
     ("sled", &["storage/"]),
-    ("axum", &["api/"]),
-    ("tonic", &["api/", "consensus/"]),
-    ("bincode", &["envelope.rs"]),
-    ("prometheus", &["metrics.rs", "api/"]),
+    ("axum", &["src/api"]),
+    ("tonic", &["src/api", "core/src/consensus"]),
+    ("bincode", &["envelope/"]),
+    ("prometheus", &["core/src/metrics.rs", "src/api"]),
 ];
+
+/// The source directories of the server and of the packages that it is built from.
+const SOURCES: [&str; 5] = ["src", "catalog/src", "core/src", "envelope/src", "storage/src"];
 
 #[test]
 fn every_library_stays_in_its_folder() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut strays = Vec::new();
-    visit(&root, &mut |path, text| {
-        let name = path.strip_prefix(&root).expect("below it").to_string_lossy().into_owned();
+    visit_sources(|name, text| {
         for (library, homes) in HOMES {
             let at_home = homes.iter().any(|home| name.starts_with(home));
             if !at_home && text.lines().any(|line| names(line, library)) {
@@ -28,55 +29,40 @@ fn every_library_stays_in_its_folder() {
     assert!(strays.is_empty(), "{strays:#?}");
 }
 
-/// The pure cores: no clock, no task, no socket, no wire.
+/// `registry-catalog` uses no clock, task, random number or wire type.
 #[test]
 fn the_cores_are_pure() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let impure = ["tokio", "Instant::now()", "SystemTime", "fastrand", "proto", "HashMap", "HashSet"];
-    // Only what is replicated must not depend on the order of a hash map.
-    for (core, impure) in
-        [("catalog", &impure[..]), ("lease/lessor", &impure[..5]), ("watch/history", &impure[..])]
-    {
-        let mut strays = Vec::new();
-        let mut look = |path: &Path, text: &str| {
-            let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-            strays.extend(
-                lines
-                    .filter(|line| impure.iter().any(|word| names(line, word)))
-                    .map(|line| format!("{path:?}: {line}")),
-            );
-        };
-        match root.join(core) {
-            folder if core == "catalog" => visit(&folder, &mut look),
-            file => {
-                let file = file.with_extension("rs");
-                look(&file, &fs::read_to_string(&file).expect("readable"));
-            }
-        }
-        assert!(strays.is_empty(), "{strays:#?}");
-    }
+    let mut strays = Vec::new();
+    visit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("catalog/src"), &mut |path, text| {
+        // The lessor is not replicated, so it may depend on the order of a hash map.
+        let impure = if path.ends_with("lessor.rs") { &impure[..5] } else { &impure[..] };
+        let lines = text.lines().filter(|line| impure.iter().any(|word| names(line, word)));
+        strays.extend(lines.map(|line| format!("{path:?}: {line}")));
+    });
+    assert!(strays.is_empty(), "{strays:#?}");
 }
 
 /// The wall clock may jump: it stamps what people read, and nothing else asks it. The kernel stamps files with it;
 /// there only a difference counts.
 #[test]
 fn the_wall_clock_is_for_people() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let clocks = ["SystemTime", "UNIX_EPOCH", "chrono", "CLOCK_REALTIME", "wall_ms"];
     let mut readers = Vec::new();
-    visit(&root, &mut |path, text| {
+    visit_sources(|name, text| {
         let readings = text.lines().filter(|line| !line.trim_start().starts_with("use "));
         let readings = readings.filter(|line| clocks.iter().any(|clock| line.contains(clock)));
-        let name = path.strip_prefix(&root).expect("below it").to_string_lossy().into_owned();
         readers.extend(readings.map(|line| format!("{name}: {}", line.trim())));
     });
     let allowed = [
         // Provenance: who, why, and when.
-        "consensus/mod.rs: let at_ms = crate::scope::wall_ms();",
+        "core/src/consensus.rs: let at_ms = crate::scope::wall_ms();",
         // When a backup was taken.
-        "api/convert.rs: taken_at_ms: SystemTime::UNIX_EPOCH.elapsed()",
+        "src/api/convert.rs: taken_at_ms: SystemTime::UNIX_EPOCH.elapsed()",
     ];
-    let own = |reader: &String| ["storage/disk.rs:", "scope.rs:"].iter().any(|file| reader.starts_with(file));
+    let own = |reader: &String| {
+        ["storage/src/disk.rs:", "core/src/scope.rs:"].iter().any(|file| reader.starts_with(file))
+    };
     readers.retain(|reader| !own(reader) && !allowed.iter().any(|allowed| reader.starts_with(allowed)));
     assert!(readers.is_empty(), "{readers:#?}");
 }
@@ -113,6 +99,16 @@ fn names(line: &str, word: &str) -> bool {
                 || word.ends_with(')')
                 || (word.starts_with(char::is_uppercase) && !after.starts_with(char::is_alphanumeric)))
     })
+}
+
+/// Calls `look` with the relative path and the text of each file in [`SOURCES`].
+fn visit_sources(mut look: impl FnMut(&str, &str)) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for source in SOURCES {
+        visit(&root.join(source), &mut |path, text| {
+            look(&path.strip_prefix(root).expect("the path is below the root").to_string_lossy(), text);
+        });
+    }
 }
 
 fn visit(folder: &Path, look: &mut impl FnMut(&Path, &str)) {

@@ -1,28 +1,30 @@
 //! Between the domain and the wire: messages both ways, and the one table of errors.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
-use proto::backup::Encoder;
-use proto::registry::v1 as pb;
-use tonic::Code;
-use tonic_types::{ErrorDetails, StatusExt};
-
-use crate::catalog::{
+use proto::{backup::Encoder, registry::v1 as pb};
+use registry_catalog::{
     Event, EventKind, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Spec, Status,
     WEIGHT_DEFAULT,
 };
-use crate::config::Limits;
-use crate::lease::Beat;
-use crate::registry::{
-    Address, Answer, Backup, Caller, Consistency, Error, Header, Member, NodeStatus, Past, RestoreMode,
-    Restored, Role, ServiceSummary,
+use registry_core::{
+    config::Limits,
+    lease::Beat,
+    registry::{
+        Address, Answer, Backup, Caller, Consistency, Error, Header, Member, NodeStatus, Past, RestoreMode,
+        Restored, Role, ServiceSummary,
+    },
+    watch::Update,
 };
-use crate::watch::Update;
+use tonic::Code;
+use tonic_types::{ErrorDetails, StatusExt};
 
 /// Changes of one history: a screen or two, and at most what stays below a message's limit as a rule.
 const HISTORY_DEFAULT: usize = 100;
@@ -113,7 +115,7 @@ pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Err
         metadata: instance.metadata.into_iter().collect(),
         status,
     };
-    spec.validate(limits)?;
+    spec.validate(&limits.spec())?;
     Ok(spec)
 }
 

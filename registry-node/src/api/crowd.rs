@@ -4,28 +4,32 @@
 //! Telling is bounded itself. Of the connections that are too many so many are told at a time, each within
 //! [`TOLD_WITHIN`], and the rest are closed; the log has a line every [`LOG_EVERY`]; all are counted.
 
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
 
-use axum::Router;
-use axum::body::{Body, HttpBody};
-use axum::extract::Request;
-use axum::http::{HeaderValue, Version, header};
-use axum::response::{IntoResponse, Response};
+use axum::{
+    Router,
+    body::{Body, HttpBody},
+    extract::Request,
+    http::{HeaderValue, Version, header},
+    response::{IntoResponse, Response},
+};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use registry_core::{metrics::Metrics, registry::Error};
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tower::ServiceExt as _;
 use tracing::warn;
 
-use super::reply::Problem;
-use super::request::{Connection, discard};
-use super::{convert, health, observe};
-use crate::metrics::Metrics;
-use crate::registry::Error;
+use super::{
+    convert, health, observe,
+    reply::Problem,
+    request::{Connection, discard},
+};
 
 /// Connections of one port that are told at the same time that they are too many: each costs a descriptor.
 pub const TOLD_AT_ONCE: usize = 64;

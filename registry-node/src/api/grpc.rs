@@ -2,20 +2,25 @@
 
 use std::pin::Pin;
 
-use axum::Router;
-use axum::extract;
-use axum::routing::post;
+use axum::{Router, extract, routing::post};
 use futures_util::{Stream, StreamExt, stream};
-use proto::registry::v1 as pb;
-use proto::registry::v1::admin_server::{Admin, AdminServer};
-use proto::registry::v1::registry_server::{Registry, RegistryServer};
+use proto::registry::{
+    v1 as pb,
+    v1::{
+        admin_server::{Admin, AdminServer},
+        registry_server::{Registry, RegistryServer},
+    },
+};
+use registry_catalog::InstanceId;
+use registry_core::registry::{Error, Member};
 use tonic::{Request, Response, Status, Streaming};
 use tower::util::MapRequest;
 
-use super::request::{Connection, default_by, within};
-use super::{Api, convert, legacy, pipeline, rest, watch};
-use crate::catalog::InstanceId;
-use crate::registry::{Error, Member};
+use super::{
+    Api, convert, legacy, pipeline,
+    request::{Connection, default_by, within},
+    rest, watch,
+};
 
 type Reply<T> = Result<Response<T>, Status>;
 

@@ -1,14 +1,15 @@
 //! Probes and scrapes: is the process alive, does it serve, what does it count.
 
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Json, Router};
+use axum::{
+    Json, Router,
+    extract::State,
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+    routing::get,
+};
 use serde_json::json;
 
-use super::request::Params;
-use super::{Api, scrape, stall};
+use super::{Api, request::Params, scrape, stall};
 
 /// What probes and scrapers ask, the original's `/actuator` included. There is nothing to shut down over HTTP.
 pub fn routes() -> Router<Api> {

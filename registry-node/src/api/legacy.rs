@@ -6,22 +6,30 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response as HttpResponse};
-use axum::routing::{delete, get, post};
-use axum::{Json, Router};
-use proto::legacy as pb;
-use proto::legacy::service_registry_server::{ServiceRegistry, ServiceRegistryServer};
+use axum::{
+    Json, Router,
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response as HttpResponse},
+    routing::{delete, get, post},
+};
+use proto::{
+    legacy as pb,
+    legacy::service_registry_server::{ServiceRegistry, ServiceRegistryServer},
+};
+use registry_catalog::{InstanceId, Record, ServiceName, Spec, Status};
+use registry_core::{
+    config::Limits,
+    registry::{Answer, Caller, Consistency, Error},
+};
 use serde::{Deserialize, Serialize};
 use tonic::{Request, Response, Status as GrpcStatus};
 
-use super::reply::Problem;
-use super::request::{Connection, Message, Segment, Via, default_by};
-use super::{Api, convert};
-use crate::catalog::{InstanceId, Record, ServiceName, Spec, Status};
-use crate::config::Limits;
-use crate::registry::{Answer, Caller, Consistency, Error};
+use super::{
+    Api, convert,
+    reply::Problem,
+    request::{Connection, Message, Segment, Via, default_by},
+};
 
 /// Everything under `/api/v1/services`.
 pub fn routes() -> Router<Api> {
@@ -199,7 +207,7 @@ fn spec(registration: Registration, limits: &Limits) -> Result<Spec, Error> {
         ttl_ms: limits.ttl_default.as_millis() as u32,
         ..Spec::new(InstanceId::new(id)?, ServiceName::new(service)?, url)
     };
-    spec.validate(limits)?;
+    spec.validate(&limits.spec())?;
     Ok(spec)
 }
 

@@ -1,22 +1,25 @@
 //! Around every request: counted and timed by operation, and a panic contained.
 
-use std::panic::AssertUnwindSafe;
-use std::time::Instant;
+use std::{panic::AssertUnwindSafe, time::Instant};
 
-use axum::body::Body;
-use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, Method, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::{
+    body::Body,
+    extract::{MatchedPath, Request, State},
+    http::{HeaderMap, Method, header},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
 use futures_util::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tonic::Code;
 
-use super::Api;
-use super::crowd::{self, Limit};
-use super::reply::{self, Problem};
-use super::request::Connection;
-use super::stall;
+use super::{
+    Api,
+    crowd::{self, Limit},
+    reply::{self, Problem},
+    request::Connection,
+    stall,
+};
 
 /// Runs the request. A panic is a bug; it costs its own request and no other, whatever connection they share.
 pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Response {

@@ -7,15 +7,16 @@
 use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt, future::poll_immediate, stream};
-use proto::registry::v1 as pb;
-use proto::registry::v1::pipeline_request::Call;
-use proto::registry::v1::pipeline_response::Result as Answer;
+use proto::registry::{
+    v1 as pb,
+    v1::{pipeline_request::Call, pipeline_response::Result as Answer},
+};
+use registry_catalog::{InstanceId, Record};
+use registry_core::registry::{Answered, Caller, Done, Error, Header, Pipeline};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
 use super::{Api, convert};
-use crate::catalog::{InstanceId, Record};
-use crate::registry::{Answered, Caller, Done, Error, Header, Pipeline};
 
 /// The answers to the requests that come in; nobody named is `by`.
 pub fn answers(

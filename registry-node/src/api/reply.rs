@@ -1,12 +1,14 @@
 //! Answers of the REST APIs that are not messages: problems (RFC 9457).
 
-use axum::Json;
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::{
+    Json,
+    http::{HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use registry_core::registry::{Error, Member};
 use serde::Serialize;
 
 use super::{Api, convert};
-use crate::registry::{Error, Member};
 
 /// A problem's code, left in its response for who counts.
 #[derive(Clone, Copy)]

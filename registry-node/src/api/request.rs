@@ -1,26 +1,30 @@
 //! What handlers take from a request, each refused with a problem where it cannot be read.
 
-use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::{
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
-use axum::BoxError;
-use axum::body::{Body, HttpBody};
-use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
-use axum::http::request::Parts;
-use axum::http::{Extensions, header};
+use axum::{
+    BoxError,
+    body::{Body, HttpBody},
+    extract::{FromRequest, FromRequestParts, Path, Query, Request},
+    http::{Extensions, header, request::Parts},
+};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::{
+    sync::Semaphore,
+    time::{Sleep, sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
-use super::Api;
-use super::reply::Problem;
+use super::{Api, reply::Problem};
 
 /// A body that is refused for its size is read to its end up to this many bytes: a client that is still sending
 /// would otherwise see a reset connection instead of the answer.

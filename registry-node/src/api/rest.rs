@@ -1,28 +1,33 @@
 //! The registry's own API as REST: the same messages as over gRPC, as proto3 JSON.
 
-use std::convert::Infallible;
-use std::io;
-use std::time::Duration;
+use std::{convert::Infallible, io, time::Duration};
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::sse::{self, Sse};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post, put};
-use axum::{Json, Router};
+use axum::{
+    Json, Router,
+    body::Body,
+    extract::State,
+    http::{HeaderMap, StatusCode, header},
+    response::{
+        IntoResponse, Response,
+        sse::{self, Sse},
+    },
+    routing::{delete, get, post, put},
+};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use proto::registry::v1 as pb;
+use registry_catalog::InstanceId;
+use registry_core::registry::{Consistency, Error, Update, Watcher};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::reply::Problem;
-use super::request::{Message, Params, Segment, Via};
-use super::{Api, convert, stall};
-use crate::catalog::InstanceId;
-use crate::registry::{Consistency, Error, Update, Watcher};
+use super::{
+    Api, convert,
+    reply::Problem,
+    request::{Message, Params, Segment, Via},
+    stall,
+};
 
 /// How long a watch waits if it does not say, and at most: proxies on the way give up after a minute.
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use prometheus::TextEncoder;
+use registry_catalog::{Record, Status};
+use registry_core::{
+    metrics::Facts,
+    registry::{Registry, Role},
+};
 
 use super::Api;
-use crate::catalog::{Record, Status};
-use crate::metrics::Facts;
-use crate::registry::{Registry, Role};
 
 /// Everything in Prometheus' text format, as the node is now.
 pub async fn exposition(api: &Api) -> prometheus::Result<String> {
@@ -89,9 +91,9 @@ fn escape(name: &str, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use registry_catalog::{InstanceId, ServiceName, Spec};
 
     use super::*;
-    use crate::catalog::{InstanceId, ServiceName, Spec};
 
     #[test]
     fn names_are_escaped_and_who_takes_no_requests_counts_as_none() {

@@ -5,38 +5,42 @@
 //! request, for an answer to a ping. When this node stops, connections are told, finish what they are at, and are
 //! dropped after a grace.
 
-use std::convert::Infallible;
-use std::future::{self, poll_fn};
-use std::io;
-use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
-use std::time::Duration;
+use std::{
+    convert::Infallible,
+    future::{self, poll_fn},
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
 
-use axum::Router;
-use axum::body::Body;
-use axum::response::Response;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use axum::{Router, body::Body, response::Response};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    server::conn::auto,
+};
+use registry_core::{begun::Begun, config::Limits, metrics::Metrics};
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
-use super::crowd::{self, Limit, Refusals, TOLD_AT_ONCE, TOLD_WITHIN};
-use super::request::Connection;
-use super::stall::{Carrying, unless_stalled};
-use crate::begun::Begun;
-use crate::config::Limits;
-use crate::metrics::Metrics;
+use super::{
+    crowd::{self, Limit, Refusals, TOLD_AT_ONCE, TOLD_WITHIN},
+    request::Connection,
+    stall::{Carrying, unless_stalled},
+};
 
 /// How long an HTTP/1.1 connection may wait for its next request. Beyond the 90 s after which common clients close
 /// an idle connection themselves: if it were the heartbeat's interval, their request would meet our close.

@@ -2,17 +2,23 @@
 //! whoever carries it ends it: the carrier drops the stream, the client sees it broken off and resumes elsewhere
 //! or later. What it has not read costs no more than its window.
 
-use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures_util::{Stream, future};
-use hyper::body::{Frame, SizeHint};
-use hyper::rt::Executor;
+use hyper::{
+    body::{Frame, SizeHint},
+    rt::Executor,
+};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How long a client may leave a stream unread that holds what others wait for. A part of a snapshot is a quarter of

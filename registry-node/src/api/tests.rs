@@ -1,20 +1,26 @@
 //! Answers that are as long as the registry is large.
 
-use std::pin::pin;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::{
+    pin::pin,
+    sync::{Arc, mpsc},
+    time::Duration,
+};
 
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, StatusCode};
+use axum::{
+    body::{Body, to_bytes},
+    http::{Request, StatusCode},
+};
 use futures_util::poll;
+use registry_catalog::{InstanceId, Provenance, ServiceName, Spec};
+use registry_core::{
+    config::{Config, Limits},
+    consensus::test_support::SoleMember,
+    lease::Keeper,
+    registry::{Registry, RestoreMode},
+};
 use tower::ServiceExt as _;
 
 use super::{AT_ONCE_MAX, router};
-use crate::catalog::{InstanceId, Provenance, ServiceName, Spec};
-use crate::config::Limits;
-use crate::consensus::SoleMember;
-use crate::lease::Keeper;
-use crate::registry::{Registry, RestoreMode};
 
 fn record(number: usize) -> (Spec, Provenance) {
     let (id, service) = (InstanceId::new(format!("i-{number}")), ServiceName::new("web"));
@@ -25,7 +31,8 @@ fn record(number: usize) -> (Spec, Provenance) {
 /// On the threads that serve peers it would keep them waiting until they elect another leader.
 #[tokio::test]
 async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
-    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } = SoleMember::lead(&[]).await;
+    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } =
+        SoleMember::lead(Config::default()).await;
     let (keeper, _queue) = Keeper::new(consensus.clone(), hub.clone(), metrics.clone());
     let limits = Arc::new(config.limits);
     let registry = Registry::new(consensus, hub, keeper, limits.clone());
@@ -63,7 +70,8 @@ async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
 /// It has a line for each instance. Where there is no time for those, the node says of itself what it can.
 #[tokio::test]
 async fn a_scrape_waits_for_its_turn_to_list_the_instances() {
-    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } = SoleMember::lead(&[]).await;
+    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } =
+        SoleMember::lead(Config::default()).await;
     let (keeper, _queue) = Keeper::new(consensus.clone(), hub.clone(), metrics.clone());
     let within = |limits| Registry::new(consensus.clone(), hub.clone(), keeper.clone(), Arc::new(limits));
     let patient = within(config.limits.clone());

@@ -7,33 +7,40 @@
 //! And it keeps a buffer for each stream that is as large as the largest message it has carried: a watcher that has
 //! once been sent a snapshot would cost a quarter of a MiB for as long as it lives.
 
-use std::collections::VecDeque;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
-use axum::body::{Body, HttpBody};
-use axum::extract::{Request, State};
-use axum::http::{HeaderValue, header};
-use axum::response::Response;
+use axum::{
+    body::{Body, HttpBody},
+    extract::{Request, State},
+    http::{HeaderValue, header},
+    response::Response,
+};
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt, stream};
-use hyper::HeaderMap;
-use hyper::body::Frame;
-use prost::Message;
-use prost::encoding::{self, WireType, encode_key, encode_varint, encoded_len_varint};
+use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
+use hyper::{HeaderMap, body::Frame};
+use prost::{
+    Message,
+    encoding::{self, WireType, encode_key, encode_varint, encoded_len_varint},
+};
 use proto::registry::v1 as pb;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout};
+use registry_core::registry::{Batch, Error, Header, Shared, Snapshot, Update, Watcher};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
-use tonic::{Status, Streaming};
+use tonic::{
+    Status, Streaming,
+    codec::{BufferSettings, DecodeBuf, Decoder},
+};
 
-use super::request::Connection;
-use super::{Api, convert, stall};
-use crate::registry::{Batch, Error, Header, Shared, Snapshot, Update, Watcher};
+use super::{Api, convert, request::Connection, stall};
 
 /// A watch says what it wants in its first message, and at once.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

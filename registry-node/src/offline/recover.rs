@@ -22,14 +22,12 @@ use std::{
 };
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use registry_core::consensus::{Address, Beginning, Identity, Mark, Reading, begin_again};
+use registry_storage::hold;
 use uuid::Uuid;
 
 use super::{EX_CONFIG, EX_IOERR, EX_USAGE, found};
-use crate::{
-    config::RecoverArgs,
-    consensus::{Address, Beginning, Identity, Mark, Reading, begin_again},
-    storage::hold,
-};
+use crate::cli::RecoverArgs;
 
 /// Added to the last revision that is known here. The lost nodes can have given out more than this one knows of, and never so
 /// many: it is an hour of 250 000 writes a second.
@@ -48,7 +46,7 @@ pub(super) struct Plan {
     term: u64,
     revision: u64,
     instances: usize,
-    beginning: crate::catalog::Catalog,
+    beginning: registry_catalog::Catalog,
     lost: Vec<String>,
 }
 

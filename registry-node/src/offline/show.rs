@@ -7,13 +7,11 @@ use std::{
     path::Path,
 };
 
+use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Spec, Status};
+use registry_core::consensus::{Content, Mark, Peer, Reading};
 use serde_json::{Map, Value, json};
 
 use super::Found;
-use crate::{
-    catalog::{Applied, Command, Outcome, Proposal, Record, Spec, Status},
-    consensus::{Content, Mark, Peer, Reading},
-};
 
 /// One line for people for everything there is.
 pub fn text(dir: &Path, found: &Found) -> io::Result<()> {

@@ -4,6 +4,11 @@ use std::{
     sync::Arc,
 };
 
+use registry_core::{
+    consensus::{self, Reading, test_support::example_store},
+    metrics::Metrics,
+};
+use registry_storage::{self as storage, Database, Disk, Store, Tree, survey};
 use serde_json::Value;
 
 use super::{
@@ -11,16 +16,11 @@ use super::{
     recover::{Plan, REVISION_GAP, Step, beside, carry_out, was_interrupted},
     show,
 };
-use crate::{
-    consensus::{self, Reading},
-    metrics::Metrics,
-    storage::{self, Database, Disk, Store, Tree, survey},
-};
 
 /// A directory with a store of node 3 as a node leaves it: three members, commands a/1, b/2, a gone, and one more entry that
 /// nobody knows to be committed.
 fn store(dir: &Path, snapshot: bool) {
-    consensus::offline_tests::write_example(dir, snapshot);
+    example_store::write_example(dir, snapshot);
 }
 
 fn reading(dir: &Path) -> Reading {
@@ -90,10 +90,10 @@ fn a_running_store_and_no_store_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     survey(dir.path()).expect_err("there is none");
     store(dir.path(), false);
-    let (held, _) = consensus::offline_tests::open(dir.path());
+    let (held, _) = example_store::open(dir.path());
     let error = survey(dir.path()).expect_err("it is held").to_string();
     assert!(error.contains("a running node holds"), "{error}");
-    consensus::offline_tests::close(held, dir.path());
+    example_store::close(held, dir.path());
     survey(dir.path()).expect("it is free again");
 }
 
@@ -241,7 +241,7 @@ fn a_crash_after_any_step_leaves_a_usable_directory() {
                 matches!(crash, Step::Swapped | Step::Finished)
             );
 
-            let args = crate::config::RecoverArgs { dir: dir.clone(), id: None, yes: true };
+            let args = crate::cli::RecoverArgs { dir: dir.clone(), id: None, yes: true };
             if crash != Step::Kept {
                 assert_eq!(
                     format!("{:?}", super::recover(&args)),
@@ -275,7 +275,7 @@ fn assert_usable(dir: &Path, cluster: &str, crash: Step) {
     let (store, recovered) =
         Store::open(dir, &consensus::sound, Arc::new(Metrics::new()), |_| ()).expect("a node opens it");
     assert!(recovered.vote.is_some(), "it never votes twice in a term");
-    consensus::offline_tests::close(store, dir);
+    example_store::close(store, dir);
 }
 
 #[test]

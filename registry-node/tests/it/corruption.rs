@@ -4,6 +4,7 @@
 //! `CORRUPTION_CASES` sets how many cases are tried, `CORRUPTION_SEED` where they begin; a case that fails prints
 //! its seed.
 
+use registry_storage::NoMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use registry_node::storage::{Directory, Error, Purged, Recovered, Slot, Snapshot, Store};
+use registry_storage::{Directory, Error, Purged, Recovered, Slot, Snapshot, Store};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -191,7 +192,7 @@ impl Driven {
         // Whoever waits is told of a failure as well.
         let told = |_: &io::Error| ();
         let (store, found, work) =
-            Store::in_task(medium, dir, &covers_the_purged, Arc::default(), told, || Duration::ZERO)?;
+            Store::in_task(medium, dir, &covers_the_purged, Arc::new(NoMetrics), told, || Duration::ZERO)?;
         let work = runtime.spawn(work);
         Ok((Driven { store, runtime, work }, found))
     }

@@ -1,11 +1,12 @@
 //! A node whose catalog is not what the log says: nothing in its files is damaged, and still it must not serve.
 
+use registry_storage::NoMetrics;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use registry_node::catalog::{Catalog, Command, InstanceId, Proposal, Status};
-use registry_node::storage::{Snapshot, Store};
+use registry_catalog::{Catalog, Command, InstanceId, Proposal, Status};
+use registry_storage::{Snapshot, Store};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ use super::wire::{call, try_call};
 /// Marks one instance as draining in the newest snapshot of the store in `dir`, with every checksum right.
 async fn alter(dir: &std::path::Path) {
     let (store, found) =
-        Store::open(dir, &|_| Ok(()), Arc::default(), |e| panic!("{e}")).expect("it is sound");
+        Store::open(dir, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}")).expect("it is sound");
     let snapshot = found.snapshot.expect("the node has taken one");
     let mut catalog = Catalog::from_chunks(&snapshot.chunks).expect("it is sound");
     let id = InstanceId::new("i0").expect("valid");

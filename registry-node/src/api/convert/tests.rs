@@ -1,10 +1,10 @@
 use axum::body::Body;
 use expect_test::expect;
+use registry_core::watch::{Batch, Shared, Snapshot};
 use tonic_types::StatusExt;
 
 use super::*;
 use crate::api::observe;
-use crate::watch::{Batch, Shared, Snapshot};
 
 fn every_error() -> Vec<Error> {
     let text = || "x".to_owned();

@@ -1,7 +1,7 @@
 use futures_util::FutureExt;
+use registry_catalog::{Event, EventKind, InstanceId, Provenance, Record, ServiceName, Spec};
 
 use super::*;
-use crate::catalog::{Event, EventKind, InstanceId, Provenance, Record, ServiceName, Spec};
 
 fn record(id: &str, mod_rev: u64, url_bytes: usize) -> Arc<Record> {
     let (id, service) = (InstanceId::new(id).expect("valid"), ServiceName::new("web").expect("valid"));
@@ -22,13 +22,13 @@ fn batch(revision: u64) -> Arc<Shared> {
 }
 
 fn head(age: Duration, compact_revision: u64) -> Header {
-    let leader = crate::registry::Member {
+    let leader = registry_core::registry::Member {
         id: 2,
         name: "two".into(),
         peer: "p".into(),
         grpc: "g".into(),
         rest: "r".into(),
-        role: crate::registry::Role::Leader,
+        role: registry_core::registry::Role::Leader,
     };
     Header {
         cluster_id: "c".into(),

@@ -1,0 +1,168 @@
+//! The hashes of what the catalog holds and is told. By them it is noticed that a client has used a number for two
+//! commands, and that a node holds something else than the others.
+//!
+//! Each is FNV-1a (64 bit) of bytes in version 1, mixed: the same on every node and on every architecture.
+
+use registry_envelope as envelope;
+use serde::Serialize;
+
+use super::{
+    codec::{CommandV1, OutcomeV1, RecordTailV1, RecordV1, SpecV1},
+    types::{Command, Outcome, Record, Spec},
+};
+
+/// Names the definition of [`Catalog::hash`](super::Catalog::hash): hashes of another one cannot be compared.
+pub const HASH_VERSION: u32 = 2;
+
+/// How far the hashes of what holds a spec have come once they are through its bytes. A registration is hashed as a
+/// command, as a record and as an outcome, on every node, and its spec is nearly all of each: one pass serves them.
+#[derive(Clone, Copy, Debug)]
+pub struct SpecHash {
+    /// Of a record, which begins with its spec.
+    in_record: u64,
+    /// Of [`Command::Register`] and of [`Outcome::Registered`]: both are the first of their kind, and say so first.
+    in_first: u64,
+}
+
+/// How the first variant of anything begins.
+const FIRST: u32 = 0;
+
+impl SpecHash {
+    /// Takes in a spec's bytes of version 1.
+    pub fn of(spec: &Spec) -> SpecHash {
+        let (mut in_record, mut in_first) = (FNV_OFFSET, fnv1a(FNV_OFFSET, &FIRST.to_le_bytes()));
+        envelope::feed(&SpecV1::from(spec), |bytes| {
+            // Each waits for itself alone, so that the processor works on both at once.
+            (in_record, in_first) = fnv1a_both(in_record, in_first, bytes);
+        });
+        SpecHash { in_record, in_first }
+    }
+}
+
+/// Of a record: its part of the catalog's. `spec` is that of its spec, if it is known.
+pub fn record_hash(record: &Record, spec: Option<SpecHash>) -> u64 {
+    match spec {
+        Some(spec) => hash_on(spec.in_record, &RecordTailV1::from(record)),
+        None => hash_on(FNV_OFFSET, &RecordV1::from(record)),
+    }
+}
+
+/// Tells one command from another. `spec` is that of what it registers, if it is known.
+pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
+    match (command, spec) {
+        (Command::Register { expected, .. }, Some(spec)) => hash_on(spec.in_first, expected),
+        _ => hash_on(FNV_OFFSET, &CommandV1::from(command)),
+    }
+}
+
+/// Of what became of a command; `spec` is that of what was registered, if it is known.
+pub fn outcome_hash(outcome: &Outcome, spec: Option<SpecHash>) -> u64 {
+    match (outcome, spec) {
+        (Outcome::Registered(record), Some(spec)) => {
+            hash_on(spec.in_first, &RecordTailV1::from(record.as_ref()))
+        }
+        _ => hash_on(FNV_OFFSET, &OutcomeV1::from(outcome)),
+    }
+}
+
+/// Of a client's name.
+pub fn name_hash(name: &str) -> u64 {
+    mix(fnv1a(FNV_OFFSET, name.as_bytes()))
+}
+
+/// Tells the items of a sum apart by what they are.
+pub mod tag {
+    pub const FEATURE_LEVEL: u64 = 1;
+    pub const CLIENT: u64 = 2;
+    pub const OUTCOME: u64 = 3;
+    pub const RETIRED: u64 = 4;
+    pub const RETIRED_FLOOR: u64 = 5;
+}
+
+/// Of numbers in their order.
+pub fn chain(numbers: &[u64]) -> u64 {
+    numbers.iter().fold(0, |hash: u64, number| mix(hash.wrapping_add(mix(*number))))
+}
+
+/// FNV-1a goes on from `hash` over a value's bytes; then it is mixed.
+fn hash_on<T: Serialize>(mut hash: u64, value: &T) -> u64 {
+    envelope::feed(value, |bytes| hash = fnv1a(hash, bytes));
+    mix(hash)
+}
+
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+
+fn fnv1a(hash: u64, bytes: &[u8]) -> u64 {
+    fnv1a_both(hash, hash, bytes).0
+}
+
+/// FNV-1a of the same bytes from two beginnings.
+fn fnv1a_both(mut one: u64, mut other: u64, bytes: &[u8]) -> (u64, u64) {
+    let (bytes, zeros) = match bytes {
+        // Numbers come as four or eight bytes, mostly small: a zero byte multiplies and nothing else, so that all of
+        // them at the end are one multiplication.
+        &[_, 0, 0, 0] | &[_, 0, 0, 0, 0, 0, 0, 0] => (&bytes[..1], bytes.len() - 1),
+        _ => (bytes, 0),
+    };
+    for byte in bytes {
+        one = (one ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
+        other = (other ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
+    }
+    match zeros {
+        0 => (one, other),
+        3 => (one.wrapping_mul(FNV_PRIME.wrapping_pow(3)), other.wrapping_mul(FNV_PRIME.wrapping_pow(3))),
+        _ => (one.wrapping_mul(FNV_PRIME.wrapping_pow(7)), other.wrapping_mul(FNV_PRIME.wrapping_pow(7))),
+    }
+}
+
+/// The finaliser of SplitMix64: every bit of the input moves every bit of the result.
+pub fn mix(value: u64) -> u64 {
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{InstanceId, Provenance, ServiceName};
+
+    proptest! {
+        /// One pass over the spec gives what three passes over everything give.
+        #[test]
+        fn hashes_are_those_of_the_bytes(
+            text in "[ -~]{0,300}",
+            weight in any::<u32>(),
+            (reg_rev, mod_rev, at_ms) in any::<(u64, u64, u64)>(),
+            expected in any::<Option<u64>>(),
+        ) {
+            let naive = |bytes: &[u8]| {
+                let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
+                mix(bytes.iter().fold(FNV_OFFSET, step))
+            };
+            let id = InstanceId::new("a").expect("it is valid");
+            let mut spec = Spec::new(id, ServiceName::new("web").expect("it is valid"), text.as_str());
+            (spec.weight, spec.tags) = (weight, vec![text.clone()]);
+            spec.metadata = [("key", text.as_str())].into_iter().collect();
+            let (spec, changed) = (Arc::new(spec), Arc::new(Provenance { by: "me".into(), why: text.into(), at_ms }));
+            let hash = SpecHash::of(&spec);
+            let record = Arc::new(Record { spec: spec.clone(), reg_rev, mod_rev, changed });
+            let bytes = envelope::encode(&RecordV1::from(record.as_ref()));
+            prop_assert_eq!(record_hash(&record, Some(hash)), naive(&bytes));
+            prop_assert_eq!(record_hash(&record, None), naive(&bytes));
+            let command = Command::Register { spec, expected };
+            let bytes = envelope::encode(&CommandV1::from(&command));
+            prop_assert_eq!(command_digest(&command, Some(hash)), naive(&bytes));
+            prop_assert_eq!(command_digest(&command, None), naive(&bytes));
+            let outcome = Outcome::Registered(record);
+            let bytes = envelope::encode(&OutcomeV1::from(&outcome));
+            prop_assert_eq!(outcome_hash(&outcome, Some(hash)), naive(&bytes));
+            prop_assert_eq!(outcome_hash(&outcome, None), naive(&bytes));
+        }
+    }
+}

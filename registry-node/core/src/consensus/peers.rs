@@ -1,0 +1,264 @@
+//! The way to the other nodes: one lasting channel per peer and purpose, the cluster's id and both nodes' ids in each
+//! call. And what this node asks of them for its callers and for itself, with a deadline; what Raft asks is `network`.
+
+use std::{
+    collections::BTreeMap,
+    error::Error as _,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use proto::raft::v1::{self as pb, raft_client::RaftClient};
+use registry_catalog::{HASH_VERSION, InstanceId, decode_outcome};
+use tokio::time::Instant;
+use tonic::{Code, Status, body::Body, transport::Endpoint};
+use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
+
+use super::{
+    Error,
+    audit::{Answer, MARKS_MAX, Mark},
+    disk_room, feature_level,
+    types::Address,
+};
+use crate::{config::Config, watch::Effect};
+
+/// A peer that does not answer a connection attempt within this is away; peers are near.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// HTTP/2 pings notice a connection that has silently died.
+const PING_EVERY: Duration = Duration::from_secs(4);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bytes of one chunk message; a log append may hold several frames.
+pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// A way to one node's peer port: calls of gRPC go in, answers come out.
+pub type Wire = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, WireError>;
+
+/// Opens a way to the node at a URL, without waiting for it.
+pub type Dial = Arc<dyn Fn(&str) -> Wire + Send + Sync>;
+
+/// A call did not get through, or its answer did not.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct WireError(#[source] pub BoxError);
+
+/// A call that failed because no connection stood: nobody has seen it.
+#[derive(Debug, thiserror::Error)]
+#[error("no connection")]
+pub struct NoConnection;
+
+/// How servers reach each other.
+pub fn over_tcp() -> Dial {
+    Arc::new(connect_lazily)
+}
+
+/// What a channel is for; each has its own, so that a snapshot never delays a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    Log,
+    Heartbeat,
+    Snapshot,
+    Forward,
+}
+
+/// Lasting channels to the other nodes. Cheap to clone.
+#[derive(Clone)]
+pub struct Peers(Arc<Inner>);
+
+struct Inner {
+    id: u64,
+    cluster_id: Arc<str>,
+    overrides: BTreeMap<u64, String>,
+    dial: Dial,
+    channels: Mutex<BTreeMap<(u64, Purpose), (String, Wire)>>,
+}
+
+impl Peers {
+    pub fn new(config: &Config, cluster_id: Arc<str>, dial: Dial) -> Self {
+        let overrides = config.peer_override.clone();
+        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, dial, channels: Mutex::default() }))
+    }
+
+    /// A client for the peer at a URL, or where this node was told to reach it.
+    pub fn client(&self, id: u64, peer: &str, purpose: Purpose) -> RaftClient<Wire> {
+        let url = self.0.overrides.get(&id).map_or_else(|| peer.to_owned(), |to| format!("http://{to}"));
+        let mut channels = self.0.channels.lock().expect("no panic while it is held");
+        let known =
+            channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());
+        let channel = known.unwrap_or_else(|| {
+            let channel = (self.0.dial)(&url);
+            channels.insert((id, purpose), (url, channel.clone()));
+            channel
+        });
+        client_on(channel)
+    }
+
+    /// What every call to a peer begins with.
+    pub fn header(&self, to: u64) -> Option<pb::PeerHeader> {
+        Some(pb::PeerHeader { cluster_id: self.0.cluster_id.to_string(), from: self.0.id, to })
+    }
+
+    /// Hands proposals to the leader; one outcome each, in order.
+    pub async fn propose(
+        &self,
+        id: u64,
+        address: &Address,
+        commands: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<Vec<Result<Effect, Error>>, Error> {
+        let count = commands.len();
+        let request = pb::ProposeRequest { header: self.header(id), commands };
+        let mut client = self.client(id, &address.peer, Purpose::Forward);
+        let outcomes = complete(by(deadline, client.propose(request)).await?.outcomes, count)?;
+        Ok(outcomes.into_iter().map(|outcome| proposed(outcome.result)).collect())
+    }
+
+    /// Asks the leader for a read point.
+    pub async fn read_index(&self, id: u64, address: &Address, deadline: Instant) -> Result<u64, Error> {
+        let request = pb::ReadIndexRequest { header: self.header(id) };
+        let mut client = self.client(id, &address.peer, Purpose::Forward);
+        Ok(by(deadline, client.read_index(request)).await?.index)
+    }
+
+    /// Takes heartbeats to the leader.
+    pub async fn heartbeat(
+        &self,
+        id: u64,
+        address: &Address,
+        beats: &[(InstanceId, Option<u64>)],
+        deadline: Instant,
+    ) -> Result<Vec<bool>, Error> {
+        let count = beats.len();
+        let beats = beats
+            .iter()
+            .map(|(id, rev)| pb::PeerBeat { id: id.to_string(), reg_rev: rev.unwrap_or(0) })
+            .collect();
+        let request = pb::PeerHeartbeatRequest { header: self.header(id), beats };
+        let mut client = self.client(id, &address.peer, Purpose::Forward);
+        complete(by(deadline, client.heartbeat(request)).await?.renewed, count)
+    }
+
+    /// Asks a peer what its catalog hashed to, and tells it which feature level this program understands.
+    pub async fn catalog_marks(&self, id: u64, peer: &str, understood: u32, deadline: Instant) -> Answer {
+        let mut request = tonic::Request::new(pb::CatalogMarksRequest { header: self.header(id) });
+        feature_level::say(request.metadata_mut(), understood);
+        let mut client = self.client(id, peer, Purpose::Forward);
+        match tokio::time::timeout_at(deadline, client.catalog_marks(request)).await {
+            Ok(Ok(answer)) => {
+                let understands = feature_level::said(answer.metadata());
+                let has_room = disk_room::said(answer.metadata());
+                let pb::CatalogMarksResponse { hash_version, marks } = answer.into_inner();
+                let marks = marks.into_iter().map(|pb::CatalogMark { index, hash }| Mark { index, hash });
+                let comparable = if hash_version == HASH_VERSION { MARKS_MAX } else { 0 };
+                Answer::Marks { marks: marks.take(comparable).collect(), understands, has_room }
+            }
+            Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+                Answer::Refused(status.message().to_owned())
+            }
+            _ => Answer::Silence,
+        }
+    }
+}
+
+/// A client for a peer that is not yet a member, for bootstrap.
+pub fn client_at(dial: &Dial, address: &str) -> RaftClient<Wire> {
+    client_on(dial(&format!("http://{address}")))
+}
+
+fn client_on(channel: Wire) -> RaftClient<Wire> {
+    RaftClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+fn connect_lazily(url: &str) -> Wire {
+    let endpoint = Endpoint::from_shared(url.to_owned())
+        .unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid"));
+    let channel = endpoint
+        .tcp_nodelay(true)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(PING_EVERY)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .connect_lazy();
+    BoxCloneSyncService::new(channel.map_err(|error| WireError(error.into())))
+}
+
+/// A forwarded call with its deadline, and what its failure means.
+async fn by<T>(
+    deadline: Instant,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, Error> {
+    match tokio::time::timeout_at(deadline, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) if never_sent(&status) || status.code() == Code::FailedPrecondition => {
+            Err(Error::NoLeader)
+        }
+        Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+            Err(Error::NotReady { why: status.message().to_owned() })
+        }
+        Ok(Err(status)) => {
+            Err(Error::Unknown { why: format!("the leader did not answer: {}", status.message()) })
+        }
+        Err(_) => Err(Error::Unknown { why: "the leader did not answer in time".into() }),
+    }
+}
+
+/// Whether a call failed before a connection stood: then nobody has seen it.
+fn never_sent(status: &Status) -> bool {
+    let mut cause = status.source();
+    while let Some(error) = cause {
+        if error.is::<tonic::ConnectError>() || error.is::<NoConnection>() {
+            return true;
+        }
+        cause = error.source();
+    }
+    false
+}
+
+/// The leader's answers, if they are as many as it was asked for.
+fn complete<T>(answers: Vec<T>, count: usize) -> Result<Vec<T>, Error> {
+    match answers.len() == count {
+        true => Ok(answers),
+        false => Err(Error::Unknown { why: "the leader's answer is too short".into() }),
+    }
+}
+
+/// What the leader says became of one proposal.
+fn proposed(result: Option<pb::propose_outcome::Result>) -> Result<Effect, Error> {
+    match result {
+        Some(pb::propose_outcome::Result::Outcome(effect)) => {
+            let outcome = decode_outcome(&effect.outcome)
+                .map_err(|e| Error::Unknown { why: format!("the leader's answer: {e}") })?;
+            Ok(Effect { revision: effect.revision, outcome })
+        }
+        Some(pb::propose_outcome::Result::Error(error)) => Err(from_peer(error)),
+        None => Err(Error::Unknown { why: "the leader's answer is empty".into() }),
+    }
+}
+
+/// What a peer says went wrong, as it would have been here.
+fn from_peer(error: pb::PeerError) -> Error {
+    let why = error.message;
+    match error.code.as_str() {
+        "NO_LEADER" => Error::NoLeader,
+        "NOT_READY" => Error::NotReady { why },
+        "OVERLOADED" => Error::Overloaded { what: why },
+        "REFUSED" => Error::Refused { why },
+        "DISK_FULL" => Error::DiskFull { why },
+        _ => Error::Unknown { why },
+    }
+}
+
+/// The other way round.
+pub fn to_peer(error: &Error) -> pb::PeerError {
+    let (code, message) = match error {
+        Error::NoLeader => ("NO_LEADER", String::new()),
+        Error::NotReady { why } => ("NOT_READY", why.clone()),
+        Error::Overloaded { what } => ("OVERLOADED", what.clone()),
+        Error::Refused { why } => ("REFUSED", why.clone()),
+        Error::DiskFull { why } => ("DISK_FULL", why.clone()),
+        Error::Unknown { why } => ("UNKNOWN", why.clone()),
+    };
+    pb::PeerError { code: code.into(), message }
+}

@@ -1,0 +1,235 @@
+//! Raft's state machine: applies committed entries to the catalog behind the hub, builds and installs snapshots.
+
+use std::{collections::BTreeSet, error::Error, io, sync::Arc};
+
+use bytes::Bytes;
+use failpoints::Bug;
+use futures_util::{Stream, TryStreamExt};
+use openraft::{
+    EntryPayload, OptionalSend,
+    storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
+};
+use registry_catalog::Catalog;
+use registry_storage::{self as storage, Full, Store};
+use tracing::{info, warn};
+
+use super::{
+    audit::{MARK_EVERY, Marks},
+    codec,
+    types::{Chunks, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types},
+};
+use crate::{latest, watch::Hub};
+
+/// What a record usually takes in a snapshot, generously.
+const RECORD_BYTES: u64 = 1 << 10;
+/// With so much room besides, that is all that need be known.
+const AMPLE: u64 = 1 << 30;
+
+pub struct Machine {
+    hub: Hub,
+    store: Store,
+    applied: latest::Sender<Option<LogId>>,
+    membership: StoredMembership,
+    marks: Marks,
+    no_room: latest::Sender<String>,
+    /// Entries before this one change nothing: always 0 but where [`Bug::AppliedIndexApart`] is planted.
+    skipped: u64,
+}
+
+impl Machine {
+    /// Begins with the newest snapshot, if there is one.
+    pub fn open(hub: Hub, store: Store, snapshot: Option<storage::Snapshot>) -> Result<Self, String> {
+        let ((applied, _), (no_room, _)) = (latest::channel(None), latest::channel(String::new()));
+        let mut machine = Self {
+            hub,
+            store,
+            applied,
+            membership: StoredMembership::default(),
+            marks: Marks::default(),
+            no_room,
+            skipped: 0,
+        };
+        if let Some(snapshot) = snapshot {
+            let meta = codec::decode_snapshot_meta(&snapshot.meta)
+                .map_err(|e| format!("the snapshot's description: {e}"))?;
+            let catalog = Catalog::from_chunks(&snapshot.chunks).map_err(|e| format!("the snapshot: {e}"))?;
+            machine.adopt(&meta, catalog);
+        }
+        Ok(machine)
+    }
+
+    /// A planted bug: believes that the catalog holds all up to `committed`, whatever it holds.
+    pub fn take_for_applied(&mut self, committed: Option<LogId>) {
+        self.skipped = committed.map_or(0, |id| id.index + 1);
+    }
+
+    /// The last entry that is applied, as it moves.
+    pub fn applied(&self) -> latest::Receiver<Option<LogId>> {
+        self.applied.subscribe()
+    }
+
+    /// What the catalog hashed to on the way.
+    pub fn marks(&self) -> Marks {
+        self.marks.clone()
+    }
+
+    /// Why no snapshot was taken, each time that one was due and had no room.
+    pub fn no_room(&self) -> latest::Receiver<String> {
+        self.no_room.subscribe()
+    }
+
+    /// Moves on to another membership; who is no longer in it never comes back.
+    fn change_members(&mut self, index: u64, membership: StoredMembership) {
+        let members: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
+        let gone = self.membership.nodes().map(|(id, _)| *id).filter(|id| !members.contains(id));
+        self.hub.retire_nodes(index, gone);
+        self.membership = membership;
+    }
+
+    fn adopt(&mut self, meta: &SnapshotMeta, catalog: Catalog) {
+        self.marks.restart(index_of(meta), catalog.hash());
+        self.hub.install(index_of(meta), catalog);
+        self.membership = meta.last_membership.clone();
+        self.applied.send_replace(meta.last_log_id);
+    }
+}
+
+/// Whether the disk has room for a snapshot. What it takes is counted where there is little: records, and the outcomes that
+/// are remembered with them, may be many times larger than usual.
+async fn room_for_snapshot(hub: &Hub, store: &Store) -> Result<(), Full> {
+    let usual = hub.read(Catalog::len) as u64 * RECORD_BYTES;
+    if store.space().for_replication(usual + AMPLE).is_ok() {
+        return Ok(());
+    }
+    let catalog = hub.catalog();
+    // The database writes some of it twice.
+    let count = move || 2 * catalog.to_chunks().iter().map(|chunk| chunk.len() as u64).sum::<u64>();
+    let bytes = tokio::task::spawn_blocking(count).await.unwrap_or(u64::MAX);
+    store.space().for_replication(bytes)
+}
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Payload;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        Ok((*self.applied.borrow(), self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let id = entry.log_id;
+            let effects = match entry.payload {
+                EntryPayload::Blank => self.hub.apply(id.leader_id.term, id.index, []),
+                EntryPayload::Normal(_)
+                    if failpoints::is(Bug::AppliedIndexApart) && id.index < self.skipped =>
+                {
+                    Vec::new()
+                }
+                EntryPayload::Normal(batch) => {
+                    let proposals = batch.proposals().iter().map(|sealed| &sealed.proposal);
+                    self.hub.apply(id.leader_id.term, id.index, proposals)
+                }
+                EntryPayload::Membership(membership) => {
+                    self.change_members(id.index, StoredMembership::new(Some(id), membership));
+                    Vec::new()
+                }
+            };
+            if id.index.is_multiple_of(MARK_EVERY) {
+                self.marks.note(id.index, self.hub.read(Catalog::hash));
+            }
+            self.applied.send_replace(Some(id));
+            if let Some(responder) = responder {
+                responder.send(effects);
+            }
+        }
+        if let Some(id) = *self.applied.borrow() {
+            self.marks.note(id.index, self.hub.read(Catalog::hash));
+        }
+        Ok(())
+    }
+
+    /// None while there is no room for a snapshot: a failed one would end the node, a later one does no harm.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        let room = room_for_snapshot(&self.hub, &self.store).await;
+        if let Err(full) = &room {
+            warn!(%full, "no snapshot is taken");
+            self.no_room.send_replace(full.to_string());
+        }
+        (force || room.is_ok()).then_some(self.get_snapshot_builder().await)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        let meta =
+            SnapshotMeta { last_log_id: *self.applied.borrow(), last_membership: self.membership.clone() };
+        Builder { meta, catalog: self.hub.catalog(), store: self.store.clone() }
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, payload: Payload) -> io::Result<()> {
+        let (catalog, chunks) = match payload {
+            Payload::Received(catalog, chunks) => (catalog, chunks),
+            Payload::Kept(..) => {
+                let chunks = payload.chunks().await?.ok_or_else(|| invalid("it was replaced"))?;
+                (Catalog::from_chunks(&chunks).map_err(invalid)?, chunks)
+            }
+        };
+        self.store.save_snapshot(to_store(meta, chunks)).await?;
+        info!(revision = catalog.revision(), instances = catalog.len(), "installed a snapshot");
+        self.adopt(meta, catalog);
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let Some(kept) = self.store.snapshot() else { return Ok(None) };
+        let meta = codec::decode_snapshot_meta(&kept.meta).map_err(invalid)?;
+        Ok(Some(Snapshot { meta, snapshot: Payload::Kept(self.store.clone(), kept) }))
+    }
+}
+
+fn invalid(what: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+fn index_of(meta: &SnapshotMeta) -> u64 {
+    meta.last_log_id.map_or(0, |id| id.index)
+}
+
+fn to_store(meta: &SnapshotMeta, chunks: Chunks) -> storage::Snapshot {
+    storage::Snapshot { index: index_of(meta), meta: codec::encode_snapshot_meta(meta), chunks }
+}
+
+/// Records that are encoded in less time than a thread takes to wake up.
+const INLINE_MAX: usize = 128;
+
+/// A copy of the catalog at one log id, on its way to disk.
+pub struct Builder {
+    meta: SnapshotMeta,
+    catalog: Arc<Catalog>,
+    store: Store,
+}
+
+impl RaftSnapshotBuilder<Types> for Builder {
+    type SnapshotData = Payload;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let catalog = self.catalog.clone();
+        let encode = move || catalog.to_chunks().into_iter().map(Bytes::from).collect::<Chunks>();
+        let chunks = match self.catalog.len() {
+            0..INLINE_MAX => encode(),
+            _ => tokio::task::spawn_blocking(encode).await.map_err(io::Error::other)?,
+        };
+        let count = chunks.len();
+        self.store.save_snapshot(to_store(&self.meta, chunks)).await?;
+        info!(
+            revision = self.catalog.revision(),
+            instances = self.catalog.len(),
+            chunks = count,
+            "took a snapshot"
+        );
+        let kept = self.store.snapshot().expect("one has just been saved");
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: Payload::Kept(self.store.clone(), kept) })
+    }
+}

@@ -1,0 +1,147 @@
+//! How little it takes to do much at once: what waits together goes together, in simulated time.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use registry_catalog::{Command, InstanceId, Proposal, Provenance, Status};
+use registry_storage::{Disk, Tree};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+use super::{
+    super::{Error, Outcome, Reply, Sealed},
+    trio::{Node, PATIENCE, Trio, registration, registration_at},
+};
+
+/// A log entry holds no more bytes than this, however many proposals wait.
+const ENTRY_BYTES_MAX: usize = 64 << 10;
+
+/// Submits so many registrations before anybody else has had a turn, and waits for all outcomes.
+async fn submit_at_once(node: &Node, count: u64) -> Vec<Outcome> {
+    submit_all(node, (0..count).map(|number| registration(&format!("i{number}")))).await
+}
+
+/// The same of any proposals.
+async fn submit_all(node: &Node, proposals: impl Iterator<Item = Sealed>) -> Vec<Outcome> {
+    let (replies, mut answers) = mpsc::unbounded_channel();
+    for (number, sealed) in (0..).zip(proposals) {
+        node.consensus.submit(sealed, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+    }
+    drop(replies);
+    let mut outcomes = Vec::new();
+    while let Some((_, outcome)) = answers.recv().await {
+        outcomes.push(outcome);
+    }
+    outcomes
+}
+
+/// Proposals that wait together share entries of the log, within a bound of their bytes.
+#[tokio::test(start_paused = true)]
+async fn proposals_that_wait_share_entries() {
+    const PROPOSALS: u64 = 4_000;
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    let before = leader.consensus.status().last_log_index;
+    let outcomes = submit_at_once(leader, PROPOSALS).await;
+    assert!(outcomes.len() as u64 == PROPOSALS && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    let entries = leader.consensus.status().last_log_index - before;
+    assert!(entries <= PROPOSALS / 20, "{PROPOSALS} proposals took {entries} entries");
+    // An entry of more than 8 000 bytes has a frame to itself: the largest frame is the largest entry.
+    let frames = leader.disk.scan(Tree::Log, &[]);
+    let largest = frames.map(|pair| pair.expect("readable").1.len()).max().expect("a log");
+    assert!(largest <= ENTRY_BYTES_MAX, "a frame of {largest} bytes");
+}
+
+/// One proposal that is large would keep others out of its entry, and one that is larger than an entry would end the node.
+#[tokio::test(start_paused = true)]
+async fn a_proposal_that_is_too_large_is_refused() {
+    let trio = Trio::start().await;
+    for node in trio.nodes() {
+        let large = registration_at("large", &"x".repeat(40_000));
+        let refused = node.consensus.propose(large, Instant::now() + PATIENCE).await;
+        assert!(matches!(&refused, Err(Error::Refused { why }) if why.contains("bytes")), "{refused:?}");
+        node.register("small").await.expect("a quorum");
+    }
+}
+
+/// A few entries overlap, so that none waits for the disk and the network of the one before. Proposals that come while so
+/// many are on their way wait, and share the next one.
+#[tokio::test(start_paused = true)]
+async fn four_entries_are_on_their_way_at_once_and_no_more() {
+    const PROPOSALS: u64 = 12;
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    let before = leader.consensus.status().last_log_index;
+    let entries = || leader.consensus.status().last_log_index - before;
+    // No follower's answer comes before all are proposed.
+    trio.delay(Duration::from_millis(40));
+    let (replies, mut answers) = mpsc::unbounded_channel();
+    for number in 0..PROPOSALS {
+        let sealed = registration(&format!("i{number}"));
+        leader.consensus.submit(sealed, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+        // Time passes only once everybody has done what there was to do: no two of them come together.
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert!(answers.is_empty(), "an entry was committed too early for this test");
+    assert_eq!(entries(), 4);
+    drop(replies);
+    let mut outcomes = Vec::new();
+    while let Some((_, outcome)) = answers.recv().await {
+        outcomes.push(outcome);
+    }
+    assert!(outcomes.len() as u64 == PROPOSALS && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    assert_eq!(entries(), 5, "what had to wait was not packed together");
+}
+
+/// A follower takes what waits there to its leader in few calls.
+#[tokio::test(start_paused = true)]
+async fn a_follower_forwards_in_batches() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await.id;
+    let follower = trio.others(leader).next().expect("two of them");
+    let before = trio.calls("/Propose");
+    let outcomes = submit_at_once(follower, 4_096).await;
+    assert!(outcomes.len() == 4_096 && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    // 512 of them in one call.
+    assert_eq!(trio.calls("/Propose") - before, 8);
+}
+
+/// A change of status is small, and its answer is the whole record: too much in one message, and nobody would know that
+/// it was done.
+#[tokio::test(start_paused = true)]
+async fn answers_to_what_is_forwarded_together_fit_into_a_message() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await.id;
+    let follower = trio.others(leader).next().expect("two of them");
+    let largest = registration_at("largest", &"x".repeat(24 << 10));
+    follower.consensus.propose(largest, Instant::now() + PATIENCE).await.expect("a quorum");
+    let id = InstanceId::new("largest").expect("valid");
+    let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
+    let change = Sealed::new(Proposal { command, cause: Provenance::default().into(), origin: None });
+    let outcomes = submit_all(follower, std::iter::repeat_n(change, 1_024)).await;
+    let failed: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).collect();
+    assert!(outcomes.len() == 1_024 && failed.is_empty(), "{failed:?}");
+}
+
+/// However many read at once: those that come while a round is under way share the next one, on the leader its
+/// quorum's and on a follower its leader's.
+#[tokio::test(start_paused = true)]
+async fn reads_that_wait_share_a_round() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await.id;
+    for node in trio.nodes() {
+        // No round is over before all have asked.
+        trio.delay(Duration::from_millis(10));
+        let rounds = || {
+            let status = node.consensus.status();
+            if node.id == leader { status.quorum_rounds } else { status.leader_rounds }
+        };
+        let before = rounds();
+        let reads = join_all((0..256).map(|_| node.consensus.read_barrier(Instant::now() + PATIENCE))).await;
+        assert!(reads.iter().all(Result::is_ok), "{reads:?}");
+        let taken = rounds() - before;
+        assert!((1..=2).contains(&taken), "256 reads at once took {taken} rounds on node {}", node.id);
+    }
+}

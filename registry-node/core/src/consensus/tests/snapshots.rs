@@ -1,0 +1,144 @@
+//! Snapshots: whoever takes, hands out, sends or receives one keeps nobody else waiting, and waits for nothing in vain.
+
+use std::{cell::RefCell, future::pending, sync::atomic::Ordering, time::Duration};
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use openraft::{RaftNetworkFactory, RaftNetworkV2, errors::StreamingError, network::RPCOption};
+use prost::Message;
+use proto::raft::v1 as pb;
+use registry_catalog::Catalog;
+use registry_storage::Space;
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
+use tonic::body::Body;
+use tower::{service_fn, util::BoxCloneSyncService};
+
+use super::{
+    super::{
+        Address, Error, WireError,
+        message::to_vote,
+        peer_server::receive,
+        types::{Payload, Snapshot, SnapshotMeta, Types, Vote},
+    },
+    SoleMember,
+    garbled::{answered, network_to},
+    trio::{PATIENCE, Trio, registration},
+};
+use crate::config::Config;
+
+/// Raft asks for it between two entries that it applies, and again whenever a peer has not taken it.
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_is_handed_out_without_a_look_at_the_disk() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    leader.consensus.snapshot().await.expect("there is room for it");
+    leader.disk_ms.store(1_000, Ordering::Relaxed);
+    let asked = Instant::now();
+    let snapshot = leader.consensus.0.raft.get_snapshot().await.expect("it runs");
+    assert_eq!((snapshot.is_some(), asked.elapsed()), (true, Duration::ZERO));
+}
+
+/// Raft takes one at a time, and the one that is being taken does not hold what came since.
+#[tokio::test(start_paused = true)]
+async fn who_asks_while_a_snapshot_is_taken_gets_another_one() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    leader.disk_ms.store(200, Ordering::Relaxed);
+    let second = async {
+        leader.register("meanwhile").await.expect("a quorum");
+        let wanted = leader.consensus.status().applied_index;
+        (wanted, leader.consensus.snapshot().await.expect("it is taken, too"))
+    };
+    let (first, (wanted, second)) = tokio::join!(leader.consensus.snapshot(), second);
+    let first = first.expect("there is room for it");
+    assert!(first < wanted && wanted <= second, "{first} {wanted} {second}");
+}
+
+/// What is under way takes the last room: whoever asks meanwhile must not ask again and again until the time is over.
+#[tokio::test(start_paused = true)]
+async fn who_asks_while_the_last_room_is_taken_hears_that_there_is_none() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    leader.disk_ms.store(200, Ordering::Relaxed);
+    let second = async {
+        leader.register("meanwhile").await.expect("a quorum");
+        let asked = leader.consensus.snapshot();
+        tokio::join!(biased; asked, async { leader.space.leave(0) }).0
+    };
+    let (first, second) = tokio::join!(leader.consensus.snapshot(), second);
+    first.expect("there was room for it");
+    assert!(matches!(second, Err(Error::DiskFull { .. })), "{second:?}");
+}
+
+#[tokio::test]
+async fn a_snapshot_for_which_there_is_no_room_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let none = Space::of(dir.path(), u64::MAX, 0).expect("it is there");
+    let SoleMember { consensus, dir: _dir, .. } = SoleMember::lead_within(none, Config::default()).await;
+    let refused = consensus.snapshot().await;
+    assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
+}
+
+/// Sends a snapshot of ten chunks to a peer that needs so long for each.
+async fn send_to_one_that_takes(pace: Duration) -> Result<(), StreamingError<Types>> {
+    let vote = Vote::new_committed(1, 1);
+    let peer = service_fn(move |request: http::Request<Body>| async move {
+        let mut body = request.into_body();
+        while body.frame().await.is_some() {
+            sleep(pace).await;
+        }
+        let answer = pb::SnapshotAck { vote: Some(to_vote(&vote)) };
+        Ok::<_, WireError>(answered(&answer.encode_to_vec()))
+    });
+    let mut network = network_to(BoxCloneSyncService::new(peer));
+    let mut link = network.new_snapshot_client(2, &Address::default()).await;
+    // Each is larger than what would travel together.
+    let chunks = vec![Bytes::from(vec![0; 40_000]); 10];
+    let payload = Payload::Received(Catalog::default(), chunks);
+    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: payload };
+    link.full_snapshot(vote, snapshot, pending(), RPCOption::new(PATIENCE)).await.map(drop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_may_take_long_and_must_not_stand_still() {
+    let minutes = |count: u64| Duration::from_secs(60 * count);
+    let began = Instant::now();
+    send_to_one_that_takes(minutes(1) / 2).await.expect("it moves");
+    assert!(began.elapsed() >= minutes(5), "{:?}", began.elapsed());
+    let began = Instant::now();
+    send_to_one_that_takes(minutes(60)).await.expect_err("it stands still");
+    assert!(began.elapsed() <= minutes(2), "{:?}", began.elapsed());
+}
+
+/// A large one takes seconds to restore, and a small machine has one thread for everything.
+#[tokio::test]
+async fn others_have_their_turn_while_a_snapshot_is_received() {
+    const TURNS: usize = 10;
+    let mut catalog = Catalog::default();
+    for number in 0..1_000 {
+        catalog.apply(1, &registration(&format!("i{number}")).proposal);
+    }
+    let chunks = catalog.to_chunks();
+    assert!(chunks.len() > TURNS, "{} chunks", chunks.len());
+    let total_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+    let data = chunks.into_iter().map(|data| pb::SnapshotChunk { data: data.into(), ..Default::default() });
+    let last = pb::SnapshotChunk { last: true, ..Default::default() };
+    let mut stream = futures_util::stream::iter(data.chain([last]).map(Ok));
+    let order = RefCell::new(Vec::new());
+    let receives = async {
+        let received = receive(&mut stream, total_bytes).await.expect("it is whole");
+        assert!(matches!(received, Payload::Received(received, _) if received == catalog));
+        order.borrow_mut().push("received");
+    };
+    let others = async {
+        for _ in 0..TURNS {
+            yield_now().await;
+        }
+        order.borrow_mut().push("others");
+    };
+    tokio::join!(receives, others);
+    assert_eq!(order.into_inner(), ["others", "received"]);
+}

@@ -1,0 +1,376 @@
+//! Three nodes in one thread and in simulated time, put together as in a server up to consensus: their disks are in
+//! memory, and a call to another node is a call of its service.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::join_all};
+use http_body_util::{BodyStream, StreamBody};
+use proto::raft::v1 as pb;
+use registry_catalog::{Command, FEATURE_LEVEL, InstanceId, Proposal, Provenance, ServiceName, Spec};
+use registry_storage::{NoMetrics, Space, Store, memory::Memory};
+use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
+use tonic::body::Body;
+use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
+
+use super::super::{
+    Consensus, Dial, Lead, NoConnection, Outcome, Parts, PeerServer, PeerService, Sealed, WireError,
+    identity_in, sound,
+};
+use crate::{
+    config::{Config, Origin},
+    watch::{Effect, Hub},
+};
+
+/// What is not bounded by a promise takes this long at most, in simulated time.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+const IDS: [u64; 3] = [1, 2, 3];
+
+/// Who can be called, and who is cut off from everybody, hears no answers or hangs.
+#[derive(Default)]
+struct Net {
+    services: BTreeMap<String, (u64, PeerService)>,
+    cut: BTreeSet<u64>,
+    deaf: BTreeSet<u64>,
+    hung: BTreeSet<u64>,
+    /// How long a call takes to arrive, and its answer.
+    delay: Duration,
+    /// When an append arrived, and whose.
+    appends: Vec<(Instant, u64)>,
+    /// How often each method was called.
+    calls: BTreeMap<String, usize>,
+    /// In the order in which they were opened.
+    channels: Vec<Channel>,
+}
+
+/// A node's way to another, for as many calls as it likes.
+struct Channel {
+    from: u64,
+    url: String,
+    /// Which were called.
+    methods: BTreeSet<String>,
+}
+
+/// The nodes.
+pub struct Trio {
+    nodes: Vec<Node>,
+    net: Arc<Mutex<Net>>,
+}
+
+/// One of them.
+pub struct Node {
+    pub id: u64,
+    pub consensus: Consensus,
+    pub hub: Hub,
+    pub server: PeerServer,
+    pub disk: Memory,
+    /// How long its disk takes to make a batch durable, in milliseconds.
+    pub disk_ms: Arc<AtomicU64>,
+    /// How much room is left on it.
+    pub space: Space,
+}
+
+impl Trio {
+    /// Founds a cluster and waits for its leader.
+    pub async fn start() -> Self {
+        Self::understanding([FEATURE_LEVEL; 3]).await
+    }
+
+    /// The same with programs of several versions, which understand these feature levels.
+    pub async fn understanding(levels: [u32; 3]) -> Self {
+        let net = Arc::<Mutex<Net>>::default();
+        let programs = IDS.into_iter().zip(levels);
+        let nodes = join_all(programs.map(|(id, level)| Node::start(id, level, net.clone()))).await;
+        let trio = Self { nodes, net };
+        trio.leader().await;
+        trio
+    }
+
+    /// The node of this id.
+    pub fn node(&self, id: u64) -> &Node {
+        self.nodes.iter().find(|node| node.id == id).expect("one of the three")
+    }
+
+    /// All of them.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter()
+    }
+
+    /// All but this one.
+    pub fn others(&self, id: u64) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(move |node| node.id != id)
+    }
+
+    /// The leader, once all agree who that is.
+    pub async fn leader(&self) -> &Node {
+        self.leader_among(&IDS).await
+    }
+
+    /// The leader, once these agree who that is.
+    pub async fn leader_among(&self, ids: &[u64]) -> &Node {
+        let mut leader = None;
+        until("these agree on a leader", || {
+            let views: BTreeSet<Option<u64>> = ids.iter().map(|id| self.node(*id).leads()).collect();
+            leader = views.first().copied().flatten().filter(|leader| ids.contains(leader));
+            views.len() == 1 && leader.is_some()
+        })
+        .await;
+        self.node(leader.expect("it was waited for"))
+    }
+
+    /// Cuts a node off from the others, or ends that.
+    pub fn cut(&self, id: u64, cut: bool) {
+        let mut net = self.net();
+        match cut {
+            true => net.cut.insert(id),
+            false => net.cut.remove(&id),
+        };
+    }
+
+    /// From now on a node's calls arrive, and it hears no answer.
+    pub fn deafen(&self, id: u64) {
+        self.net().deaf.insert(id);
+    }
+
+    /// From now on nothing that a node is sent or sends arrives, and nobody is told: its connections stand.
+    pub fn hang(&self, id: u64) {
+        self.net().hung.insert(id);
+    }
+
+    /// From now on calls take so long to arrive, and so do their answers.
+    pub fn delay(&self, delay: Duration) {
+        self.net().delay = delay;
+    }
+
+    /// When appends of this node have arrived at others.
+    pub fn appends_of(&self, id: u64) -> Vec<Instant> {
+        self.net().appends.iter().filter(|(_, from)| *from == id).map(|(at, _)| *at).collect()
+    }
+
+    /// How often a method was called so far, by whomever.
+    pub fn calls(&self, method: &str) -> usize {
+        self.net().calls.iter().filter(|(path, _)| path.ends_with(method)).map(|(_, count)| count).sum()
+    }
+
+    /// Which methods one node has called at another, on each channel that it has opened to it.
+    pub fn channels(&self, from: u64, to: u64) -> Vec<BTreeSet<String>> {
+        let net = self.net();
+        let leads_there = |url: &String| net.services.get(url).is_some_and(|(id, _)| *id == to);
+        let between = net.channels.iter().filter(|channel| channel.from == from && leads_there(&channel.url));
+        between.map(|channel| channel.methods.clone()).collect()
+    }
+
+    fn net(&self) -> MutexGuard<'_, Net> {
+        self.net.lock().expect("no panic while it is held")
+    }
+}
+
+impl Net {
+    /// Whether the node hangs that calls a URL, or the one that is there.
+    fn hangs(&self, from: u64, url: &str) -> bool {
+        self.hung.contains(&from) || self.services.get(url).is_some_and(|(to, _)| self.hung.contains(to))
+    }
+}
+
+impl Node {
+    async fn start(id: u64, feature_level: u32, net: Arc<Mutex<Net>>) -> Self {
+        let members = IDS.iter().map(|id| (*id, format!("127.0.0.1:{}", 7_000 + id))).collect();
+        let mut config = Config {
+            id,
+            name: format!("node-{id}"),
+            dir: "/trio".into(),
+            origin: Origin::Bootstrap(members),
+            feature_level,
+            ..Config::default()
+        };
+        config.peer.set_port(7_000 + id as u16);
+        config.advertise.peer = format!("http://{}", config.peer);
+        Self::run(config, Memory::default(), net).await
+    }
+
+    /// One that is a cluster by itself, and goes on with what this disk holds.
+    pub async fn alone(feature_level: u32, disk: Memory) -> Self {
+        let config = Config { dir: "/alone".into(), ..Config::default() };
+        Self::run(Config { feature_level, ..config }, disk, Arc::default()).await
+    }
+
+    async fn run(config: Config, disk: Memory, net: Arc<Mutex<Net>>) -> Self {
+        let (id, disk_ms) = (config.id, Arc::<AtomicU64>::default());
+        let waits = disk_ms.clone();
+        // Half before the writes and half before anybody is told.
+        let latency = move || Duration::from_millis(waits.load(Ordering::Relaxed)) / 2;
+        let (store, recovered, writing) = Store::in_task(
+            disk.clone(),
+            &config.dir,
+            &sound,
+            Arc::new(NoMetrics),
+            |error| panic!("{error}"),
+            latency,
+        )
+        .expect("a sound disk");
+        tokio::spawn(writing);
+        let space = Space::simulated(config.disk_free_min);
+        let store = store.within(space.clone());
+        let identity = identity_in(&recovered).expect("readable, if there is one");
+        let server = PeerServer::new(&config, store.clone(), identity, recovered.vote.is_some());
+        let at = (id, server.service());
+        net.lock().expect("no panic while it is held").services.insert(config.advertise.peer.clone(), at);
+        let hub = Hub::new(8);
+        let parts = Parts {
+            config: &config,
+            store,
+            recovered,
+            hub: hub.clone(),
+            dial: dial(id, net),
+            server: &server,
+            tracker: &TaskTracker::new(),
+        };
+        let consensus = Consensus::start(parts).await.expect("it founds a cluster, or has one");
+        server.open_leases(Box::new(|beats| Box::pin(async move { Ok(vec![true; beats.len()]) })));
+        Self { id, consensus, hub, server, disk, disk_ms, space }
+    }
+
+    /// Who leads, as it knows.
+    pub fn leads(&self) -> Option<u64> {
+        match self.consensus.lead() {
+            Lead::Here { .. } => Some(self.id),
+            Lead::Elsewhere { id, .. } => Some(id),
+            Lead::Nowhere => None,
+        }
+    }
+
+    /// Registers an instance through it.
+    pub async fn register(&self, name: &str) -> Outcome {
+        self.consensus.propose(registration(name), Instant::now() + PATIENCE).await
+    }
+
+    /// The same as soon as it can: a leader that was cut off sends everybody away until it has heard who leads now.
+    pub async fn register_again(&self, name: &str) -> Effect {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.register(name).await {
+                Ok(effect) => return effect,
+                Err(error) => assert!(Instant::now() < deadline, "{error}"),
+            }
+        }
+    }
+
+    /// Calls it as the node `from` would.
+    pub fn header(&self, from: u64) -> Option<pb::PeerHeader> {
+        Some(pb::PeerHeader { cluster_id: self.consensus.cluster_id().to_string(), from, to: self.id })
+    }
+}
+
+/// A proposal that registers an instance.
+pub fn registration(name: &str) -> Sealed {
+    registration_at(name, "http://127.0.0.1:1")
+}
+
+/// The same with an address of one's own.
+pub fn registration_at(name: &str, url: &str) -> Sealed {
+    let id = InstanceId::new(name).expect("valid");
+    let spec = Spec::new(id, ServiceName::new("web").expect("valid"), url);
+    let command = Command::Register { spec: spec.into(), expected: None };
+    Sealed::new(Proposal { command, cause: Provenance::default().into(), origin: None })
+}
+
+/// Waits until `done` says so.
+pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !done() {
+        assert!(Instant::now() < deadline, "{what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
+    Arc::new(move |url: &str| {
+        let (net, url) = (net.clone(), url.to_owned());
+        let channel = {
+            let mut net = net.lock().expect("no panic while it is held");
+            net.channels.push(Channel { from, url: url.clone(), methods: BTreeSet::new() });
+            net.channels.len() - 1
+        };
+        BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
+            let called = {
+                let mut net = net.lock().expect("no panic while it is held");
+                let path = request.uri().path();
+                *net.calls.entry(path.to_owned()).or_default() += 1;
+                let method = path.rsplit('/').next().unwrap_or_default();
+                net.channels[channel].methods.insert(method.to_owned());
+                let called = net.services.get(&url).filter(|(to, _)| !net.cut.contains(to));
+                called.filter(|_| !net.cut.contains(&from)).map(|(_, service)| service.clone())
+            };
+            let (net, url) = (net.clone(), url.clone());
+            async move {
+                let service = called.ok_or_else(|| WireError(Box::new(NoConnection)))?;
+                if request.uri().path().ends_with("/Append") {
+                    let way = Way { net, from, url };
+                    let request = request.map(|body| way.clone().crossed(body, true));
+                    let answer = service.oneshot(request).await.map_err(|never| match never {})?;
+                    return Ok(answer.map(|body| way.crossed(body, false)));
+                }
+                let (delay, hangs) = {
+                    let net = net.lock().expect("no panic while it is held");
+                    (net.delay, net.hangs(from, &url))
+                };
+                if hangs {
+                    return std::future::pending().await;
+                }
+                tokio::time::sleep(delay).await;
+                let answer = service.oneshot(request).await.map_err(|never| match never {});
+                tokio::time::sleep(delay).await;
+                let lost = net.lock().expect("no panic while it is held").deaf.contains(&from);
+                if lost { std::future::pending().await } else { answer }
+            }
+        }))
+    })
+}
+
+/// The way that the messages of a stream take, one by one.
+#[derive(Clone)]
+struct Way {
+    net: Arc<Mutex<Net>>,
+    from: u64,
+    url: String,
+}
+
+impl Way {
+    /// The same messages as they arrive: `there`, or back.
+    fn crossed(self, body: Body, there: bool) -> Body {
+        let frames = BodyStream::new(body).then(move |frame| {
+            let way = self.clone();
+            async move {
+                let delay = way.net.lock().expect("no panic while it is held").delay;
+                tokio::time::sleep(delay).await;
+                let (cut, lost) = way.noted(there);
+                match () {
+                    () if cut => Err(tonic::Status::unavailable("the connection broke")),
+                    () if lost => std::future::pending().await,
+                    () => frame,
+                }
+            }
+        });
+        Body::new(StreamBody::new(Box::pin(frames)))
+    }
+
+    /// Whether nothing passes any more, and whether this one gets lost.
+    fn noted(&self, there: bool) -> (bool, bool) {
+        let mut net = self.net.lock().expect("no panic while it is held");
+        let to = net.services.get(&self.url).map(|(to, _)| *to);
+        let hangs = net.hangs(self.from, &self.url);
+        if there && !hangs {
+            net.appends.push((Instant::now(), self.from));
+        }
+        let cut = net.cut.contains(&self.from) || to.is_some_and(|to| net.cut.contains(&to));
+        (cut, hangs || (!there && net.deaf.contains(&self.from)))
+    }
+}
