@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# The balancer between programs that share no code with it: curl and nghttp2's h2load, gRPC's Python client and
-# servers, and Chromium: a WebSocket, and the page for people.
+# Tests the balancer against independent implementations: curl, nghttp2's h2load, the Python gRPC client and servers,
+# and Chromium (a WebSocket and the status page).
 #
 #   balancer/tests/interop/run.sh PATH/TO/cluster
 #
-# Starts a system of its own on free ports, and ends it. Installs what is missing: from the distribution, which needs
-# root, and from PyPI into a directory outside the checkout, once. Takes about half a minute.
+# Starts a local cluster on free ports and stops it afterwards. Installs missing tools with apt-get, which needs root,
+# and Python packages into a cached directory outside the checkout. Takes about 30 seconds.
 set -euo pipefail
 cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 here=$(cd "$(dirname "$0")" && pwd)
-[[ -x $cluster ]] || { echo "interop: $cluster is no program: cargo build --release -p cluster" >&2; exit 1; }
+[[ -x $cluster ]] || { echo "interop: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
 wanted=(python3:python3-venv curl:curl openssl:openssl timeout:coreutils h2load:nghttp2-client chromium:chromium)
 for tool in "${wanted[@]}"; do

@@ -1,14 +1,14 @@
-//! The admin API: what it answers is what its document says, and what changes something is not done for strangers.
+//! The admin API: conformance to its OpenAPI document, cross-origin protection, drain and explain.
 
 use http::Method;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::balancer::{eventually, system, system_with};
-use crate::client::{self, Answer, request};
+use crate::client::{self, TestResponse, request};
 
-/// Whether `value` is as `schema` says; the error names the place. Knows what the document uses, and stricter: no field
-/// that is not described.
+/// Validates `value` against `schema`. The error names the location. Supports only the keywords that the document uses,
+/// and is stricter than JSON Schema: it rejects undocumented fields.
 fn matches(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     if let Some(name) = schema["$ref"].as_str() {
         let pointer = name.trim_start_matches('#');
@@ -28,7 +28,7 @@ fn matches(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<
     ];
     let words = schema.as_object().ok_or_else(|| format!("{at}: no schema"))?;
     if let Some(word) = words.keys().find(|word| !KNOWN.contains(&word.as_str())) {
-        return Err(format!("{at}: the test does not know {word}"));
+        return Err(format!("{at}: unsupported schema keyword {word}"));
     }
     let is = |kind: &Value| match kind.as_str() {
         Some("object") => value.is_object(),
@@ -70,17 +70,17 @@ fn matches(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<
     Ok(())
 }
 
-/// What the document says of an answer with `status` to an operation.
+/// Returns the documented response of `operation` for `status`.
 fn described<'a>(document: &'a Value, operation: &'a Value, status: &str) -> &'a Value {
     let response = operation["responses"].get(status).unwrap_or(&operation["responses"]["default"]);
     match response["$ref"].as_str() {
-        Some(name) => document.pointer(name.trim_start_matches('#')).expect("it is there"),
+        Some(name) => document.pointer(name.trim_start_matches('#')).expect("the reference should resolve"),
         None => response,
     }
 }
 
-/// Compares an answer with what the document says of it.
-fn holds(document: &Value, operation: &Value, answer: &Answer, what: &str) {
+/// Asserts that a response matches the OpenAPI document.
+fn assert_documented(document: &Value, operation: &Value, answer: &TestResponse, what: &str) {
     let content = &described(document, operation, &answer.status.to_string())["content"];
     let kind = answer.header("content-type");
     let essence = kind.split(';').next().unwrap_or_default();
@@ -94,7 +94,7 @@ fn holds(document: &Value, operation: &Value, answer: &Answer, what: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_document_says_what_is_served() {
+async fn responses_match_the_openapi_document() {
     let (_registry, _backends, lb) = system(2, &[]).await;
     assert_eq!(client::get(lb.http, "/some/path").await.unwrap().status, 200);
     let document = client::get(lb.admin, "/openapi.json").await.unwrap().json();
@@ -119,7 +119,7 @@ async fn the_document_says_what_is_served() {
                     }
                 }
             }
-            // A foreign page's, so that nothing changes.
+            // Send POSTs with a foreign origin, so that they are rejected and change nothing.
             let headers: &[(&str, &str)] =
                 if method == "post" { &[("origin", "http://evil.example")] } else { &[] };
             let query = operation["x-example-query"].as_str().unwrap_or_default();
@@ -132,7 +132,7 @@ async fn the_document_says_what_is_served() {
                 "{method} {path}: {}",
                 answer.text()
             );
-            holds(&document, operation, &answer, &format!("{method} {path}"));
+            assert_documented(&document, operation, &answer, &format!("{method} {path}"));
             let wrong = client::send(lb.admin, request(Method::DELETE, path, &[], "")).await.unwrap();
             assert_eq!(wrong.status, 405, "{path}");
             assert!(
@@ -140,13 +140,13 @@ async fn the_document_says_what_is_served() {
                 "{path}: {}",
                 wrong.header("allow")
             );
-            holds(&document, operation, &wrong, path);
+            assert_documented(&document, operation, &wrong, path);
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_served_is_a_problem_that_says_what_is() {
+async fn unknown_path_returns_a_problem_that_lists_valid_paths() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let answer = client::get(lb.admin, "/v1/endpoint").await.unwrap();
     assert_eq!((answer.status, answer.header("content-type").as_str()), (404, "application/problem+json"));
@@ -158,13 +158,13 @@ async fn what_is_not_served_is_a_problem_that_says_what_is() {
     assert_eq!((head.status, head.body.len()), (200, 0));
 }
 
-/// A browser's page of another origin cannot, nor can one whose name was made to point here; curl can.
+/// Cross-origin and DNS-rebinding requests from a browser are rejected. A request without `Origin` is accepted.
 #[tokio::test(flavor = "multi_thread")]
-async fn drain_by_the_api_is_a_graceful_stop() {
+async fn drain_api_shuts_down_gracefully() {
     let (_registry, backends, mut lb) = system(1, &[]).await;
     let (http, admin) = (lb.http, lb.admin);
     let held = tokio::spawn(client::get(http, "/held"));
-    eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     for headers in [
         [("origin", "http://evil.example"), ("host", "127.0.0.1")],
         [("origin", "http://a.b"), ("host", "a.b")],
@@ -178,21 +178,22 @@ async fn drain_by_the_api_is_a_graceful_stop() {
         let answer = client::post(admin, "/v1/drain", "").await.unwrap();
         assert_eq!((answer.status, answer.json()["draining"].clone()), (202, true.into()));
     }
-    eventually("it accepts no more", async || client::get(http, "/").await.is_err()).await;
+    eventually("the balancer stops accepting connections", async || client::get(http, "/").await.is_err())
+        .await;
     backends[0].release();
-    let answer = held.await.unwrap().expect("it is finished");
+    let answer = held.await.unwrap().expect("the request should complete");
     assert_eq!((answer.status, answer.header("connection").as_str()), (200, "close"));
     assert_eq!(lb.exited().await.code(), Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_overview_counts_also_what_backends_did_that_have_gone() {
+async fn overview_keeps_the_counts_of_removed_backends() {
     let (registry, _backends, lb) = system(2, &[]).await;
     for _ in 0..10 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
     let overview = async || client::get(lb.admin, "/v1/overview").await.unwrap().json();
-    eventually("all are counted", async || overview().await["traffic"]["requests"] == 10).await;
+    eventually("all requests are counted", async || overview().await["traffic"]["requests"] == 10).await;
     let before = overview().await;
     assert_eq!(before["traffic"]["by_class"]["2xx"], 10);
     assert_eq!(before["in_rotation"], 2);
@@ -200,15 +201,15 @@ async fn the_overview_counts_also_what_backends_did_that_have_gone() {
     let durations = before["traffic"]["durations"].as_array().unwrap();
     assert!(durations.last().unwrap()["count"].as_u64().unwrap() <= 10, "{durations:?}");
     registry.deregister("b0");
-    lb.rotates(&["b1"]).await;
+    lb.wait_for_rotation(&["b1"]).await;
     let after = overview().await;
     assert_eq!(after["traffic"]["requests"], 10, "{after}");
     assert_eq!(after["in_rotation"], 1);
 }
 
-/// It must work where nothing else can be reached, and nothing that a name or an error text holds may run in it.
+/// The page must work without internet access, and must not execute script injected through names or error texts.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_is_whole_by_itself_and_runs_only_its_own_script() {
+async fn status_page_is_self_contained_and_runs_only_its_own_script() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let page = client::get(lb.admin, "/").await.unwrap();
     assert_eq!((page.status, page.header("content-type").as_str()), (200, "text/html; charset=utf-8"));
@@ -226,41 +227,46 @@ async fn the_page_is_whole_by_itself_and_runs_only_its_own_script() {
     assert_ne!(again.header("content-security-policy"), policy, "a nonce is used once");
 }
 
-/// An orchestrator's hook asks by the API, and the signal follows at once: what is in flight is finished all the same.
+/// An orchestrator's pre-stop hook calls the drain API and SIGTERM follows immediately. In-flight requests must still
+/// finish.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_signal_after_a_drain_by_the_api_cuts_nothing_and_the_next_does() {
+async fn after_api_drain_only_the_second_signal_aborts_requests() {
     let (_registry, backends, mut lb) = system(1, &[]).await;
     let endless = tokio::spawn(client::get(lb.http, "/sse"));
     let held = tokio::spawn(client::get(lb.http, "/held"));
-    eventually("both are in flight", async || lb.endpoint("b0", "in_flight").await == 2).await;
+    eventually("both requests are in flight", async || lb.endpoint("b0", "in_flight").await == 2).await;
     assert_eq!(client::post(lb.admin, "/v1/drain", "").await.unwrap().status, 202);
     lb.signal(Signal::SIGTERM);
-    eventually("it is heard", async || lb.log().contains("SIGTERM")).await;
+    eventually("SIGTERM is logged", async || lb.log().contains("SIGTERM")).await;
     backends[0].release();
-    assert_eq!(held.await.unwrap().expect("it is finished").status, 200);
+    assert_eq!(held.await.unwrap().expect("the request should complete").status, 200);
     lb.signal(Signal::SIGTERM);
     assert_eq!(lb.exited().await.code(), Some(1));
     assert!(endless.await.unwrap().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn explain_says_who_gets_a_request_and_why_the_others_do_not_and_sends_nothing() {
+async fn explain_reports_endpoint_verdicts_without_sending_a_request() {
     let (registry, backends, lb) = system(2, &["--strategy", "least_connections"]).await;
     registry.put("drained", "http://127.0.0.1:1", "DRAINING");
-    eventually("it is known", async || lb.endpoint("drained", "state").await == "draining").await;
+    eventually("the endpoint is draining", async || lb.endpoint("drained", "state").await == "draining")
+        .await;
     let ask = async |query: &str| client::get(lb.admin, &format!("/v1/explain{query}")).await.unwrap();
     let verdict = |answer: &Value, id: &str| {
         let found = answer["endpoints"].as_array().unwrap().iter().find(|e| e["id"] == id).cloned().unwrap();
         (found["verdict"].as_str().unwrap().to_owned(), found["why"].as_str().unwrap().to_owned())
     };
-    // One of them is busy, so the other one is picked.
+    // One endpoint is busy, so the other is picked.
     let busy = tokio::spawn(client::get(lb.http, "/sse"));
     let in_flight = async |id: &str| lb.endpoint(id, "in_flight").await == 1;
-    eventually("one is busy", async || in_flight("b0").await || in_flight("b1").await).await;
+    eventually("one endpoint is busy", async || in_flight("b0").await || in_flight("b1").await).await;
     let (idle, other) = if in_flight("b0").await { ("b1", "b0") } else { ("b0", "b1") };
-    // It is in flight from when it is picked, which is before it arrives.
+    // A request counts as in flight once its endpoint is picked, which is before the backend receives it.
     let sent = 1;
-    eventually("it is there", async || backends[0].requests() + backends[1].requests() == sent).await;
+    eventually("the backend receives the request", async || {
+        backends[0].requests() + backends[1].requests() == sent
+    })
+    .await;
     let answer = ask("?host=shop.example&path=/cart%3Fx%3D1&header=accept:*/*").await.json();
     assert_eq!((&answer["outcome"], &answer["picked"]), (&"forwarded".into(), &idle.into()), "{answer}");
     assert_eq!(answer["route"]["name"], "/");
@@ -271,13 +277,13 @@ async fn explain_says_who_gets_a_request_and_why_the_others_do_not_and_sends_not
         verdict(&answer, "drained"),
         ("left_out".into(), "it is draining: its owner drains it".into())
     );
-    // After an attempt failed.
+    // Explain a retry after a failed attempt.
     let answer = ask(&format!("?tried={idle}")).await.json();
     assert_eq!(answer["picked"], other);
     assert_eq!(verdict(&answer, idle), ("left_out".into(), "it was tried already".into()));
     let answer = ask("?tried=b0&tried=b1").await.json();
     assert_eq!((&answer["outcome"], &answer["picked"]), (&"nobody_there".into(), &Value::Null), "{answer}");
-    // What is read as strictly as a client's.
+    // The described request is validated as strictly as a real one.
     for (query, outcome) in [
         ("?method=CONNECT&path=/a", "refused"),
         ("?path=/metrics", "answered_here"),
@@ -306,7 +312,7 @@ routes:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn explain_says_which_route_takes_a_request_and_why_the_others_do_not() {
+async fn explain_reports_the_matched_route_and_why_others_did_not_match() {
     let (_registry, _backends, lb) = system_with(1, ROUTES).await;
     let ask =
         async |query: &str| client::get(lb.admin, &format!("/v1/explain?{query}")).await.unwrap().json();
@@ -343,21 +349,21 @@ async fn explain_says_which_route_takes_a_request_and_why_the_others_do_not() {
     );
 }
 
-/// A canary, for one, whose requests are still to come.
+/// For example, a canary route that has not received traffic yet.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_overview_has_every_route_whether_anybody_has_asked_it_or_not() {
+async fn overview_lists_routes_without_traffic() {
     let (_registry, _backends, lb) = system_with(1, ROUTES).await;
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     let overview = async || client::get(lb.admin, "/v1/overview").await.unwrap().json();
-    eventually("it is counted", async || overview().await["traffic"]["requests"] == 1).await;
+    eventually("the request is counted", async || overview().await["traffic"]["requests"] == 1).await;
     let had = |requests: u64| json!({"requests": requests, "errors": 0});
     let want = json!({"cart": had(0), "cart for partners": had(0), "old": had(0), "reports": had(0), "rest": had(1)});
     assert_eq!(overview().await["traffic"]["by_route"], want);
 }
 
-/// What would keep a request from the endpoint that it would get is said, too.
+/// Explain also reports the limits that could keep a request from its endpoint.
 #[tokio::test(flavor = "multi_thread")]
-async fn explain_tells_of_rate_limits_and_queues() {
+async fn explain_reports_rate_limits_and_queues() {
     let settings = "maxRequestsPerEndpoint: 1\nqueue: {size: 9, timeout: 1m}\nroutes:\n  - { service: \"*\", \
                     rateLimit: { requests: 100, per: 1s, burst: 200, by: header, header: x-key } }\n";
     let (_registry, _backends, lb) = system_with(1, settings).await;
@@ -367,7 +373,7 @@ async fn explain_tells_of_rate_limits_and_queues() {
     assert_eq!((&free["outcome"], &free["picked"]), (&"forwarded".into(), &"b0".into()));
     assert!(free["why"].as_str().is_some_and(|why| why.ends_with(rate)), "{free}");
     let busy = tokio::spawn(client::get(lb.http, "/never"));
-    eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     let full = explained().await;
     let why =
         "every endpoint has as many requests as it may have; it waits for up to 1m, unless 9 do already";

@@ -1,5 +1,5 @@
-//! Backends: a well-behaved one on a runtime of its own, so that it can vanish in an instant as a killed
-//! process does, and rough ones made of bare sockets.
+//! Test backends: a well-behaved HTTP server, and misbehaving ones built on raw sockets. The server has its own runtime
+//! so that it can be stopped abruptly, like a killed process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,41 +18,41 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::SetOnce;
 
-use crate::client::PATIENCE;
+use crate::client::TIMEOUT;
 
 pub struct Backend {
     pub id: String,
     pub address: SocketAddr,
-    pub seen: Arc<Seen>,
+    pub seen: Arc<BackendState>,
     runtime: Option<Runtime>,
 }
 
 #[derive(Default)]
-pub struct Seen {
-    /// Requests to anything but the probe.
+pub struct BackendState {
+    /// Number of requests, excluding health checks.
     pub requests: AtomicUsize,
-    /// What the probe answers is 503 if set.
+    /// If set, the health check returns 503.
     pub sick: AtomicBool,
-    /// Requests being served.
+    /// Number of requests in progress.
     pub open: AtomicUsize,
-    /// Most of them at a time.
+    /// Highest value that `open` has reached.
     pub open_max: AtomicUsize,
-    /// Set once requests for `/held` and `/held-body` are answered.
+    /// Set when requests for `/held` and `/held-body` may complete.
     released: SetOnce<()>,
 }
 
 #[derive(Clone)]
 struct Shared {
     id: String,
-    seen: Arc<Seen>,
+    seen: Arc<BackendState>,
 }
 
 impl Backend {
     pub fn start(id: &str) -> Backend {
-        Backend::on(id, own_address(), Arc::default())
+        Backend::on(id, unique_address(), Arc::default())
     }
 
-    fn on(id: &str, address: SocketAddr, seen: Arc<Seen>) -> Backend {
+    fn on(id: &str, address: SocketAddr, seen: Arc<BackendState>) -> Backend {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let shared = Shared { id: id.to_owned(), seen: seen.clone() };
@@ -65,7 +65,7 @@ impl Backend {
             sender.send(listener.local_addr().unwrap()).unwrap();
             axum::serve(listener, router(shared)).await.unwrap();
         });
-        let address = receiver.recv().expect("it listens");
+        let address = receiver.recv().expect("the backend should start listening");
         Backend { id: id.to_owned(), address, seen, runtime: Some(runtime) }
     }
 
@@ -77,26 +77,26 @@ impl Backend {
         self.seen.requests.load(Ordering::SeqCst)
     }
 
-    /// Answers requests for `/held` and `/held-body`, from now on at once.
+    /// Completes pending requests for `/held` and `/held-body`. Later ones complete immediately.
     pub fn release(&self) {
-        self.seen.released.set(()).expect("it is done once");
+        self.seen.released.set(()).expect("release should be called only once");
     }
 
-    /// Vanishes at once: every socket is closed, whatever was under way.
+    /// Stops the backend abruptly, closing every socket even if a request is in progress.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Its own threads close its sockets. One that runs tasks itself, as a test's does, must not wait for them.
-            let ending = std::thread::spawn(move || runtime.shutdown_timeout(PATIENCE));
-            ending.join().expect("it ends");
-            // A process that is being started has a copy of every open socket until it is the other program.
-            let deadline = Instant::now() + PATIENCE;
+            // Shutting down a runtime blocks, which is not allowed on the test's async threads.
+            let ending = std::thread::spawn(move || runtime.shutdown_timeout(TIMEOUT));
+            ending.join().expect("the runtime should shut down");
+            // A child process that is being spawned holds a copy of every open socket until it calls exec.
+            let deadline = Instant::now() + TIMEOUT;
             while std::net::TcpStream::connect(self.address).is_ok() {
-                assert!(Instant::now() < deadline, "{} still accepts", self.address);
+                assert!(Instant::now() < deadline, "{} still accepts connections", self.address);
             }
         }
     }
 
-    /// Comes back at the same address.
+    /// Restarts the backend on the same address.
     pub fn revive(&mut self) {
         *self = Backend::on(&self.id, self.address, self.seen.clone());
     }
@@ -108,11 +108,11 @@ impl Drop for Backend {
     }
 }
 
-/// An address of this machine that nobody else is given, with any port. Whoever connects from this machine does so from a
-/// port of 127.0.0.1: so the port of a listener that was down is still free when it comes back.
-pub fn own_address() -> SocketAddr {
+/// Returns a unique loopback IP address with port 0. Outgoing connections use ports of 127.0.0.1, so they cannot take
+/// the port of a listener on this address while it is down.
+pub fn unique_address() -> SocketAddr {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
-    // A thousand for each process, in the half of 127.0.0.0/8 that the registry's tests leave.
+    // Each process gets 1024 addresses, in the half of 127.0.0.0/8 that the registry's tests do not use.
     let number = (std::process::id() << 10).wrapping_add(GIVEN.fetch_add(1, Ordering::SeqCst));
     let [_, high, middle, low] = number.to_be_bytes();
     SocketAddr::from(([127, 128 | high, middle, low], 0))
@@ -152,7 +152,7 @@ async fn health(State(shared): State<Shared>) -> http::StatusCode {
     }
 }
 
-/// Who it is and what it got.
+/// Responds with the backend's ID and a description of the request.
 async fn echo(State(shared): State<Shared>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let headers: Vec<(String, String)> = head
@@ -172,17 +172,17 @@ async fn echo(State(shared): State<Shared>, request: Request) -> Response {
         .into_response()
 }
 
-struct Open(Arc<Seen>);
+struct OpenGuard(Arc<BackendState>);
 
-impl Open {
-    fn new(seen: &Arc<Seen>) -> Open {
+impl OpenGuard {
+    fn new(seen: &Arc<BackendState>) -> OpenGuard {
         let open = seen.open.fetch_add(1, Ordering::SeqCst) + 1;
         seen.open_max.fetch_max(open, Ordering::SeqCst);
-        Open(seen.clone())
+        OpenGuard(seen.clone())
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::SeqCst);
     }
@@ -194,27 +194,27 @@ struct Slow {
 }
 
 async fn slow(State(shared): State<Shared>, Query(slow): Query<Slow>) -> String {
-    let _open = Open::new(&shared.seen);
+    let _open = OpenGuard::new(&shared.seen);
     tokio::time::sleep(Duration::from_millis(slow.ms)).await;
     shared.id
 }
 
-/// Answers when the test says so, see [`Backend::release`].
+/// Responds after [`Backend::release`] is called.
 async fn held(State(shared): State<Shared>) -> String {
-    let _open = Open::new(&shared.seen);
+    let _open = OpenGuard::new(&shared.seen);
     shared.seen.released.wait().await;
     shared.id
 }
 
-/// Wants the body when the test says so, see [`Backend::release`].
+/// Reads the request body after [`Backend::release`] is called.
 async fn held_body(state: State<Shared>, request: Request) -> Response {
     held(state.clone()).await;
     echo(state, request).await
 }
 
-/// An event at once, and then one after the other for ever.
+/// Sends an endless stream of server-sent events. The first is sent immediately.
 async fn events(State(shared): State<Shared>) -> Response {
-    let stream = futures_util::stream::unfold((0u32, Open::new(&shared.seen)), |(n, open)| async move {
+    let stream = futures_util::stream::unfold((0u32, OpenGuard::new(&shared.seen)), |(n, open)| async move {
         if n > 0 {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -237,19 +237,19 @@ async fn own_session() -> impl IntoResponse {
     [("set-cookie", "SESSIONID=of-the-application; Path=/")]
 }
 
-/// Answers before the body has come.
+/// Responds without reading the request body.
 async fn early() -> impl IntoResponse {
     (http::StatusCode::PAYLOAD_TOO_LARGE, "too much")
 }
 
-/// Does not answer.
+/// Never responds.
 async fn never() {
     std::future::pending().await
 }
 
-/// Begins, and says nothing more.
-fn silence(shared: Shared) -> Body {
-    let stream = futures_util::stream::unfold((0, Open::new(&shared.seen)), |(n, open)| async move {
+/// Returns a body that sends one chunk and then stalls.
+fn stalled_body(shared: Shared) -> Body {
+    let stream = futures_util::stream::unfold((0, OpenGuard::new(&shared.seen)), |(n, open)| async move {
         if n > 0 {
             std::future::pending::<()>().await;
         }
@@ -259,14 +259,14 @@ fn silence(shared: Shared) -> Body {
 }
 
 async fn quiet(State(shared): State<Shared>) -> Body {
-    silence(shared)
+    stalled_body(shared)
 }
 
 async fn quiet_events(State(shared): State<Shared>) -> impl IntoResponse {
-    ([("content-type", "text/event-stream; charset=utf-8")], silence(shared))
+    ([("content-type", "text/event-stream; charset=utf-8")], stalled_body(shared))
 }
 
-/// Begins its answer at once, and ends it when it has all of the request.
+/// Starts the response immediately and finishes it after reading the whole request body.
 async fn duplex(request: Request) -> Body {
     let begins = futures_util::stream::once(async { Ok::<_, axum::Error>("begins,".to_owned()) });
     let ends = futures_util::stream::once(async {
@@ -276,7 +276,7 @@ async fn duplex(request: Request) -> Body {
     Body::from_stream(futures_util::StreamExt::chain(begins, ends))
 }
 
-/// Sends each piece of the request back as it comes.
+/// Streams the request body back as it arrives.
 async fn mirror(request: Request) -> Body {
     request.into_body()
 }
@@ -285,15 +285,15 @@ async fn big() -> Vec<u8> {
     vec![b'x'; 8 * 1024 * 1024]
 }
 
-/// A backend that passes probes, and reads any other request and closes without a word.
-pub struct Breaker {
+/// A backend that passes health checks. For any other request, it closes the connection without responding.
+pub struct ClosingBackend {
     pub address: SocketAddr,
     pub requests: Arc<AtomicUsize>,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Breaker {
-    pub async fn start() -> Breaker {
+impl ClosingBackend {
+    pub async fn start() -> ClosingBackend {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicUsize::new(0));
@@ -312,7 +312,7 @@ impl Breaker {
                 });
             }
         });
-        Breaker { address, requests, task }
+        ClosingBackend { address, requests, task }
     }
 
     pub fn url(&self) -> String {
@@ -324,22 +324,23 @@ impl Breaker {
     }
 }
 
-impl Drop for Breaker {
+impl Drop for ClosingBackend {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-/// A listener that nobody accepts from. It has room for one connection, a probe's; others get no answer at all.
-pub struct Full {
+/// A listener that never accepts. Its backlog holds one connection, which the health check takes; further connection
+/// attempts time out.
+pub struct FullBacklog {
     listener: TcpListener,
 }
 
-impl Full {
-    pub fn start() -> Full {
+impl FullBacklog {
+    pub fn start() -> FullBacklog {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).expect("a free port");
-        Full { listener: socket.listen(0).unwrap() }
+        FullBacklog { listener: socket.listen(0).unwrap() }
     }
 
     pub fn url(&self) -> String {
@@ -347,26 +348,26 @@ impl Full {
     }
 }
 
-/// A backend made of bare sockets: it passes probes, keeps every other byte that comes, and answers each head with
-/// the same bytes, whatever they are.
-pub struct Tape {
+/// A raw-socket backend that passes health checks, records all other bytes, and answers every request head with fixed
+/// bytes, which need not be valid HTTP.
+pub struct RecordingBackend {
     pub address: SocketAddr,
     bytes: Arc<std::sync::Mutex<Vec<u8>>>,
     connections: Arc<AtomicUsize>,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Tape {
-    pub async fn start(answer: &'static [u8]) -> Tape {
-        Tape::answering(answer, None).await
+impl RecordingBackend {
+    pub async fn start(answer: &'static [u8]) -> RecordingBackend {
+        RecordingBackend::answering(answer, None).await
     }
 
-    /// Answers one head of each connection; the next one is kept, answered with `farewell`, and the connection closed.
-    pub async fn start_once(answer: &'static [u8], farewell: &'static [u8]) -> Tape {
-        Tape::answering(answer, Some(farewell)).await
+    /// Sends `answer` for the first request on each connection. For the second, it sends `last_response` and closes.
+    pub async fn start_once(answer: &'static [u8], last_response: &'static [u8]) -> RecordingBackend {
+        RecordingBackend::answering(answer, Some(last_response)).await
     }
 
-    async fn answering(answer: &'static [u8], farewell: Option<&'static [u8]>) -> Tape {
+    async fn answering(answer: &'static [u8], last_response: Option<&'static [u8]>) -> RecordingBackend {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (bytes, connections) = (Arc::default(), Arc::new(AtomicUsize::new(0)));
@@ -374,22 +375,22 @@ impl Tape {
         let bytes = kept.clone();
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(record(stream, answer, farewell, kept.clone(), counted.clone()));
+                tokio::spawn(record(stream, answer, last_response, kept.clone(), counted.clone()));
             }
         });
-        Tape { address, bytes, connections, task }
+        RecordingBackend { address, bytes, connections, task }
     }
 
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Everything but probes, from all connections.
+    /// Returns the bytes received on all connections, excluding health checks.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes.lock().unwrap()).into_owned()
     }
 
-    /// Connections over which anything but a probe came.
+    /// Returns the number of connections that carried anything other than health checks.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
@@ -398,7 +399,7 @@ impl Tape {
 async fn record(
     mut stream: tokio::net::TcpStream,
     answer: &'static [u8],
-    farewell: Option<&'static [u8]>,
+    last_response: Option<&'static [u8]>,
     kept: Arc<std::sync::Mutex<Vec<u8>>>,
     connections: Arc<AtomicUsize>,
 ) {
@@ -414,8 +415,9 @@ async fn record(
         }
         kept.lock().unwrap().extend_from_slice(&bytes[..n]);
         if bytes[..n].windows(4).any(|w| w == b"\r\n\r\n") {
-            if let Some(farewell) = farewell.filter(|_| std::mem::replace(&mut has_answered, true)) {
-                let _ = stream.write_all(farewell).await;
+            if let Some(last_response) = last_response.filter(|_| std::mem::replace(&mut has_answered, true))
+            {
+                let _ = stream.write_all(last_response).await;
                 return;
             }
             let _ = stream.write_all(answer).await;
@@ -426,7 +428,7 @@ async fn record(
     }
 }
 
-impl Drop for Tape {
+impl Drop for RecordingBackend {
     fn drop(&mut self) {
         self.task.abort();
     }

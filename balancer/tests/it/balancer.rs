@@ -1,4 +1,4 @@
-//! The balancer as a process.
+//! Runs the balancer as a child process.
 
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write};
 use std::net::SocketAddr;
@@ -13,17 +13,17 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::net::TcpSocket;
 
-use crate::backend::{Backend, own_address};
+use crate::backend::{Backend, unique_address};
 use crate::client;
 use crate::registry::Registry;
 
-/// Long enough for a loaded machine; what is waited for usually takes milliseconds.
+/// Deadline for [`eventually`]. Conditions usually hold within milliseconds; this allows for a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(15);
 
 pub struct Balancer {
     /// The first listener.
     pub http: SocketAddr,
-    /// All of them.
+    /// All listeners.
     pub listeners: Vec<SocketAddr>,
     pub admin: SocketAddr,
     child: Child,
@@ -33,7 +33,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Follows `registry` and is ready.
+    /// Starts a balancer that watches `registry`, and waits until it is ready.
     pub async fn start(registry: &Registry, args: &[&str]) -> Balancer {
         let url = registry.url();
         let mut all = vec!["--registry", &url];
@@ -43,17 +43,18 @@ impl Balancer {
         balancer
     }
 
-    /// With `config` as its config.yaml, if it is not empty; listens, but may not be ready.
+    /// Starts a balancer with `config`, unless empty, as its config.yaml. Waits until it listens, not until it is
+    /// ready.
     pub async fn spawn(args: &[&str], config: &str) -> Balancer {
         Balancer::spawn_in(tempfile::tempdir().unwrap(), args, config).await
     }
 
-    /// As [`Balancer::spawn`], with what else is in `dir`, where it runs.
+    /// Like [`Balancer::spawn`], with `dir` as the working directory.
     pub async fn spawn_in(dir: tempfile::TempDir, args: &[&str], config: &str) -> Balancer {
         Balancer::spawn_as(command(dir.path()), dir, args, config).await
     }
 
-    /// The same, started by `command`: see [`command_through`].
+    /// Like [`Balancer::spawn_in`], with a custom command. See [`wrapped_command`].
     pub async fn spawn_as(
         mut command: Command,
         dir: tempfile::TempDir,
@@ -75,7 +76,7 @@ impl Balancer {
         let (log, output) =
             (collected(child.stderr.take().unwrap()), collected(child.stdout.take().unwrap()));
         let mut addresses = None;
-        eventually("it listens", async || {
+        eventually("the balancer logs its addresses", async || {
             addresses =
                 log.lock().unwrap().iter().find_map(|l| Some((fields(l, "http=")?, fields(l, "admin=")?)));
             addresses.is_some()
@@ -85,9 +86,9 @@ impl Balancer {
         Balancer { http: listeners[0], listeners, admin: admin[0], child, log, output, _dir: dir }
     }
 
-    /// Follows `registry`, is ready, and logs to `stderr` instead of [`Balancer::log`].
+    /// Like [`Balancer::start`], but logs to `stderr` instead of [`Balancer::log`].
     pub async fn logging_to(stderr: PipeWriter, registry: &Registry) -> Balancer {
-        // Where it listens is said in the log alone, so that is chosen here.
+        // The bound addresses appear only in the log, which is not captured here, so choose them in advance.
         let (http, admin, dir) = (free_address(), free_address(), tempfile::tempdir().unwrap());
         let mut child = command(dir.path())
             .args(["--host", &http.ip().to_string(), "--port", &http.port().to_string()])
@@ -107,21 +108,22 @@ impl Balancer {
         client::get(self.admin, "/readyz").await.is_ok_and(|r| r.status == 200)
     }
 
-    /// `/v1/endpoints`.
+    /// Fetches `/v1/endpoints`.
     pub async fn endpoints(&self) -> Value {
-        let response = client::get(self.admin, "/v1/endpoints").await.expect("the admin server answers");
+        let response =
+            client::get(self.admin, "/v1/endpoints").await.expect("the admin server should respond");
         serde_json::from_str(&response.text()).expect("JSON")
     }
 
-    /// One field of one endpoint; null if it is not known.
+    /// Returns one field of an endpoint, or null if there is no such endpoint.
     pub async fn endpoint(&self, id: &str, field: &str) -> Value {
         let all = self.endpoints().await;
         let found = all["endpoints"].as_array().and_then(|l| l.iter().find(|e| e["id"] == id).cloned());
         found.map_or(Value::Null, |e| e[field].clone())
     }
 
-    /// Waits until exactly `ids` take requests.
-    pub async fn rotates(&self, ids: &[&str]) {
+    /// Waits until exactly the endpoints `ids` are up and in rotation.
+    pub async fn wait_for_rotation(&self, ids: &[&str]) {
         eventually(&format!("{ids:?} are in rotation"), async || {
             let all = self.endpoints().await;
             let list = all["endpoints"].as_array().cloned().unwrap_or_default();
@@ -132,25 +134,25 @@ impl Balancer {
         .await;
     }
 
-    /// The exposition of the admin port.
+    /// Fetches `/metrics` from the admin port.
     pub async fn metrics(&self) -> String {
-        client::get(self.admin, "/metrics").await.expect("the admin server answers").text()
+        client::get(self.admin, "/metrics").await.expect("the admin server should respond").text()
     }
 
-    /// The value of one series.
+    /// Returns the value of one metric series.
     pub async fn metric(&self, series: &str) -> f64 {
         let metrics = self.metrics().await;
         let value = metrics.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        value.expect("it is there").parse().expect("a number")
+        value.expect("the series should exist").parse().expect("a number")
     }
 
-    /// How old the metrics say that the catalog is.
+    /// Returns the age of the catalog according to the metrics.
     pub async fn pool_age_seconds(&self) -> f64 {
         self.metric("balancer_pool_age_seconds").await
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.id() as i32), signal).expect("it is there");
+        kill(Pid::from_raw(self.child.id() as i32), signal).expect("the process should exist");
     }
 
     pub fn pid(&self) -> u32 {
@@ -163,10 +165,10 @@ impl Balancer {
         self.threads("status").iter().all(|status| status.lines().any(is_traced))
     }
 
-    /// What each worker has used of the processors, in ticks of the kernel's clock.
+    /// Returns the CPU time of each worker thread, in clock ticks.
     pub fn worker_ticks(&self) -> Vec<u64> {
         let ticks = |stat: &String| {
-            // `ID (NAME) STATE ...`: the 14th and the 15th field are the time as a user and as the system.
+            // The format is `ID (NAME) STATE ...`. Fields 14 and 15 are user time and system time.
             let (name, fields) = stat.rsplit_once(") ")?;
             let times = fields.split(' ').skip(11).take(2);
             name.contains("(worker-").then(|| times.map(|t| t.parse::<u64>().unwrap()).sum::<u64>())
@@ -174,16 +176,16 @@ impl Balancer {
         self.threads("stat").iter().filter_map(ticks).collect()
     }
 
-    /// What the kernel says of each of its threads in `file`.
+    /// Reads `/proc/PID/task/*/FILE` for every thread.
     fn threads(&self, file: &str) -> Vec<String> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
         threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join(file)).ok()).collect()
     }
 
-    /// Waits until the process has ended.
+    /// Waits for the process to exit.
     pub async fn exited(&mut self) -> ExitStatus {
         let mut status = None;
-        eventually("the balancer ends", async || {
+        eventually("the balancer exits", async || {
             status = self.child.try_wait().unwrap();
             status.is_some()
         })
@@ -191,7 +193,7 @@ impl Balancer {
         status.unwrap()
     }
 
-    /// The lines on its standard output.
+    /// Returns the lines written to stdout so far.
     pub fn output(&self) -> Vec<String> {
         self.output.lock().unwrap().clone()
     }
@@ -213,7 +215,7 @@ impl Drop for Balancer {
     }
 }
 
-/// The lines that come, as they come.
+/// Collects the lines of `source` in a background thread.
 fn collected(source: impl std::io::Read + Send + 'static) -> Arc<Mutex<Vec<String>>> {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let all = lines.clone();
@@ -223,7 +225,7 @@ fn collected(source: impl std::io::Read + Send + 'static) -> Arc<Mutex<Vec<Strin
     all
 }
 
-/// A pipe without any room: whoever writes to it waits until somebody reads.
+/// Returns a full pipe, so that writes block until it is read.
 pub fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().unwrap();
     let size = fcntl(&writer, FcntlArg::F_GETPIPE_SZ).unwrap();
@@ -231,21 +233,21 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
     (reader, writer)
 }
 
-/// An address that nobody else is given, with a port that is free.
+/// Returns a unique loopback address with a free port.
 fn free_address() -> SocketAddr {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
-    socket.bind(own_address()).expect("a free port");
+    socket.bind(unique_address()).expect("a free port");
     socket.local_addr().unwrap()
 }
 
-/// The program, in `dir`, without anything of our environment that it would read.
+/// Returns a command that runs the balancer in `dir`, without inherited `BALANCER_*` variables.
 pub fn command(dir: &Path) -> Command {
-    command_through(&[], dir)
+    wrapped_command(&[], dir)
 }
 
-/// The same, started by another program: `through` is how that is called.
-pub fn command_through(through: &[&str], dir: &Path) -> Command {
+/// Like [`command`], but runs the balancer under the wrapper command line `through`.
+pub fn wrapped_command(through: &[&str], dir: &Path) -> Command {
     let words = [through, &[env!("CARGO_BIN_EXE_balancer")]].concat();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]);
@@ -257,18 +259,18 @@ pub fn command_through(through: &[&str], dir: &Path) -> Command {
     command
 }
 
-/// A registry, `n` backends `b0..` registered with it, and a balancer that has them all in rotation.
+/// Starts a registry, `n` registered backends named `b0`, `b1` and so on, and a balancer that has them all in rotation.
 pub async fn system(n: usize, args: &[&str]) -> (Registry, Vec<Backend>, Balancer) {
     let registry = Registry::start().await;
     let backends: Vec<Backend> = (0..n).map(|i| Backend::start(&format!("b{i}"))).collect();
     backends.iter().for_each(|b| registry.register(&b.id, &b.url()));
     let balancer = Balancer::start(&registry, args).await;
     let ids: Vec<&str> = backends.iter().map(|b| b.id.as_str()).collect();
-    balancer.rotates(&ids).await;
+    balancer.wait_for_rotation(&ids).await;
     (registry, backends, balancer)
 }
 
-/// As [`system`], with `settings`, lines of a config file.
+/// Like [`system`], with `settings` appended to the config file.
 pub async fn system_with(n: usize, settings: &str) -> (Registry, Vec<Backend>, Balancer) {
     let registry = Registry::start().await;
     let backends: Vec<Backend> = (0..n).map(|i| Backend::start(&format!("b{i}"))).collect();
@@ -276,20 +278,20 @@ pub async fn system_with(n: usize, settings: &str) -> (Registry, Vec<Backend>, B
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url());
     let balancer = Balancer::spawn(&[], &config).await;
     let ids: Vec<&str> = backends.iter().map(|b| b.id.as_str()).collect();
-    balancer.rotates(&ids).await;
+    balancer.wait_for_rotation(&ids).await;
     (registry, backends, balancer)
 }
 
-/// Waits for a condition; panics with `what` if it does not come about.
+/// Polls until the condition holds. Panics with the description `what` after [`DEADLINE`].
 pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !holds().await {
-        assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");
+        assert!(Instant::now() < deadline, "condition not met within {DEADLINE:?}: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// The addresses of the URLs that `name` has in `line`.
+/// Parses the addresses from the comma-separated URLs in the field `name` of a log line.
 fn fields(line: &str, name: &str) -> Option<Vec<SocketAddr>> {
     let urls = line.split(name).nth(1)?.split_whitespace().next()?;
     urls.split(',').map(|url| url.split_once("://")?.1.parse().ok()).collect()

@@ -1,4 +1,4 @@
-//! Bodies and upgraded connections pass through as they come.
+//! Streaming of bodies and upgraded connections.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::backend::Tape;
+use crate::backend::RecordingBackend;
 use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
@@ -32,7 +32,7 @@ async fn large_bodies_pass_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_without_a_length_passes_piece_by_piece() {
+async fn chunked_request_body_is_forwarded() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let pieces = futures_util::stream::iter(
         (0..50).map(|i| Ok::<_, hyper::Error>(Frame::data(Bytes::from(format!("{i:08}"))))),
@@ -47,22 +47,24 @@ async fn a_body_without_a_length_passes_piece_by_piece() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_arrive_as_they_happen() {
+async fn server_sent_events_are_not_buffered() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut client = Client::connect(lb.http).await.unwrap();
     let request = client::request(Method::GET, "/sse", &[], "");
     let response = client.sender().send_request(request).await.unwrap();
     let (mut body, mut events) = (response.into_body(), Vec::new());
-    // There is no end that they could have waited for; some may still come together.
+    // The stream is endless, so any event that arrives was streamed. Several may arrive in one frame.
     let first = b"data: 0\n\ndata: 1\n\ndata: 2\n\n";
     while events.len() < first.len() {
-        let frame = tokio::time::timeout(Duration::from_secs(5), body.frame()).await.expect("it comes");
+        let frame =
+            tokio::time::timeout(Duration::from_secs(5), body.frame()).await.expect("an event should arrive");
         events.extend(frame.unwrap().unwrap().into_data().unwrap());
     }
     assert!(events.starts_with(first), "{}", String::from_utf8_lossy(&events));
     assert_eq!(lb.endpoint("b0", "in_flight").await, 1);
     drop((body, client));
-    eventually("it is over", async || lb.endpoint("b0", "in_flight").await == 0).await;
+    eventually("the request is no longer in flight", async || lb.endpoint("b0", "in_flight").await == 0)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,17 +80,18 @@ async fn web_sockets_pass_and_count_as_in_flight() {
     }
     assert_eq!(lb.endpoint("b0", "in_flight").await, 1);
     drop(socket);
-    eventually("it is over", async || lb.endpoint("b0", "in_flight").await == 0).await;
+    eventually("the request is no longer in flight", async || lb.endpoint("b0", "in_flight").await == 0)
+        .await;
 }
 
-/// In the original every upgrade failed, and five of them took the backend out.
+/// In the original balancer every upgrade failed, and five failures ejected the backend.
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_upgrades_are_answered_and_blamed_on_nobody() {
+async fn failed_upgrades_do_not_eject_the_backend() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let headers = [("connection", "upgrade"), ("upgrade", "websocket")];
     for _ in 0..10 {
         let answer = client::send(lb.http, client::request(Method::GET, "/ws", &headers, "")).await.unwrap();
-        assert_eq!(answer.status, 400, "it lacks a key");
+        assert_eq!(answer.status, 400, "the request has no Sec-WebSocket-Key");
     }
     let h2c = [("connection", "upgrade, http2-settings"), ("upgrade", "h2c"), ("http2-settings", "AAMAAABk")];
     let answer = client::send(lb.http, client::request(Method::GET, "/", &h2c, "")).await.unwrap();
@@ -99,12 +102,11 @@ async fn failed_upgrades_are_answered_and_blamed_on_nobody() {
     assert_eq!(lb.endpoint("b0", "state").await, "up");
 }
 
-/// What switches protocols passes only if that is meant to.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_known_protocols_are_switched_to_and_only_the_one_that_was_asked_for() {
+async fn upgrade_must_be_allowed_and_match_the_requested_protocol() {
     const SWITCHES: &[u8] =
         b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: Chat/2\r\n\r\nhello";
-    let (registry, tape) = (Registry::start().await, Tape::start(SWITCHES).await);
+    let (registry, tape) = (Registry::start().await, RecordingBackend::start(SWITCHES).await);
     registry.register("tape", &tape.url());
     let url = registry.url();
     let config = format!(
@@ -112,7 +114,7 @@ async fn only_known_protocols_are_switched_to_and_only_the_one_that_was_asked_fo
          upgrades: [websocket, chat/2] }}\n  - {{ service: \"*\" }}\n"
     );
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(&["tape"]).await;
+    lb.wait_for_rotation(&["tape"]).await;
     let bad = "Bad gateway: backend tape switched protocols ";
     let cases = [
         ("/", "chat/2", format!("{bad}unasked")),
@@ -138,7 +140,7 @@ async fn only_known_protocols_are_switched_to_and_only_the_one_that_was_asked_fo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_waits_is_told_to_continue() {
+async fn expect_100_continue_gets_an_interim_response() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut stream = TcpStream::connect(lb.http).await.unwrap();
     let head = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\nexpect: 100-continue\r\nconnection: close\r\n\r\n";
@@ -152,25 +154,25 @@ async fn a_client_that_waits_is_told_to_continue() {
     assert!(rest.starts_with("HTTP/1.1 200") && rest.contains("\"body_bytes\":5"), "{rest}");
 }
 
-/// It need not be sent at all then.
+/// The client then does not need to send the body.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backend_may_refuse_a_body_that_is_held_back() {
+async fn backend_can_reject_a_request_before_100_continue() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let head = b"POST /early HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\nexpect: 100-continue\r\n\r\n";
     let answer = client::raw(lb.http, head).await;
     assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
 }
 
-/// Those that speak HTTP/1.0 know of no such word.
+/// HTTP/1.0 backends never send 100 Continue.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_waits_is_told_to_continue_though_its_backend_says_nothing() {
+async fn balancer_sends_100_continue_if_the_backend_does_not() {
     let registry = Registry::start().await;
-    registry.register("silent", &format!("http://{}", crate::http2::trailing().await));
-    // As long as a backend has to say it: a client's time begins when it is told.
+    registry.register("silent", &format!("http://{}", crate::http2::start_trailer_backend().await));
+    // The idle timeout equals the wait for the backend's 100 Continue, so it must start only when the client gets one.
     let url = registry.url();
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nbodyIdleTimeout: 1s\n");
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(&["silent"]).await;
+    lb.wait_for_rotation(&["silent"]).await;
     let mut stream = TcpStream::connect(lb.http).await.unwrap();
     let head = b"PUT / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\nexpect: 100-continue\r\nconnection: close\r\n\r\n";
     stream.write_all(head).await.unwrap();
@@ -187,52 +189,53 @@ async fn a_client_that_waits_is_told_to_continue_though_its_backend_says_nothing
     tokio::spawn(async move { drop(connection.await) });
     let request = Request::put("http://a/").header("expect", "100-continue").body(()).unwrap();
     let (mut response, mut body) = sender.ready().await.unwrap().send_request(request, false).unwrap();
-    let told = std::future::poll_fn(|cx| response.poll_informational(cx)).await;
-    assert_eq!(told.expect("it comes before the response").unwrap().status(), 100);
+    let interim = std::future::poll_fn(|cx| response.poll_informational(cx)).await;
+    assert_eq!(interim.expect("100 Continue should precede the response").unwrap().status(), 100);
     body.send_data(Bytes::from_static(b"hi"), true).unwrap();
     assert_eq!(response.await.unwrap().status(), 200);
 }
 
-/// However long its backend took to say so.
+/// The time that the backend takes to send 100 Continue does not count against the client.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_waits_has_all_of_its_time_from_when_it_is_told_to_continue() {
-    // One worker: all times are by the same clock.
+async fn body_idle_timeout_starts_at_100_continue() {
+    // Use one worker, so that all timeouts share a clock.
     let (_registry, backends, lb) = system_with(1, "workers: 1\nbodyIdleTimeout: 600ms\n").await;
     let stream = TcpStream::connect(lb.http).await.unwrap();
     let (sender, connection) = h2::client::handshake(stream).await.unwrap();
     tokio::spawn(async move { drop(connection.await) });
     let request = Request::put("http://a/held-body").header("expect", "100-continue").body(()).unwrap();
     let (mut response, mut body) = sender.ready().await.unwrap().send_request(request, false).unwrap();
-    eventually("it waits", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
-    let told = async {
-        let told = std::future::poll_fn(|cx| response.poll_informational(cx)).await;
-        assert_eq!(told.expect("it comes before the response").unwrap().status(), 100);
+    eventually("the backend holds the request", async || backends[0].seen.open.load(Ordering::SeqCst) == 1)
+        .await;
+    let interim = async {
+        let interim = std::future::poll_fn(|cx| response.poll_informational(cx)).await;
+        assert_eq!(interim.expect("100 Continue should precede the response").unwrap().status(), 100);
         body.send_data(Bytes::from_static(b"hi"), true).unwrap();
     };
-    // Whoever began after it and was waited for has had that time.
+    // When this later request times out, the first has waited longer than the idle timeout.
     let released = async {
         let half = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nsome";
         let late = client::raw(lb.http, half).await;
         assert!(late.starts_with("HTTP/1.1 408 "), "{late}");
         backends[0].release();
     };
-    tokio::join!(told, released);
+    tokio::join!(interim, released);
     assert_eq!(response.await.unwrap().status(), 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_early_answer_is_passed_on_and_its_connection_not_shared() {
+async fn early_response_is_forwarded_and_its_connection_not_reused() {
     let (_registry, _backends, lb) = system(1, &["--workers", "1"]).await;
     let mut stream = TcpStream::connect(lb.http).await.unwrap();
     stream.write_all(b"POST /early HTTP/1.1\r\nhost: a\r\ncontent-length: 100000\r\n\r\nsome").await.unwrap();
     let mut head = [0; 12];
     stream.read_exact(&mut head).await.unwrap();
     assert_eq!(&head, b"HTTP/1.1 413");
-    // The upload is still unfinished; nobody else may have to wait for it.
+    // The unfinished upload must not block other requests.
     for _ in 0..3 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
-    // A client that writes first and reads then must find the answer, not a reset.
+    // A client that finishes writing before it reads must get the response, not a reset.
     stream.write_all(&[b'x'; 100_000 - 4]).await.unwrap();
     let mut rest = String::new();
     stream.read_to_string(&mut rest).await.expect("no reset");
@@ -241,7 +244,7 @@ async fn an_early_answer_is_passed_on_and_its_connection_not_shared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn head_has_a_length_and_no_body() {
+async fn head_response_has_a_length_and_no_body() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut client = Client::connect(lb.http).await.unwrap();
     let full = client.get("/").await.unwrap();
@@ -249,18 +252,19 @@ async fn head_has_a_length_and_no_body() {
     assert_eq!((head.status, head.body.len()), (200, 0));
     assert_ne!(full.header("content-length"), "");
     assert_ne!(head.header("content-length"), "");
-    assert_eq!(client.get("/").await.unwrap().status, 200, "the connection is still in step");
+    assert_eq!(client.get("/").await.unwrap().status, 200, "the connection should still be usable");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_breaks_off_its_upload_is_nobody_elses_fault() {
+async fn aborted_upload_does_not_eject_the_backend() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     for _ in 0..8 {
         let mut stream = TcpStream::connect(lb.http).await.unwrap();
         stream.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nsome").await.unwrap();
-        eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+        eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
         drop(stream);
-        eventually("it is not", async || lb.endpoint("b0", "in_flight").await == 0).await;
+        eventually("the request is no longer in flight", async || lb.endpoint("b0", "in_flight").await == 0)
+            .await;
     }
     let state = lb.endpoint("b0", "state").await;
     assert_eq!(
@@ -273,7 +277,7 @@ async fn a_client_that_breaks_off_its_upload_is_nobody_elses_fault() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_whose_body_stops_coming_is_told_so() {
+async fn stalled_request_body_gets_408() {
     let (_registry, _backends, lb) = system_with(1, "bodyIdleTimeout: 300ms\n").await;
     let half = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nsome";
     let answer = client::raw(lb.http, half).await;
@@ -282,10 +286,10 @@ async fn a_client_whose_body_stops_coming_is_told_so() {
     assert_eq!(lb.endpoint("b0", "in_flight").await, 0);
 }
 
-/// A backend that reads nothing, and a client that reads nothing of what comes back.
+/// Covers a backend that does not read the request, and a client that does not read the response.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_read_holds_up_the_sender() {
-    // Far more than the kernel keeps for all connections on the way, a few MB each.
+async fn receiver_that_does_not_read_applies_backpressure() {
+    // Far more than the socket buffers along the path can hold, which is a few MB each.
     const BYTES: usize = 256 * 1024 * 1024;
     let (_registry, _backends, lb) = system(1, &[]).await;
     for path in ["/never", "/mirror"] {
@@ -296,15 +300,15 @@ async fn who_does_not_read_holds_up_the_sender() {
         while taken < BYTES
             && let Ok(written) = tokio::time::timeout(Duration::from_secs(1), stream.write(&piece)).await
         {
-            taken += written.expect("it is open");
+            taken += written.expect("the connection should be open");
         }
-        assert!(taken < BYTES, "{path}: all of it was taken");
+        assert!(taken < BYTES, "{path}: the whole body was accepted without backpressure");
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_get_or_delete_with_a_body_in_chunks_keeps_it() {
+async fn chunked_body_of_get_or_delete_is_forwarded() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     for method in ["GET", "DELETE", "POST"] {
         let bytes = format!(
@@ -316,30 +320,33 @@ async fn a_get_or_delete_with_a_body_in_chunks_keeps_it() {
     }
 }
 
-/// Nothing happens at times; that is no failure of whoever would tell of it.
+/// An event stream may be idle for a long time. That is not a backend failure.
 #[tokio::test(flavor = "multi_thread")]
-async fn quiet_events_outlast_other_bodies_and_are_held_against_nobody() {
+async fn idle_event_stream_outlasts_the_body_timeout_and_ejects_nothing() {
     let (_registry, backends, lb) = system_with(2, "bodyIdleTimeout: 200ms\n").await;
     let open = || backends.iter().map(|b| b.seen.open.load(Ordering::SeqCst)).sum::<usize>();
     let events = tokio::spawn(client::get(lb.http, "/quiet-events"));
-    eventually("the events are in flight", async || open() == 1).await;
-    assert!(client::get(lb.http, "/quiet").await.is_err(), "a body that stays silent is cut off");
-    eventually("only the events are left", async || open() == 1).await;
+    eventually("the event stream is open", async || open() == 1).await;
+    assert!(client::get(lb.http, "/quiet").await.is_err(), "a stalled body should time out");
+    eventually("only the event stream remains", async || open() == 1).await;
     assert!(!events.is_finished());
     events.abort();
 
     let (_registry, _backends, lb) = system_with(2, "tunnelIdleTimeout: 50ms\n").await;
     for _ in 0..16 {
-        assert!(client::get(lb.http, "/quiet-events").await.is_err(), "even events end");
+        assert!(
+            client::get(lb.http, "/quiet-events").await.is_err(),
+            "the tunnel idle timeout should end an event stream"
+        );
     }
-    lb.rotates(&["b0", "b1"]).await;
+    lb.wait_for_rotation(&["b0", "b1"]).await;
     assert!(lb.metrics().await.contains("balancer_ejections_total 0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_may_rest_while_the_client_is_still_sending() {
+async fn response_may_be_idle_while_the_client_is_sending() {
     let (_registry, _backends, lb) = system_with(1, "bodyIdleTimeout: 2s\n").await;
-    // Slower as a whole than the limit, each piece well within it.
+    // The whole upload takes longer than the idle timeout, but each gap is well within it.
     let ticks = tokio::time::interval(Duration::from_millis(300));
     let pieces = futures_util::stream::unfold((0, ticks), |(n, mut ticks)| async move {
         ticks.tick().await;
@@ -351,11 +358,11 @@ async fn an_answer_may_rest_while_the_client_is_still_sending() {
     let body = StreamBody::new(Box::pin(pieces));
     let request = Request::post("/duplex").header("host", "a").body(body).unwrap();
     let answer = sender.send_request(request).await.unwrap().into_body().collect().await;
-    assert_eq!(answer.expect("it is not cut off").to_bytes(), "begins,50 bytes");
+    assert_eq!(answer.expect("the response should not be aborted").to_bytes(), "begins,50 bytes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_that_breaks_during_the_answer_is_not_the_backends_fault() {
+async fn upload_error_during_the_response_does_not_eject_the_backend() {
     let (_registry, _backends, lb) = system(2, &[]).await;
     for _ in 0..16 {
         let mut stream = TcpStream::connect(lb.http).await.unwrap();
@@ -369,8 +376,10 @@ async fn an_upload_that_breaks_during_the_answer_is_not_the_backends_fault() {
         stream.write_all(b"not a length\r\n").await.unwrap();
         let _ = stream.read_to_end(&mut answer).await;
     }
-    eventually("it is over", async || lb.metrics().await.contains("balancer_downstream_connections 0\n"))
-        .await;
-    lb.rotates(&["b0", "b1"]).await;
+    eventually("all connections are closed", async || {
+        lb.metrics().await.contains("balancer_downstream_connections 0\n")
+    })
+    .await;
+    lb.wait_for_rotation(&["b0", "b1"]).await;
     assert!(lb.metrics().await.contains("balancer_ejections_total 0"));
 }

@@ -1,4 +1,4 @@
-//! Clients: one request on one connection, a connection kept, and bare bytes.
+//! Test clients: single requests, keep-alive connections and raw bytes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,27 +11,27 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Nothing in these tests takes as long, unless it hangs.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+/// An operation that takes longer than this is considered hung.
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// What the echo backend answered.
+    /// Parses the body as JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|e| panic!("{e} in {:?}", self.text()))
     }
 
-    /// A header that the echo backend got; several are joined by `|`.
+    /// Returns a request header as the echo backend received it. Multiple values are joined with `|`.
     pub fn echoed(&self, name: &str) -> String {
         let json = self.json();
         let all = json["headers"].as_array().expect("headers").iter();
@@ -45,7 +45,7 @@ impl Answer {
     }
 }
 
-/// A connection kept.
+/// An HTTP/1.1 keep-alive connection.
 pub struct Client {
     sender: http1::SendRequest<Full<Bytes>>,
 }
@@ -55,14 +55,14 @@ impl Client {
         Client::over(TcpStream::connect(address).await?).await
     }
 
-    /// From one of this machine's addresses.
+    /// Connects from the local address `ip`.
     pub async fn connect_from(ip: [u8; 4], address: SocketAddr) -> anyhow::Result<Client> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(SocketAddr::from((ip, 0)))?;
         Client::over(socket.connect(address).await?).await
     }
 
-    /// Over what is connected already.
+    /// Uses an established stream.
     pub async fn over(
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> anyhow::Result<Client> {
@@ -71,17 +71,17 @@ impl Client {
         Ok(Client { sender })
     }
 
-    pub async fn send(&mut self, request: Request<Full<Bytes>>) -> anyhow::Result<Answer> {
+    pub async fn send(&mut self, request: Request<Full<Bytes>>) -> anyhow::Result<TestResponse> {
         let answer = async {
             self.sender.ready().await?;
             let (head, body) = self.sender.send_request(request).await?.into_parts();
             let body = body.collect().await?.to_bytes();
-            Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+            Ok(TestResponse { status: head.status.as_u16(), headers: head.headers, body })
         };
-        tokio::time::timeout(PATIENCE, answer).await?
+        tokio::time::timeout(TIMEOUT, answer).await?
     }
 
-    pub async fn get(&mut self, path: &str) -> anyhow::Result<Answer> {
+    pub async fn get(&mut self, path: &str) -> anyhow::Result<TestResponse> {
         self.send(request(Method::GET, path, &[], "")).await
     }
 
@@ -101,25 +101,27 @@ pub fn request(method: Method, path: &str, headers: &[(&str, &str)], body: &str)
     builder.body(Full::from(body.to_owned())).expect("a request")
 }
 
-/// On a connection of its own.
-pub async fn send(address: SocketAddr, request: Request<Full<Bytes>>) -> anyhow::Result<Answer> {
+/// Sends `request` on a new connection.
+pub async fn send(address: SocketAddr, request: Request<Full<Bytes>>) -> anyhow::Result<TestResponse> {
     Client::connect(address).await?.send(request).await
 }
 
-pub async fn get(address: SocketAddr, path: &str) -> anyhow::Result<Answer> {
+pub async fn get(address: SocketAddr, path: &str) -> anyhow::Result<TestResponse> {
     send(address, request(Method::GET, path, &[], "")).await
 }
 
-pub async fn post(address: SocketAddr, path: &str, body: &str) -> anyhow::Result<Answer> {
+pub async fn post(address: SocketAddr, path: &str, body: &str) -> anyhow::Result<TestResponse> {
     send(address, request(Method::POST, path, &[], body)).await
 }
 
-/// Sends `bytes`, and returns everything that comes until the other side closes.
+/// Sends `bytes` and returns everything received until the server closes the connection.
 pub async fn raw(address: SocketAddr, bytes: &[u8]) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    // The other side may refuse before it has read everything.
+    let mut stream = TcpStream::connect(address).await.expect("the server should accept the connection");
+    // The server may reject the request before reading all of it.
     let _ = stream.write_all(bytes).await;
     let mut out = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut out)).await.expect("it closes");
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut out))
+        .await
+        .expect("the server should close the connection");
     String::from_utf8_lossy(&out).into_owned()
 }

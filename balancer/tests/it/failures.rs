@@ -1,4 +1,4 @@
-//! What happens when backends or the registry fail.
+//! Backend and registry failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::backend::{Backend, Breaker};
+use crate::backend::{Backend, ClosingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 use crate::routes;
 
-/// GETs on kept connections until told to stop; counts, and keeps what failed.
+/// Background load: sends GETs on keep-alive connections until stopped, and records the failures.
 pub struct Load {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicUsize>,
@@ -28,7 +28,8 @@ impl Load {
             let (stop, sent) = (stop.clone(), sent.clone());
             tokio::spawn(async move {
                 let mut failed = Vec::new();
-                let mut client = Client::connect(address).await.expect("it listens");
+                let mut client =
+                    Client::connect(address).await.expect("the balancer should accept the connection");
                 while !stop.load(Ordering::SeqCst) && failed.len() < 100 {
                     sent.fetch_add(1, Ordering::SeqCst);
                     match client.get("/").await {
@@ -36,7 +37,9 @@ impl Load {
                         Ok(answer) => failed.push(format!("{}: {}", answer.status, answer.text())),
                         Err(error) => {
                             failed.push(error.to_string());
-                            client = Client::connect(address).await.expect("it listens");
+                            client = Client::connect(address)
+                                .await
+                                .expect("the balancer should accept the connection");
                         }
                     }
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -48,10 +51,10 @@ impl Load {
         Load { stop, sent, tasks }
     }
 
-    /// Waits for `n` further requests.
-    pub async fn goes_on(&self, n: usize) {
+    /// Waits until `n` more requests have been sent.
+    pub async fn wait_for_requests(&self, n: usize) {
         let from = self.sent.load(Ordering::SeqCst);
-        eventually("requests go on", async || self.sent.load(Ordering::SeqCst) >= from + n).await;
+        eventually("more requests are sent", async || self.sent.load(Ordering::SeqCst) >= from + n).await;
     }
 
     pub async fn stop(self) -> Vec<String> {
@@ -65,36 +68,36 @@ impl Load {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_backend_fails_no_get_and_is_back_soon_after_it_returns() {
-    // Who is down is looked at more often than that.
+async fn killed_backend_fails_no_get_and_rejoins_after_restart() {
+    // Endpoints that are down are checked more often than this interval.
     let (_registry, mut backends, lb) = system_with(3, "healthCheckInterval: 1m\n").await;
     let load = Load::start(&lb, 8);
-    load.goes_on(300).await;
+    load.wait_for_requests(300).await;
     for backend in &mut backends {
         backend.kill();
-        load.goes_on(300).await;
-        eventually("it is known to be down", async || lb.endpoint(&backend.id, "state").await == "down")
+        load.wait_for_requests(300).await;
+        eventually("the endpoint is marked down", async || lb.endpoint(&backend.id, "state").await == "down")
             .await;
         backend.revive();
-        lb.rotates(&["b0", "b1", "b2"]).await;
-        load.goes_on(100).await;
+        lb.wait_for_rotation(&["b0", "b1", "b2"]).await;
+        load.wait_for_requests(100).await;
     }
     assert_eq!(load.stop().await, Vec::<String>::new());
 }
 
-/// Two backends in rotation, one of which breaks off whatever it is asked.
-async fn half_broken() -> (Registry, Breaker, Backend, Balancer) {
+/// Starts two backends, one of which closes the connection on every request.
+async fn half_broken() -> (Registry, ClosingBackend, Backend, Balancer) {
     let registry = Registry::start().await;
-    let (breaker, good) = (Breaker::start().await, Backend::start("good"));
+    let (breaker, good) = (ClosingBackend::start().await, Backend::start("good"));
     registry.register("breaker", &breaker.url());
     registry.register("good", &good.url());
     let lb = Balancer::start(&registry, &[]).await;
-    lb.rotates(&["breaker", "good"]).await;
+    lb.wait_for_rotation(&["breaker", "good"]).await;
     (registry, breaker, good, lb)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_post_is_never_delivered_twice_and_a_get_goes_elsewhere() {
+async fn get_is_retried_and_post_is_never_delivered_twice() {
     let (_registry, breaker, good, lb) = half_broken().await;
     let (mut failed, mut passed) = (0, 0);
     for _ in 0..4 {
@@ -118,7 +121,7 @@ async fn a_post_is_never_delivered_twice_and_a_get_goes_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_put_goes_elsewhere_with_its_body() {
+async fn put_is_retried_with_its_body() {
     let (_registry, breaker, _good, lb) = half_broken().await;
     let put = b"PUT / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\nconnection: close\r\n\r\n\
                 5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n";
@@ -130,9 +133,9 @@ async fn a_put_goes_elsewhere_with_its_body() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_post_to_a_refusing_backend_goes_elsewhere() {
+async fn post_is_retried_when_the_connection_is_refused() {
     let (_registry, mut backends, lb) = system(2, &["--strategy", "round_robin"]).await;
-    // Kept connections to both, which the death of one makes stale.
+    // Open keep-alive connections to both backends. Killing one leaves stale connections in the pool.
     for _ in 0..4 {
         assert_eq!(client::post(lb.http, "/", "x").await.unwrap().status, 200);
     }
@@ -147,7 +150,7 @@ async fn a_post_to_a_refusing_backend_goes_elsewhere() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backend_that_fails_requests_is_ejected() {
     let (_registry, breaker, _good, lb) = half_broken().await;
-    eventually("it is ejected", async || {
+    eventually("the endpoint is ejected", async || {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
         lb.endpoint("breaker", "state").await == "ejected"
     })
@@ -156,12 +159,12 @@ async fn a_backend_that_fails_requests_is_ejected() {
     assert_eq!(breaker.requests(), 5);
 }
 
-/// The only one up dies; the other's probe fails, but it would answer.
+/// The only healthy backend dies. The other fails its health check but can serve requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_failed_everywhere_else_goes_to_whoever_is_left() {
+async fn retry_falls_back_to_an_unhealthy_backend() {
     let (_registry, mut backends, lb) = system(2, &[]).await;
     backends[1].seen.sick.store(true, Ordering::SeqCst);
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     backends[0].kill();
     let answer = client::get(lb.http, "/").await.unwrap();
     assert_eq!((answer.status, answer.header("x-instance").as_str()), (200, "b1"));
@@ -176,7 +179,7 @@ async fn no_backend_is_503_and_refusing_backends_are_502() {
 
     let mut backend = Backend::start("b0");
     registry.register("b0", &backend.url());
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     backend.kill();
     for _ in 0..2 {
         let answer = client::get(lb.http, "/").await.unwrap();
@@ -186,65 +189,70 @@ async fn no_backend_is_503_and_refusing_backends_are_502() {
         );
     }
     registry.deregister("b0");
-    eventually("none again", async || client::get(lb.http, "/").await.unwrap().status == 503).await;
+    eventually("requests get 503 again", async || client::get(lb.http, "/").await.unwrap().status == 503)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_its_registry_a_balancer_goes_on_and_then_catches_up() {
+async fn balancer_serves_during_a_registry_outage_and_catches_up() {
     let (registry, _backends, lb) = system_with(2, "debugHeaders: true\n").await;
     let load = Load::start(&lb, 2);
     let stopped = registry.stop().await;
-    load.goes_on(200).await;
-    eventually("it says how old its knowledge is", async || {
+    load.wait_for_requests(200).await;
+    eventually("the balancer reports a stale catalog and stays ready", async || {
         lb.endpoints().await["age_ms"].as_u64() > Some(1500) && lb.ready().await
     })
     .await;
     let age = lb.pool_age_seconds().await;
     assert!(age > 1.5, "{age}");
-    let asks = client::request(Method::GET, "/", &[("x-balancer-debug", "1")], "");
-    let told = client::send(lb.http, asks).await.unwrap().header("x-balancer-pool-age");
-    assert!(told.parse::<f64>().expect("seconds") > 1.5, "{told}");
+    let debug_request = client::request(Method::GET, "/", &[("x-balancer-debug", "1")], "");
+    let age_header = client::send(lb.http, debug_request).await.unwrap().header("x-balancer-pool-age");
+    assert!(age_header.parse::<f64>().expect("seconds") > 1.5, "{age_header}");
     let registry = stopped.restart().await;
     let fresh = Backend::start("b2");
     registry.register("b2", &fresh.url());
-    lb.rotates(&["b0", "b1", "b2"]).await;
+    lb.wait_for_rotation(&["b0", "b1", "b2"]).await;
     assert_eq!(load.stop().await, Vec::<String>::new());
 }
 
-/// Each has its own way to the one catalog, as over different nodes.
+/// Each balancer watches the same catalog through a different registry server.
 #[tokio::test(flavor = "multi_thread")]
-async fn balancers_that_have_heard_different_things_fail_nothing_and_agree_again() {
-    const AWAY: Duration = Duration::from_secs(10);
+async fn balancers_with_different_catalogs_fail_no_request_and_converge() {
+    const OUTAGE: Duration = Duration::from_secs(10);
     let (registry, mut backends, one) = system(3, &[]).await;
-    let way = registry.another_way().await;
+    let way = registry.another_server().await;
     let two = Balancer::start(&way, &[]).await;
-    two.rotates(&["b0", "b1", "b2"]).await;
+    two.wait_for_rotation(&["b0", "b1", "b2"]).await;
     let loads = [Load::start(&one, 2), Load::start(&two, 2)];
     let (cut, since) = (way.stop().await, Instant::now());
     let (successor, guest) = (Backend::start("b3"), Backend::start("b4"));
     registry.register("b3", &successor.url());
     registry.deregister("b0");
-    one.rotates(&["b1", "b2", "b3"]).await;
+    one.wait_for_rotation(&["b1", "b2", "b3"]).await;
     backends[0].kill();
-    while since.elapsed() < AWAY {
+    while since.elapsed() < OUTAGE {
         registry.register("b4", &guest.url());
-        one.rotates(&["b1", "b2", "b3", "b4"]).await;
+        one.wait_for_rotation(&["b1", "b2", "b3", "b4"]).await;
         registry.deregister("b4");
-        one.rotates(&["b1", "b2", "b3"]).await;
+        one.wait_for_rotation(&["b1", "b2", "b3"]).await;
     }
-    assert_eq!(two.endpoint("b3", "state").await, Value::Null, "it has heard of it");
+    assert_eq!(
+        two.endpoint("b3", "state").await,
+        Value::Null,
+        "the disconnected balancer should not have b3"
+    );
 
     let _way = cut.restart().await;
-    two.rotates(&["b1", "b2", "b3"]).await;
+    two.wait_for_rotation(&["b1", "b2", "b3"]).await;
     assert_eq!(one.endpoints().await["revision"], two.endpoints().await["revision"]);
     for load in loads {
         assert_eq!(load.stop().await, Vec::<String>::new());
     }
 }
 
-/// A client that leaves one balancer while another starts comes here before the catalog does.
+/// During a rolling restart, clients can reach the new balancer before its first catalog arrives.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_comes_before_the_catalog_waits_for_it() {
+async fn request_waits_for_the_first_catalog() {
     let (registry, backend) = (Registry::start().await, Backend::start("b0"));
     registry.register("b0", &backend.url());
     let url = registry.url();
@@ -257,78 +265,83 @@ async fn a_request_that_comes_before_the_catalog_waits_for_it() {
     assert_eq!(early.await.unwrap().unwrap().status, 200);
 }
 
-/// The original dropped every backend when a registry that had just restarted answered with an empty list.
+/// The original balancer dropped every backend when a restarted registry returned an empty list.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_lost_everything_takes_nothing_down() {
+async fn registry_data_loss_fails_no_request() {
     let (registry, backends, lb) = system(2, &[]).await;
     let load = Load::start(&lb, 2);
     registry.lose_everything();
-    eventually("it has heard", async || lb.endpoints().await["revision"] == 1).await;
-    load.goes_on(100).await;
+    eventually("the balancer receives the empty catalog", async || lb.endpoints().await["revision"] == 1)
+        .await;
+    load.wait_for_requests(100).await;
     registry.register("b0", &backends[0].url());
-    load.goes_on(100).await;
+    load.wait_for_requests(100).await;
     assert_eq!(load.stop().await, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_balancer_that_restarts_without_a_registry_knows_what_it_knew() {
+async fn restart_without_a_registry_uses_the_saved_catalog() {
     const HOUR_MS: u64 = 3_600_000;
     let dir = tempfile::tempdir().unwrap();
     let state = ["--state-dir", dir.path().to_str().unwrap()];
     let (registry, _backends, mut lb) = system(2, &state).await;
     let file = dir.path().join("endpoints-balancer.json");
-    eventually("it is saved", async || std::fs::read_to_string(&file).is_ok_and(|t| t.contains("b1"))).await;
+    eventually("the catalog is saved", async || {
+        std::fs::read_to_string(&file).is_ok_and(|t| t.contains("b1"))
+    })
+    .await;
     lb.signal(nix::sys::signal::Signal::SIGKILL);
     lb.exited().await;
-    // As if that had been an hour ago.
+    // Make the saved catalog one hour old.
     let mut saved: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     saved["saved_at_ms"] = (saved["saved_at_ms"].as_u64().unwrap() - HOUR_MS).into();
     std::fs::write(&file, saved.to_string()).unwrap();
     let url = registry.url();
     registry.stop().await;
     let again = Balancer::spawn(&[&state[..], &["--registry", &url]].concat(), "").await;
-    again.rotates(&["b0", "b1"]).await;
+    again.wait_for_rotation(&["b0", "b1"]).await;
     assert!(again.ready().await);
     assert_eq!(client::get(again.http, "/").await.unwrap().status, 200);
     let age_ms = again.endpoints().await["age_ms"].as_u64();
     assert!(age_ms >= Some(HOUR_MS) && again.pool_age_seconds().await >= 3600.0, "{age_ms:?}");
 }
 
-/// Everything breaks off: what comes on top of the requests is a fifth of them, and what was saved before.
+/// Every attempt fails. Retries are limited to a fifth of the requests, plus the budget's reserve.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_fails_is_not_buried_under_retries() {
+async fn retry_budget_limits_retries_to_a_failing_service() {
     const REQUESTS: usize = 1_500;
     let registry = Registry::start().await;
-    let breakers = [Breaker::start().await, Breaker::start().await, Breaker::start().await];
+    let breakers =
+        [ClosingBackend::start().await, ClosingBackend::start().await, ClosingBackend::start().await];
     for (n, breaker) in breakers.iter().enumerate() {
         registry.register(&format!("b{n}"), &breaker.url());
     }
     let lb = Balancer::start(&registry, &["--workers", "1"]).await;
-    lb.rotates(&["b0", "b1", "b2"]).await;
+    lb.wait_for_rotation(&["b0", "b1", "b2"]).await;
     let since = Instant::now();
     let mut connection = Client::connect(lb.http).await.unwrap();
     for _ in 0..REQUESTS {
         assert_eq!(connection.get("/").await.unwrap().status, 502);
     }
-    let sent: usize = breakers.iter().map(Breaker::requests).sum();
+    let sent: usize = breakers.iter().map(ClosingBackend::requests).sum();
     let with_time = 10 * (since.elapsed().as_secs() as usize + 1);
     assert!(sent <= REQUESTS + REQUESTS / 5 + 100 + with_time, "{sent} for {REQUESTS}");
-    assert!(sent > REQUESTS, "some were tried again");
+    assert!(sent > REQUESTS, "some requests should be retried");
     assert!(!lb.metrics().await.contains("balancer_retries_unaffordable_total 0\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_that_fails_leaves_the_others_their_retries() {
+async fn retry_budget_is_per_route() {
     let routes = "workers: 1\noutlierDetection: { enabled: false }
 routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
     let (registry, _backends, lb) = routes::system(&["w web"], routes).await;
-    let breaker = Breaker::start().await;
+    let breaker = ClosingBackend::start().await;
     for (id, service) in [("l0", "lost"), ("l1", "lost"), ("broken", "web")] {
         registry.register_as(id, &breaker.url(), &json!({"service": service}));
     }
-    lb.rotates(&["broken", "l0", "l1", "w"]).await;
+    lb.wait_for_rotation(&["broken", "l0", "l1", "w"]).await;
     let mut connection = Client::connect(lb.http).await.unwrap();
-    eventually("its retries are used up", async || {
+    eventually("the route's retry budget is exhausted", async || {
         for _ in 0..50 {
             assert_eq!(connection.get("/lost").await.unwrap().status, 502);
         }
@@ -339,6 +352,10 @@ routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
     for _ in 0..40 {
         assert_eq!(connection.get("/").await.unwrap().status, 200);
     }
-    assert_eq!(breaker.requests() - before, 20, "it has every other turn, and no more");
-    assert_eq!(lb.metric("balancer_ejections_total").await, 0.0, "that is switched off");
+    assert_eq!(
+        breaker.requests() - before,
+        20,
+        "the broken endpoint should get exactly half of the first attempts"
+    );
+    assert_eq!(lb.metric("balancer_ejections_total").await, 0.0, "outlier detection is disabled");
 }

@@ -1,4 +1,4 @@
-//! Endpoints that speak HTTP/2 alone: one connection for many requests, and what becomes of each.
+//! Upstream HTTP/2 without TLS (h2c): multiplexing, flow control, resets and retries.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -22,59 +22,59 @@ use crate::client;
 use crate::http2;
 use crate::registry::Registry;
 
-/// A server that answers nothing but HTTP/2, and knows over which connections it was asked.
-struct Peer {
+/// An HTTP/2-only backend that records which connections carried requests.
+struct H2Backend {
     address: SocketAddr,
-    seen: Arc<Seen>,
+    seen: Arc<BackendState>,
     task: tokio::task::JoinHandle<()>,
 }
 
-struct Seen {
-    /// Connections that anything but a probe came over.
+struct BackendState {
+    /// Connections that carried anything other than health checks.
     connections: Mutex<BTreeSet<usize>>,
     requests: AtomicUsize,
     holding: AtomicUsize,
     /// Streams that were reset while they were held.
     resets: AtomicUsize,
-    /// Streams that were ended a while after their response.
+    /// Number of `/late-end` streams that ended normally.
     ends: AtomicUsize,
-    /// Small messages that were sent.
-    drops: AtomicUsize,
-    /// What lets those go on that are held, one each.
+    /// Number of small messages sent by `/drip`.
+    drips: AtomicUsize,
+    /// Each permit releases one held stream.
     release: Semaphore,
-    /// Connections end, with what is under way on them.
+    /// Starts a graceful shutdown of all open connections.
     shutdown: Notify,
-    /// While a test writes to it, no connection that is made hears a word.
-    greets: RwLock<()>,
+    /// While a test holds the write lock, new connections do not get the server's preface.
+    handshake_lock: RwLock<()>,
     streams_max: u32,
 }
 
-impl Peer {
-    async fn start(streams_max: u32) -> Peer {
+impl H2Backend {
+    async fn start(streams_max: u32) -> H2Backend {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let seen = Arc::new(Seen {
+        let seen = Arc::new(BackendState {
             connections: Mutex::default(),
             requests: AtomicUsize::new(0),
             holding: AtomicUsize::new(0),
             resets: AtomicUsize::new(0),
             ends: AtomicUsize::new(0),
-            drops: AtomicUsize::new(0),
+            drips: AtomicUsize::new(0),
             release: Semaphore::new(0),
             shutdown: Notify::new(),
-            greets: RwLock::default(),
+            handshake_lock: RwLock::default(),
             streams_max,
         });
         let shared = seen.clone();
         let task = tokio::spawn(async move {
-            // Dropped, and with them what they serve, when the peer is.
+            // Aborting this task drops the set and closes every connection.
             let mut connections = tokio::task::JoinSet::new();
             for number in 0.. {
                 let Ok((stream, _)) = listener.accept().await else { return };
                 connections.spawn(serve(stream, number, shared.clone()));
             }
         });
-        Peer { address, seen, task }
+        H2Backend { address, seen, task }
     }
 
     fn requests(&self) -> usize {
@@ -85,20 +85,20 @@ impl Peer {
         self.seen.connections.lock().unwrap().len()
     }
 
-    async fn holds(&self, n: usize) {
+    async fn wait_for_held(&self, n: usize) {
         let holding = &self.seen.holding;
-        eventually(&format!("{n} are held"), async || holding.load(Ordering::SeqCst) == n).await;
+        eventually(&format!("{n} streams are held"), async || holding.load(Ordering::SeqCst) == n).await;
     }
 }
 
-impl Drop for Peer {
+impl Drop for H2Backend {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-async fn serve(stream: TcpStream, number: usize, seen: Arc<Seen>) {
-    drop(seen.greets.read().await);
+async fn serve(stream: TcpStream, number: usize, seen: Arc<BackendState>) {
+    drop(seen.handshake_lock.read().await);
     let mut builder = h2::server::Builder::new();
     builder.max_concurrent_streams(seen.streams_max);
     let Ok(mut connection) = builder.handshake::<_, Bytes>(stream).await else { return };
@@ -120,7 +120,7 @@ async fn serve(stream: TcpStream, number: usize, seen: Arc<Seen>) {
         }
         let seen = seen.clone();
         streams.spawn(async move {
-            // A stream that the other side gave up.
+            // An error means that the balancer reset the stream.
             let _ = answer(request, respond, &seen).await;
         });
     }
@@ -129,7 +129,7 @@ async fn serve(stream: TcpStream, number: usize, seen: Arc<Seen>) {
 async fn answer(
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
-    seen: &Seen,
+    seen: &BackendState,
 ) -> Result<(), h2::Error> {
     let (head, body) = request.into_parts();
     match head.uri.path() {
@@ -152,14 +152,15 @@ async fn answer(
         "/trailers" => {
             let mut stream = respond.send_response(Response::new(()), false)?;
             send(&mut stream, Bytes::from_static(b"part")).await?;
-            // Services name the request, and say what went wrong, at length.
+            // gRPC services put request IDs and long error details in trailers.
             let details = "d".repeat(10_000);
             let trailers =
                 [("grpc-status", "0"), ("x-request-id", "r1"), ("grpc-status-details-bin", &details)];
             let trailers = trailers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
             stream.send_trailers(HeaderMap::from_iter(trailers))?;
         }
-        // With a length, of the type and with the announcement that the request has.
+        // Sends Content-Length and trailers. The request's `x-content-type` and `x-trailer` set the matching response
+        // headers.
         "/counted" => {
             let mut response = Response::builder().header("content-length", 4);
             for name in ["content-type", "trailer"] {
@@ -176,26 +177,26 @@ async fn answer(
             send(&mut stream, Bytes::from(vec![b'x'; 8 * 1024 * 1024])).await?;
             stream.send_data(Bytes::new(), true)?;
         }
-        // What comes before a response, and then the body is wanted.
+        // Sends interim responses, then reads the body.
         "/hints" => {
             let interim = |status: u16| Response::builder().status(status);
             respond.send_informational(interim(103).header("link", "</a>").body(()).unwrap())?;
             respond.send_informational(interim(100).body(()).unwrap())?;
             echo(head, body, respond).await?;
         }
-        // Small messages without end.
+        // Sends an endless stream of small messages.
         "/drip" => {
             let mut stream = respond.send_response(Response::new(()), false)?;
             stream.reserve_capacity(1 << 20);
-            while let Some(room) = poll_fn(|cx| stream.poll_capacity(cx)).await {
-                for _ in 0..room? / 3 {
+            while let Some(capacity) = poll_fn(|cx| stream.poll_capacity(cx)).await {
+                for _ in 0..capacity? / 3 {
                     stream.send_data(Bytes::from_static(b"dot"), false)?;
-                    seen.drops.fetch_add(1, Ordering::SeqCst);
+                    seen.drips.fetch_add(1, Ordering::SeqCst);
                 }
                 stream.reserve_capacity(1 << 20);
             }
         }
-        // The whole body, and its end when that is allowed.
+        // Sends the whole body, and END_STREAM only when released.
         "/late-end" => {
             let response = Response::builder().header("content-length", 4).body(()).unwrap();
             let mut stream = respond.send_response(response, false)?;
@@ -205,7 +206,7 @@ async fn answer(
                 seen.ends.fetch_add(1, Ordering::SeqCst);
             }
         }
-        // An answer begins, and nothing of the request is read.
+        // Starts a response without reading the request body.
         "/begin" => {
             let mut stream = respond.send_response(Response::new(()), false)?;
             send(&mut stream, Bytes::from_static(b"begins")).await?;
@@ -221,15 +222,15 @@ async fn answer(
     Ok(())
 }
 
-/// Holds a stream until it is let go on. Returns whether it was, or else reset.
-async fn released(seen: &Seen, reset: impl Future<Output = Result<Reason, h2::Error>>) -> bool {
+/// Holds a stream. Returns true when it is released, or false if it is reset first.
+async fn released(seen: &BackendState, reset: impl Future<Output = Result<Reason, h2::Error>>) -> bool {
     seen.holding.fetch_add(1, Ordering::SeqCst);
-    let goes_on = tokio::select! {
+    let is_released = tokio::select! {
         permit = seen.release.acquire() => { permit.unwrap().forget(); true }
         _ = reset => { seen.resets.fetch_add(1, Ordering::SeqCst); false }
     };
     seen.holding.fetch_sub(1, Ordering::SeqCst);
-    goes_on
+    is_released
 }
 
 async fn echo(
@@ -263,17 +264,17 @@ async fn echo(
 async fn send(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), h2::Error> {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
-        let Some(room) = poll_fn(|cx| stream.poll_capacity(cx)).await else { return Ok(()) };
-        let room = room?.min(data.len());
-        stream.send_data(data.split_to(room), false)?;
+        let Some(capacity) = poll_fn(|cx| stream.poll_capacity(cx)).await else { return Ok(()) };
+        let capacity = capacity?.min(data.len());
+        stream.send_data(data.split_to(capacity), false)?;
     }
     Ok(())
 }
 
-/// One of them, and a balancer with one worker that has it in rotation.
-async fn system(streams_max: u32) -> (Registry, Peer, Balancer) {
+/// Starts an h2c backend whose URL has a base path, and a balancer with one worker.
+async fn base_path_system(streams_max: u32) -> (Registry, H2Backend, Balancer) {
     let registry = Registry::start().await;
-    let peer = Peer::start(streams_max).await;
+    let peer = H2Backend::start(streams_max).await;
     let url = format!("http://{}/base", peer.address);
     registry.register_as("g0", &url, &json!({"metadata": {"protocol": "h2c"}, "healthPath": "/health"}));
     let args = ["--registry", &registry.url(), "--workers", "1"];
@@ -281,18 +282,18 @@ async fn system(streams_max: u32) -> (Registry, Peer, Balancer) {
     (registry, peer, balancer)
 }
 
-async fn plain_system(streams_max: u32) -> (Registry, Peer, Balancer) {
+async fn plain_system(streams_max: u32) -> (Registry, H2Backend, Balancer) {
     let registry = Registry::start().await;
-    let peer = Peer::start(streams_max).await;
+    let peer = H2Backend::start(streams_max).await;
     let url = format!("http://{}", peer.address);
     registry.register_as("g0", &url, &json!({"metadata": {"protocol": "h2c"}}));
     let balancer = Balancer::start(&registry, &["--workers", "1"]).await;
-    balancer.rotates(&["g0"]).await;
+    balancer.wait_for_rotation(&["g0"]).await;
     (registry, peer, balancer)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_speaks_http2_alone_is_probed_and_asked_in_it() {
+async fn h2c_endpoint_gets_health_checks_and_requests_over_http2() {
     let (_registry, peer, lb) = plain_system(100).await;
     let headers = [("host", "shop.example:81"), ("x-forwarded-for", "203.0.113.7"), ("te", "gzip")];
     let request = client::request(Method::PUT, "/a%20b?q=%2F", &headers, "four");
@@ -303,7 +304,7 @@ async fn an_endpoint_that_speaks_http2_alone_is_probed_and_asked_in_it() {
     let got = ["host", "te", "x-forwarded-for", "x-forwarded-proto", "content-length", "connection"];
     let got = got.map(|name| answer.echoed(name));
     assert_eq!(got, ["", "trailers", "203.0.113.7, 127.0.0.1", "http", "4", ""]);
-    // The same connection serves what comes after it, whatever the client's does.
+    // Later requests reuse the upstream connection, although each has a new downstream connection.
     let head = client::send(lb.http, client::request(Method::HEAD, "/", &[], "")).await.unwrap();
     assert_eq!((head.status, head.body.len()), (200, 0));
     assert!(head.header("content-length").parse::<usize>().unwrap() > 0);
@@ -314,9 +315,9 @@ async fn an_endpoint_that_speaks_http2_alone_is_probed_and_asked_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_path_stands_in_front() {
-    let (_registry, _peer, lb) = system(100).await;
-    eventually("it serves", async || {
+async fn base_path_is_prepended() {
+    let (_registry, _peer, lb) = base_path_system(100).await;
+    eventually("the backend receives the base path", async || {
         let Ok(answer) = client::get(lb.http, "/x").await else { return false };
         answer.status == 200 && answer.json()["uri"] == "http://shop.example/base/x"
     })
@@ -324,7 +325,7 @@ async fn a_base_path_stands_in_front() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_pass_whole_both_ways() {
+async fn large_bodies_pass_both_ways() {
     let (_registry, _peer, lb) = plain_system(100).await;
     let body = "y".repeat(4 * 1024 * 1024);
     let answer = client::post(lb.http, "/", &body).await.unwrap();
@@ -334,7 +335,7 @@ async fn bodies_pass_whole_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trailers_that_are_announced_pass_behind_a_length_too() {
+async fn announced_trailers_are_forwarded_despite_content_length() {
     let (_registry, _peer, lb) = plain_system(100).await;
     for announcement in ["x-content-type: application/grpc+proto", "x-trailer: grpc-status"] {
         let request =
@@ -367,32 +368,36 @@ async fn trailers_pass_both_ways() {
     assert!(answer.contains("grpc-status: 5\r\n") && answer.contains("content-length: 0\r\n"), "{answer}");
 }
 
-/// Also those that come before it has said how many it allows.
+/// This includes requests that arrive before the endpoint has sent its stream limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn more_requests_than_an_endpoint_allows_on_one_connection_open_another() {
-    let (registry, peer) = (Registry::start().await, Peer::start(2).await);
+async fn exceeding_the_stream_limit_opens_another_connection() {
+    let (registry, peer) = (Registry::start().await, H2Backend::start(2).await);
     let url = format!("http://{}", peer.address);
     registry.register_as("g0", &url, &json!({"metadata": {"protocol": "h2c"}}));
     let url = registry.url();
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nconnectTimeout: 1m\n");
     let lb = Balancer::spawn(&["--workers", "1"], &config).await;
-    lb.rotates(&["g0"]).await;
-    let silent = peer.seen.greets.write().await;
+    lb.wait_for_rotation(&["g0"]).await;
+    let silent = peer.seen.handshake_lock.write().await;
     let held: Vec<_> = (0..6).map(|_| tokio::spawn(client::get(lb.http, "/hold"))).collect();
-    eventually("all are on their way", async || lb.endpoint("g0", "in_flight").await == 6).await;
+    eventually("all requests are in flight", async || lb.endpoint("g0", "in_flight").await == 6).await;
     drop(silent);
-    peer.holds(6).await;
+    peer.wait_for_held(6).await;
     assert_eq!(peer.connections(), 3);
-    assert_eq!(lb.metric("balancer_retries_total{reason=\"unsent\"}").await, 0.0, "none was refused");
+    assert_eq!(
+        lb.metric("balancer_retries_total{reason=\"unsent\"}").await,
+        0.0,
+        "no stream should be refused"
+    );
     peer.seen.release.add_permits(6);
     for held in held {
         assert_eq!(held.await.unwrap().unwrap().status, 200);
     }
 }
 
-/// Also the word that a body is wanted, to whoever holds it back until then.
+/// This includes 100 Continue, for a client that waits for it before sending the body.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_before_a_response_passes_to_clients_of_both_protocols() {
+async fn interim_responses_reach_http1_and_http2_clients() {
     let (_registry, _peer, lb) = plain_system(100).await;
     let mut client = TcpStream::connect(lb.http).await.unwrap();
     let head = b"PUT /hints HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\nexpect: 100-continue\r\nconnection: close\r\n\r\n";
@@ -413,7 +418,10 @@ async fn what_comes_before_a_response_passes_to_clients_of_both_protocols() {
     let request = Request::put("http://a/hints").header("expect", "100-continue").body(()).unwrap();
     let (mut response, mut body) = sender.ready().await.unwrap().send_request(request, false).unwrap();
     for status in [103, 100] {
-        let interim = poll_fn(|cx| response.poll_informational(cx)).await.expect("it is passed on").unwrap();
+        let interim = poll_fn(|cx| response.poll_informational(cx))
+            .await
+            .expect("the interim response should be forwarded")
+            .unwrap();
         assert_eq!(interim.status(), status);
         assert_eq!(interim.headers().contains_key("link"), status == 103);
     }
@@ -421,19 +429,19 @@ async fn what_comes_before_a_response_passes_to_clients_of_both_protocols() {
     assert_eq!(response.await.unwrap().status(), 200);
 }
 
-/// Small frames are counted by h2, which takes too many that wait for a flood and ends the connection.
+/// The h2 crate treats too many buffered small frames as a flood and closes the connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_read_small_messages_harms_nobody_else() {
+async fn client_that_does_not_read_small_messages_does_not_affect_others() {
     let (_registry, peer, lb) = plain_system(100).await;
-    // The kernel sizes its buffers by segments: with those of the loopback it takes megabytes, three bytes at a time.
+    // The kernel sizes its buffers by segment size. With the loopback MSS it would buffer megabytes of 3-byte messages.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket2::SockRef::from(&socket).set_tcp_mss(536).unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let mut unread = socket.connect(lb.http).await.unwrap();
     unread.write_all(b"GET /drip HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
-    let (drops, last) = (&peer.seen.drops, Mutex::new((0, Instant::now())));
-    eventually("nothing more is taken", async || {
-        let (now, mut last) = (drops.load(Ordering::SeqCst), last.lock().unwrap());
+    let (drips, last) = (&peer.seen.drips, Mutex::new((0, Instant::now())));
+    eventually("backpressure stops the backend", async || {
+        let (now, mut last) = (drips.load(Ordering::SeqCst), last.lock().unwrap());
         if now != last.0 {
             *last = (now, Instant::now());
         }
@@ -447,27 +455,27 @@ async fn a_client_that_does_not_read_small_messages_harms_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_leaves_cancels_its_stream_and_no_other() {
+async fn client_disconnect_cancels_only_its_own_stream() {
     let (_registry, peer, lb) = plain_system(100).await;
     let stays = tokio::spawn(client::get(lb.http, "/hold"));
-    peer.holds(1).await;
+    peer.wait_for_held(1).await;
     let mut leaves = TcpStream::connect(lb.http).await.unwrap();
     leaves.write_all(b"GET /hold HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
-    peer.holds(2).await;
+    peer.wait_for_held(2).await;
     drop(leaves);
-    peer.holds(1).await;
+    peer.wait_for_held(1).await;
     assert_eq!(peer.seen.resets.load(Ordering::SeqCst), 1);
     peer.seen.release.add_permits(1);
     assert_eq!(stays.await.unwrap().unwrap().status, 200);
     assert_eq!(peer.connections(), 1);
-    // Nor was the endpoint to blame.
+    // The disconnect does not count as an endpoint failure.
     assert_eq!(lb.endpoint("g0", "state").await, "up");
 }
 
-/// One that does not open its window, whether it has begun to answer or not.
+/// The endpoint never opens its flow-control window, either before or after it starts the response.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_an_endpoint_does_not_read_ends_with_its_client() {
-    let (registry, peer) = (Registry::start().await, Peer::start(100).await);
+async fn stream_is_reset_when_the_endpoint_does_not_read_the_request() {
+    let (registry, peer) = (Registry::start().await, H2Backend::start(100).await);
     registry.register_as(
         "g0",
         &format!("http://{}", peer.address),
@@ -476,44 +484,44 @@ async fn a_request_that_an_endpoint_does_not_read_ends_with_its_client() {
     let url = registry.url();
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nbodyIdleTimeout: 3s\n");
     let lb = Balancer::spawn(&["--workers", "1"], &config).await;
-    lb.rotates(&["g0"]).await;
+    lb.wait_for_rotation(&["g0"]).await;
     let length = 8 * 1024 * 1024;
     for (resets, path) in [(1, "/hold"), (2, "/begin")] {
         let head = format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {length}\r\n\r\n");
         let (mut answer, mut request) = TcpStream::connect(lb.http).await.unwrap().into_split();
         let sending = tokio::spawn(async move {
             request.write_all(head.as_bytes()).await.unwrap();
-            // The balancer closes before it has taken all of it.
+            // The balancer closes the connection before reading the whole body.
             let _ = request.write_all(&vec![b'x'; length]).await;
         });
         let mut first = [0; 12];
-        answer.read_exact(&mut first).await.expect("an answer begins");
+        answer.read_exact(&mut first).await.expect("a response should start");
         let begins: &[u8] = if path == "/hold" { b"HTTP/1.1 504" } else { b"HTTP/1.1 200" };
         assert_eq!(first, begins);
         eventually("the stream is reset", async || peer.seen.resets.load(Ordering::SeqCst) == resets).await;
-        peer.holds(0).await;
+        peer.wait_for_held(0).await;
         drop(answer);
         sending.abort();
     }
     assert_eq!((peer.connections(), client::get(lb.http, "/").await.unwrap().status), (1, 200));
 }
 
-/// A stream that has done what it was for is not reset: servers count resets, and close connections that have many.
+/// A stream with a complete response must not be reset, because servers close connections that have many resets.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_may_end_a_while_after_its_response() {
+async fn stream_that_ends_after_its_body_is_not_reset() {
     let (_registry, peer, lb) = plain_system(100).await;
     for n in 1..4 {
         let answer = client::get(lb.http, "/late-end").await.unwrap();
         assert_eq!((answer.status, answer.text().as_str()), (200, "late"));
         peer.seen.release.add_permits(1);
-        eventually("it ends", async || peer.seen.ends.load(Ordering::SeqCst) == n).await;
+        eventually("the stream ends", async || peer.seen.ends.load(Ordering::SeqCst) == n).await;
     }
     assert_eq!(peer.seen.resets.load(Ordering::SeqCst), 0);
 }
 
-/// HTTP/1 takes what RFC 3986 would have had encoded, HTTP/2 does not.
+/// HTTP/1 accepts characters that RFC 3986 requires to be percent-encoded. HTTP/2 does not.
 #[tokio::test(flavor = "multi_thread")]
-async fn targets_that_http2_cannot_say_are_encoded_and_hosts_refused() {
+async fn invalid_http2_targets_are_encoded_and_invalid_hosts_rejected() {
     let (_registry, peer, lb) = plain_system(100).await;
     for (target, encoded) in [
         ("/a<b>?q=\"`", "/a%3Cb%3E?q=%22%60"),
@@ -526,7 +534,7 @@ async fn targets_that_http2_cannot_say_are_encoded_and_hosts_refused() {
         assert!(answer.contains(&format!("\"uri\":\"http://a{encoded}\"")), "{target}: {answer}");
     }
     let asked = peer.requests();
-    // The last is longer than HTTP/2's library has it, once encoded.
+    // Once encoded, the last target exceeds the length limit of the HTTP/2 library.
     let long = format!("/{}", "<".repeat(22_000));
     for (target, host) in
         [("/", "%61.example"), ("/", "a<b"), ("/", "a\"b"), ("/", "[:::::::::]"), (long.as_str(), "a")]
@@ -540,7 +548,7 @@ async fn targets_that_http2_cannot_say_are_encoded_and_hosts_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_endpoint_refused_is_sent_again_and_what_it_may_have_seen_is_not() {
+async fn post_is_retried_only_after_refused_stream() {
     for speaks_http2 in [false, true] {
         let (_registry, peer, lb) = plain_system(100).await;
         let mut sender = http2::connect(lb.http).await;
@@ -557,7 +565,7 @@ async fn what_an_endpoint_refused_is_sent_again_and_what_it_may_have_seen_is_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_refuses_streams_is_there() {
+async fn refused_streams_do_not_eject_the_endpoint() {
     let (_registry, _peer, lb) = plain_system(100).await;
     for _ in 0..10 {
         let answer = client::post(lb.http, "/refuse", "one book").await.unwrap();
@@ -567,9 +575,9 @@ async fn an_endpoint_that_refuses_streams_is_there() {
     assert_eq!(lb.endpoint("g0", "state").await, "up");
 }
 
-/// A body must not look whole when it is not.
+/// A truncated body must not look complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_that_breaks_off_is_cut() {
+async fn upstream_reset_aborts_the_response() {
     let (_registry, peer, lb) = plain_system(100).await;
     let mut stream = TcpStream::connect(lb.http).await.unwrap();
     stream.write_all(b"GET /cut HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();
@@ -579,25 +587,25 @@ async fn a_response_that_breaks_off_is_cut() {
     }
     peer.seen.release.add_permits(1);
     let rest = bytes.len();
-    // A reset of the connection, or its end without the end of the body.
+    // The connection is reset or closed without the final chunk.
     let _ = stream.read_to_end(&mut bytes).await;
     assert_eq!(String::from_utf8_lossy(&bytes[rest..]), "");
 }
 
-/// A server that goes away says so, and finishes what it has: nothing fails, not even what must not be sent twice.
+/// The server sends GOAWAY and finishes its open streams. No request fails, including non-idempotent ones.
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_an_endpoint_ends_fail_no_request() {
+async fn upstream_goaway_fails_no_request() {
     let (_registry, peer, lb) = plain_system(100).await;
     let ending = async {
         for _ in 0..20 {
             let before = peer.requests();
-            eventually("requests come", async || peer.requests() > before + 5).await;
+            eventually("more requests arrive", async || peer.requests() > before + 5).await;
             peer.seen.shutdown.notify_waiters();
         }
     };
     let asking = async {
         loop {
-            let answer = client::post(lb.http, "/x", "").await.expect("an answer");
+            let answer = client::post(lb.http, "/x", "").await.expect("a response");
             assert_eq!(answer.status, 200, "after {}: {}", peer.requests(), answer.text());
         }
     };
@@ -609,12 +617,12 @@ async fn connections_that_an_endpoint_ends_fail_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_is_gone_is_left_for_another() {
+async fn requests_fail_over_from_a_dead_endpoint() {
     let (registry, peer, lb) = plain_system(100).await;
-    let other = Peer::start(100).await;
+    let other = H2Backend::start(100).await;
     let url = format!("http://{}", other.address);
     registry.register_as("g1", &url, &json!({"metadata": {"protocol": "h2c"}}));
-    lb.rotates(&["g0", "g1"]).await;
+    lb.wait_for_rotation(&["g0", "g1"]).await;
     for _ in 0..10 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
@@ -625,10 +633,11 @@ async fn an_endpoint_that_is_gone_is_left_for_another() {
     }
 }
 
-/// One instance speaks nothing but HTTP/2 and does not say so; the other one speaks both and says which it wants.
+/// `g0` supports only HTTP/2 and has no protocol metadata. `b0` supports both protocols and registers as `http1`.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_file_says_what_a_service_speaks_unless_its_instance_does() {
-    let (registry, peer, backend) = (Registry::start().await, Peer::start(100).await, Backend::start("b0"));
+async fn instance_metadata_overrides_the_configured_protocol() {
+    let (registry, peer, backend) =
+        (Registry::start().await, H2Backend::start(100).await, Backend::start("b0"));
     registry.register("g0", &format!("http://{}", peer.address));
     registry.register_as("b0", &backend.url(), &json!({"metadata": {"protocol": "http1"}}));
     let config = |protocols: &str| {
@@ -643,17 +652,17 @@ async fn the_file_says_what_a_service_speaks_unless_its_instance_does() {
         std::fs::write(&file, config(protocols)).unwrap();
         let reload = client::request(Method::POST, "/v1/reload", &[], "");
         assert_eq!(client::send(lb.admin, reload).await.unwrap().status, 200);
-        lb.rotates(ids).await;
+        lb.wait_for_rotation(ids).await;
         for _ in 0..4 {
             let answer = client::get(lb.http, "/x").await.unwrap().json();
-            // Asked over HTTP/2, the one that speaks both would have been told the host with its target.
+            // Over HTTP/2, the target that `b0` echoes would include the host.
             assert!(answer["target"] == "/x" || answer["uri"].is_string(), "{answer}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_says_that_it_speaks_grpc_is_probed_so() {
+async fn grpc_instance_gets_grpc_health_checks() {
     let (reporter, service) = tonic_health::server::health_reporter();
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::Serving).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -666,7 +675,7 @@ async fn who_says_that_it_speaks_grpc_is_probed_so() {
     let metadata = json!({"protocol": "GRPC", "health-check-service": "shop.Cart"});
     registry.register_as("cart", &url, &json!({"metadata": metadata}));
     let lb = Balancer::start(&registry, &[]).await;
-    lb.rotates(&["cart"]).await;
+    lb.wait_for_rotation(&["cart"]).await;
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::NotServing).await;
-    lb.rotates(&[]).await;
+    lb.wait_for_rotation(&[]).await;
 }

@@ -1,4 +1,4 @@
-//! Clients that speak HTTP/2 without having asked.
+//! Downstream HTTP/2 with prior knowledge.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -19,12 +19,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use crate::backend::{Breaker, Tape};
+use crate::backend::{ClosingBackend, RecordingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
-use crate::client::{self, Answer, PATIENCE};
+use crate::client::{self, TIMEOUT, TestResponse};
 use crate::registry::Registry;
 
-/// A channel as a body.
+/// A body that reads its frames from a channel.
 struct Frames(mpsc::Receiver<Frame<Bytes>>);
 
 impl Body for Frames {
@@ -39,7 +39,7 @@ impl Body for Frames {
     }
 }
 
-/// A body whose frames are sent one by one.
+/// Returns a body and the sender of its frames.
 fn frames() -> (mpsc::Sender<Frame<Bytes>>, Frames) {
     let (sender, receiver) = mpsc::channel(1);
     (sender, Frames(receiver))
@@ -59,8 +59,9 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let (sender, connection) =
-        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.expect("it speaks HTTP/2");
+    let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+        .await
+        .expect("the HTTP/2 handshake should succeed");
     tokio::spawn(async move { drop(connection.await) });
     sender
 }
@@ -73,29 +74,29 @@ fn empty(method: Method, path: &str) -> Request<Full<Bytes>> {
     request(method, path, Full::default())
 }
 
-/// A call of gRPC.
-fn call<B>(path: &str, body: B) -> Request<B> {
-    let mut call = request(Method::POST, path, body);
-    call.headers_mut().insert("content-type", "application/grpc+proto".parse().unwrap());
-    call
+/// Builds a gRPC request.
+fn grpc_request<B>(path: &str, body: B) -> Request<B> {
+    let mut grpc_request = request(Method::POST, path, body);
+    grpc_request.headers_mut().insert("content-type", "application/grpc+proto".parse().unwrap());
+    grpc_request
 }
 
-/// What a call sends that has nothing to say.
-const NOTHING: &str = "\0\0\0\0\0";
+/// An empty gRPC message.
+const EMPTY_MESSAGE: &str = "\0\0\0\0\0";
 
-async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not hang")
+async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, future).await.expect("the operation should not time out")
 }
 
-/// The whole answer, and its trailers.
-async fn whole(response: Response<Incoming>) -> (Answer, HeaderMap) {
+/// Reads a whole response and its trailers.
+async fn whole(response: Response<Incoming>) -> (TestResponse, HeaderMap) {
     let (head, body) = response.into_parts();
-    let body = within(body.collect()).await.expect("the whole body");
+    let body = with_timeout(body.collect()).await.expect("the whole body");
     let trailers = body.trailers().cloned().unwrap_or_default();
-    (Answer { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() }, trailers)
+    (TestResponse { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() }, trailers)
 }
 
-pub async fn get(sender: &mut SendRequest<Full<Bytes>>, path: &str) -> Answer {
+pub async fn get(sender: &mut SendRequest<Full<Bytes>>, path: &str) -> TestResponse {
     send(sender, Method::GET, path, "").await
 }
 
@@ -104,23 +105,23 @@ pub async fn send(
     method: Method,
     path: &str,
     body: &'static str,
-) -> Answer {
-    let response = within(sender.send_request(request(method, path, Full::from(body)))).await;
-    whole(response.expect("an answer")).await.0
+) -> TestResponse {
+    let response = with_timeout(sender.send_request(request(method, path, Full::from(body)))).await;
+    whole(response.expect("a response")).await.0
 }
 
-/// A POST whose length is not told.
-pub async fn in_pieces(address: SocketAddr, pieces: &[&'static str]) -> Answer {
+/// Sends a POST without Content-Length.
+pub async fn post_streamed(address: SocketAddr, pieces: &[&'static str]) -> TestResponse {
     let (mut sender, (body, stream)) = (connect(address).await, frames());
     let response = sender.send_request(request(Method::POST, "/", stream));
     for piece in pieces {
         body.send(Frame::data(Bytes::from(*piece))).await.unwrap();
     }
     drop(body);
-    whole(within(response).await.expect("an answer")).await.0
+    whole(with_timeout(response).await.expect("a response")).await.0
 }
 
-async fn nothing_is_in_flight(lb: &Balancer) {
+async fn wait_until_idle(lb: &Balancer) {
     eventually("nothing is in flight", async || {
         let all = lb.endpoints().await;
         all["endpoints"].as_array().unwrap().iter().all(|e| e["in_flight"] == 0)
@@ -129,16 +130,16 @@ async fn nothing_is_in_flight(lb: &Balancer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_passes_with_the_same_header_rules_as_over_http_1() {
+async fn header_rules_are_the_same_as_for_http1() {
     let (_registry, _backends, lb) = system(1, &["--strategy", "sticky_sessions"]).await;
     let mut sender = connect(lb.http).await;
-    let mut asked = empty(Method::GET, "/a%20b?q=%2F&q=2");
+    let mut outgoing = empty(Method::GET, "/a%20b?q=%2F&q=2");
     for (name, value) in
         [("cookie", "a=1"), ("cookie", "b=2"), ("te", "trailers"), ("x-forwarded-for", "203.0.113.7")]
     {
-        asked.headers_mut().append(name, value.parse().unwrap());
+        outgoing.headers_mut().append(name, value.parse().unwrap());
     }
-    let (answer, _) = whole(within(sender.send_request(asked)).await.unwrap()).await;
+    let (answer, _) = whole(with_timeout(sender.send_request(outgoing)).await.unwrap()).await;
     assert_eq!((answer.status, answer.json()["target"].as_str().unwrap()), (200, "/a%20b?q=%2F&q=2"));
     let names = ["host", "cookie", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "te"];
     let got = names.map(|name| answer.echoed(name));
@@ -148,22 +149,22 @@ async fn a_request_passes_with_the_same_header_rules_as_over_http_1() {
     assert_eq!((answer.header("x-secret"), answer.header("connection")), (String::new(), String::new()));
     assert!(!answer.header("date").is_empty());
 
-    let head = within(sender.send_request(empty(Method::HEAD, "/"))).await.unwrap();
+    let head = with_timeout(sender.send_request(empty(Method::HEAD, "/"))).await.unwrap();
     assert!(head.body().is_end_stream());
     let (head, _) = whole(head).await;
     assert!(head.status == 200 && head.body.is_empty() && head.header("content-length") != "0", "{head:?}");
 
     let metrics = get(&mut sender, "/metrics").await;
     assert!(metrics.text().contains("loadbalancer_total_requests"), "{}", metrics.text());
-    // The same port goes on to speak HTTP/1, but not on a connection that has begun with it.
+    // The port also serves HTTP/1, but an HTTP/1 connection cannot switch to HTTP/2 with the preface.
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     let late = b"GET /metrics HTTP/1.1\r\nhost: a\r\n\r\nPRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     assert!(client::raw(lb.http, late).await.contains("HTTP/1.1 505"));
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_http_1_refuses_is_refused() {
+async fn invalid_requests_are_rejected_as_for_http1() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let mut sender = connect(lb.http).await;
     let mut two_hosts = empty(Method::GET, "/");
@@ -187,17 +188,17 @@ async fn what_http_1_refuses_is_refused() {
         (expects, 417, "Bad request: unsupported Expect"),
         (many, 431, "Bad request: too many header fields"),
     ];
-    for (asked, status, text) in cases {
-        let (answer, _) = whole(within(sender.send_request(asked)).await.unwrap()).await;
+    for (outgoing, status, text) in cases {
+        let (answer, _) = whole(with_timeout(sender.send_request(outgoing)).await.unwrap()).await;
         assert_eq!((answer.status, answer.text().as_str()), (status, text));
     }
     let mut tunnel = empty(Method::CONNECT, "/");
     *tunnel.uri_mut() = "other.example:443".parse().unwrap();
-    let (answer, _) = whole(within(sender.send_request(tunnel)).await.unwrap()).await;
+    let (answer, _) = whole(with_timeout(sender.send_request(tunnel)).await.unwrap()).await;
     assert_eq!((answer.status, answer.text().as_str()), (405, "CONNECT is not supported"));
     let mut long = empty(Method::GET, "/");
     long.headers_mut().insert("x-long", "x".repeat(100 * 1024).parse().unwrap());
-    assert_eq!(within(sender.send_request(long)).await.unwrap().status(), 431);
+    assert_eq!(with_timeout(sender.send_request(long)).await.unwrap().status(), 431);
     assert_eq!(backends[0].requests(), 0);
     assert_eq!(get(&mut connect(lb.http).await, "/").await.status, 200);
 }
@@ -210,23 +211,23 @@ async fn hundreds_of_streams_share_a_connection() {
         let mut sender = sender.clone();
         async move {
             let body = Full::from(vec![b'x'; i * 100]);
-            let answer = within(sender.send_request(request(Method::POST, "/", body))).await.unwrap();
+            let answer = with_timeout(sender.send_request(request(Method::POST, "/", body))).await.unwrap();
             let (answer, _) = whole(answer).await;
             assert_eq!((answer.status, answer.json()["body_bytes"].as_u64()), (200, Some(i as u64 * 100)));
         }
     };
     futures_util::future::join_all((0..500).map(one)).await;
     assert_eq!(backends.iter().map(|b| b.requests()).sum::<usize>(), 500);
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
-/// 8 MiB one way, 4 MiB the other, by a client that opens its windows late.
+/// Downloads 8 MiB with a client that delays its window updates, then uploads 4 MiB.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_bodies_pass_both_ways_and_a_slow_reader_slows_the_sender() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut sender = connect(lb.http).await;
-    let response = within(sender.send_request(empty(Method::GET, "/big"))).await.unwrap();
-    // While nobody reads this one, others are served on the same connection.
+    let response = with_timeout(sender.send_request(empty(Method::GET, "/big"))).await.unwrap();
+    // While this response is unread, other streams on the connection are served.
     for _ in 0..20 {
         assert_eq!(get(&mut sender, "/").await.status, 200);
     }
@@ -237,12 +238,12 @@ async fn large_bodies_pass_both_ways_and_a_slow_reader_slows_the_sender() {
     let (body, stream) = frames();
     let answer = tokio::spawn(async move { sender.send_request(request(Method::POST, "/", stream)).await });
     for _ in 0..64 {
-        within(body.send(Frame::data(Bytes::from(vec![b'x'; 65_536])))).await.unwrap();
+        with_timeout(body.send(Frame::data(Bytes::from(vec![b'x'; 65_536])))).await.unwrap();
     }
     drop(body);
-    let (answer, _) = whole(within(answer).await.unwrap().unwrap()).await;
+    let (answer, _) = whole(with_timeout(answer).await.unwrap().unwrap()).await;
     assert_eq!(answer.json()["body_bytes"], 64 * 65_536);
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -250,44 +251,45 @@ async fn a_response_may_begin_before_the_request_has_ended() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut sender = connect(lb.http).await;
     let (body, stream) = frames();
-    let response = within(sender.send_request(request(Method::POST, "/duplex", stream))).await.unwrap();
+    let response = with_timeout(sender.send_request(request(Method::POST, "/duplex", stream))).await.unwrap();
     let (_, mut answer) = response.into_parts();
-    let first = within(answer.frame()).await.unwrap().unwrap().into_data().unwrap();
+    let first = with_timeout(answer.frame()).await.unwrap().unwrap().into_data().unwrap();
     assert_eq!(first, "begins,");
-    within(body.send(Frame::data(Bytes::from_static(b"more")))).await.unwrap();
+    with_timeout(body.send(Frame::data(Bytes::from_static(b"more")))).await.unwrap();
     drop(body);
-    assert_eq!(within(answer.collect()).await.unwrap().to_bytes(), "4 bytes");
-    // One that has ended before: what is left of the request is not waited for.
+    assert_eq!(with_timeout(answer.collect()).await.unwrap().to_bytes(), "4 bytes");
+    // If the response ends first, the balancer does not wait for the rest of the request.
     let (_body, stream) = frames();
-    let early = within(sender.send_request(request(Method::POST, "/early", stream))).await.unwrap();
+    let early = with_timeout(sender.send_request(request(Method::POST, "/early", stream))).await.unwrap();
     let (early, _) = whole(early).await;
     assert_eq!((early.status, early.text().as_str()), (413, "too much"));
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_waits_is_told_to_continue() {
+async fn expect_100_continue_gets_an_interim_response() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let stream = TcpStream::connect(lb.http).await.unwrap();
-    let (sender, connection) = h2::client::handshake(stream).await.expect("it speaks HTTP/2");
+    let (sender, connection) =
+        h2::client::handshake(stream).await.expect("the HTTP/2 handshake should succeed");
     tokio::spawn(async move { drop(connection.await) });
     let mut sender = sender.ready().await.unwrap();
-    let mut asked = request(Method::POST, "/", ());
-    asked.headers_mut().insert("expect", "100-continue".parse().unwrap());
-    let (mut response, mut body) = sender.send_request(asked, false).unwrap();
-    let told = within(std::future::poll_fn(|cx| response.poll_informational(cx))).await;
-    assert_eq!(told.expect("it comes before the response").unwrap().status(), 100);
+    let mut outgoing = request(Method::POST, "/", ());
+    outgoing.headers_mut().insert("expect", "100-continue".parse().unwrap());
+    let (mut response, mut body) = sender.send_request(outgoing, false).unwrap();
+    let received = with_timeout(std::future::poll_fn(|cx| response.poll_informational(cx))).await;
+    assert_eq!(received.expect("100 Continue should precede the response").unwrap().status(), 100);
     body.send_data(Bytes::from_static(b"hello"), true).unwrap();
-    let (mut answer, mut text) = (within(response).await.unwrap().into_body(), Vec::new());
-    while let Some(data) = within(answer.data()).await {
+    let (mut answer, mut text) = (with_timeout(response).await.unwrap().into_body(), Vec::new());
+    while let Some(data) = with_timeout(answer.data()).await {
         text.extend_from_slice(&data.unwrap());
     }
     let text = String::from_utf8(text).unwrap();
     assert!(text.contains("\"body_bytes\":5"), "{text}");
 }
 
-/// A backend that passes probes, answers with the very bytes of a chunked body once that has ended, and with a trailer.
-pub async fn trailing() -> SocketAddr {
+/// Starts a backend that passes health checks. It reads a whole chunked body, then echoes its raw bytes with a trailer.
+pub async fn start_trailer_backend() -> SocketAddr {
     async fn answer(mut stream: TcpStream) {
         let mut bytes = Vec::new();
         while let Ok(1..) = stream.read_buf(&mut bytes).await {
@@ -321,13 +323,13 @@ pub async fn trailing() -> SocketAddr {
 #[tokio::test(flavor = "multi_thread")]
 async fn trailers_pass_both_ways() {
     let registry = Registry::start().await;
-    let address = trailing().await;
+    let address = start_trailer_backend().await;
     registry.register("trailing", &format!("http://{address}"));
     let lb = Balancer::start(&registry, &[]).await;
-    lb.rotates(&["trailing"]).await;
+    lb.wait_for_rotation(&["trailing"]).await;
     let mut sender = connect(lb.http).await;
     let counted = [("content-length", "4"), ("trailer", "x-mine")];
-    for (trailing, fields) in [(true, &[][..]), (false, &[]), (true, &counted)] {
+    for (with_trailers, fields) in [(true, &[][..]), (false, &[]), (true, &counted)] {
         let (body, stream) = frames();
         let (mut sender, mut request) = (sender.clone(), request(Method::PUT, "/", stream));
         for (name, value) in fields {
@@ -335,71 +337,79 @@ async fn trailers_pass_both_ways() {
         }
         let answer = tokio::spawn(async move { sender.send_request(request).await });
         body.send(Frame::data(Bytes::from_static(b"data"))).await.unwrap();
-        if trailing {
+        if with_trailers {
             let trailers = HeaderMap::from_iter([("x-mine".parse().unwrap(), "1".parse().unwrap())]);
             body.send(Frame::trailers(trailers)).await.unwrap();
         }
         drop(body);
-        let (answer, trailers) = whole(within(answer).await.unwrap().unwrap()).await;
+        let (answer, trailers) = whole(with_timeout(answer).await.unwrap().unwrap()).await;
         assert_eq!(trailers["x-sum"], "7");
-        let got = if trailing { "4\r\ndata\r\n0\r\nx-mine: 1\r\n\r\n" } else { "4\r\ndata\r\n0\r\n\r\n" };
+        let got =
+            if with_trailers { "4\r\ndata\r\n0\r\nx-mine: 1\r\n\r\n" } else { "4\r\ndata\r\n0\r\n\r\n" };
         assert_eq!(answer.text(), got);
     }
-    // One that would frame the message anew is refused with it.
+    // A trailer that could change the framing or routing of the message is rejected.
     let (body, stream) = frames();
     let answer = tokio::spawn(async move { sender.send_request(request(Method::PUT, "/", stream)).await });
     body.send(Frame::trailers(HeaderMap::from_iter([("host".parse().unwrap(), "b".parse().unwrap())])))
         .await
         .unwrap();
-    let (answer, _) = whole(within(answer).await.unwrap().unwrap()).await;
+    let (answer, _) = whole(with_timeout(answer).await.unwrap().unwrap()).await;
     assert_eq!((answer.status, answer.text().as_str()), (400, "Bad request: invalid trailer"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_reset_cancels_its_request_and_nobody_is_blamed() {
+async fn stream_reset_cancels_the_request_without_ejecting_the_backend() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let mut sender = connect(lb.http).await;
     for _ in 0..10 {
         let before = backends[0].requests();
         let waiting = tokio::spawn(sender.send_request(empty(Method::GET, "/slow?ms=60000")));
-        eventually("it is asked", async || backends[0].requests() > before).await;
+        eventually("the backend receives the request", async || backends[0].requests() > before).await;
         waiting.abort();
-        eventually("it is not asked any more", async || backends[0].seen.open.load(Ordering::SeqCst) == 0)
-            .await;
+        eventually("the backend's request is cancelled", async || {
+            backends[0].seen.open.load(Ordering::SeqCst) == 0
+        })
+        .await;
     }
-    // Also within a response.
-    let response = within(sender.send_request(empty(Method::GET, "/quiet"))).await.unwrap();
+    // The same holds after the response has started.
+    let response = with_timeout(sender.send_request(empty(Method::GET, "/quiet"))).await.unwrap();
     assert_eq!(lb.endpoint("b0", "in_flight").await, 1);
     drop(response);
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
     assert_eq!(lb.endpoint("b0", "state").await, "up");
     assert_eq!(get(&mut sender, "/").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_response_resets_its_stream_alone_and_a_broken_attempt_is_repeated() {
+async fn truncated_response_resets_only_its_stream_and_failed_get_is_retried() {
     let registry = Registry::start().await;
-    let tape = Tape::start(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\nConnection: close\r\n\r\nhalf").await;
+    let tape =
+        RecordingBackend::start(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\nConnection: close\r\n\r\nhalf")
+            .await;
     registry.register("tape", &tape.url());
     let lb = Balancer::start(&registry, &[]).await;
-    lb.rotates(&["tape"]).await;
+    lb.wait_for_rotation(&["tape"]).await;
     let mut sender = connect(lb.http).await;
-    let response = within(sender.send_request(empty(Method::GET, "/"))).await.unwrap();
-    assert!(within(response.into_body().collect()).await.is_err(), "half a body must not look whole");
+    let response = with_timeout(sender.send_request(empty(Method::GET, "/"))).await.unwrap();
+    assert!(
+        with_timeout(response.into_body().collect()).await.is_err(),
+        "a truncated body must not look complete"
+    );
     assert_eq!(get(&mut sender, "/metrics").await.status, 200);
     drop(lb);
 
     let registry = Registry::start().await;
-    let (breaker, good) = (Breaker::start().await, crate::backend::Backend::start("good"));
+    let (breaker, good) = (ClosingBackend::start().await, crate::backend::Backend::start("good"));
     registry.register("breaker", &breaker.url());
     registry.register("good", &good.url());
     let lb = Balancer::start(&registry, &[]).await;
-    lb.rotates(&["breaker", "good"]).await;
+    lb.wait_for_rotation(&["breaker", "good"]).await;
     let mut sender = connect(lb.http).await;
     let mut statuses = Vec::new();
     for _ in 0..4 {
         let post = request(Method::POST, "/order", Full::from("one book"));
-        let (answer, _) = whole(within(sender.send_request(post)).await.unwrap()).await;
+        let (answer, _) = whole(with_timeout(sender.send_request(post)).await.unwrap()).await;
         if answer.status != 200 {
             let text = "Bad gateway: backend breaker closed the connection without a response";
             assert_eq!(answer.text(), text);
@@ -407,27 +417,28 @@ async fn a_broken_response_resets_its_stream_alone_and_a_broken_attempt_is_repea
         statuses.push(answer.status);
     }
     for _ in 0..4 {
-        assert_eq!(get(&mut sender, "/").await.status, 200, "a GET goes elsewhere");
+        assert_eq!(get(&mut sender, "/").await.status, 200, "a GET should be retried");
     }
     assert!(lb.metric("balancer_retries_total{reason=\"broke\"}").await > 0.0);
-    assert!(statuses.contains(&502) && statuses.contains(&200), "a POST is sent once: {statuses:?}");
-    nothing_is_in_flight(&lb).await;
+    assert!(statuses.contains(&502) && statuses.contains(&200), "a POST should not be retried: {statuses:?}");
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_balancer_answers_by_itself_is_what_it_answers_over_http_1() {
+async fn local_replies_are_the_same_as_for_http1() {
     let registry = Registry::start().await;
     let lb = Balancer::start(&registry, &[]).await;
     let mut sender = connect(lb.http).await;
     let answer = get(&mut sender, "/").await;
     assert_eq!((answer.status, answer.text().as_str()), (503, "No healthy backend available"));
     assert_eq!((answer.header("retry-after").as_str(), answer.header("x-request-id").len()), ("1", 36));
-    let answered = within(sender.send_request(call("/a.B/C", Full::from(NOTHING)))).await.unwrap();
-    assert!(answered.body().is_end_stream(), "gRPC is told by a head that ends its stream");
-    let told =
+    let answered =
+        with_timeout(sender.send_request(grpc_request("/a.B/C", Full::from(EMPTY_MESSAGE)))).await.unwrap();
+    assert!(answered.body().is_end_stream(), "a gRPC error should be a trailers-only response");
+    let received =
         ["content-type", "grpc-status", "grpc-message"].map(|n| answered.headers()[n].to_str().unwrap());
     assert_eq!(answered.status(), 200);
-    assert_eq!(told, ["application/grpc", "14", "No healthy backend available"]);
+    assert_eq!(received, ["application/grpc", "14", "No healthy backend available"]);
     let settings = "
 responseTimeout: 300ms
 bodyIdleTimeout: 600ms
@@ -444,51 +455,56 @@ routes:
         (answer.status, answer.text().as_str()),
         (504, "Gateway timeout: backend b0 did not answer within 300ms")
     );
-    let late = within(sender.send_request(call("/never", Full::from(NOTHING)))).await.unwrap();
+    let late =
+        with_timeout(sender.send_request(grpc_request("/never", Full::from(EMPTY_MESSAGE)))).await.unwrap();
     assert_eq!(late.headers()["grpc-status"], "4");
     let (_body, stream) = frames();
     let mut sender = connect(lb.http).await;
-    let silent = within(sender.send_request(request(Method::POST, "/", stream))).await.unwrap();
+    let silent = with_timeout(sender.send_request(request(Method::POST, "/", stream))).await.unwrap();
     let (silent, _) = whole(silent).await;
     assert_eq!((silent.status, silent.text().as_str()), (408, "The request's body stopped coming"));
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_of_grpc_may_rest_longer_than_a_body() {
+async fn grpc_call_outlasts_the_response_and_body_timeouts() {
     let settings = "responseTimeout: 300ms\nbodyIdleTimeout: 300ms\n";
     let (_registry, backends, lb) = system_with(1, settings).await;
     let (mut sender, mut streaming) = (connect(lb.http).await, connect(lb.http).await);
-    // Their heads come with the first message; the second may have more to say.
+    // gRPC servers send response headers with the first message. The second call keeps its request stream open.
     let (_body, stream) = frames();
-    let subscribed = tokio::spawn(sender.send_request(call("/held", Full::from(NOTHING))));
-    let talking = tokio::spawn(streaming.send_request(call("/held", stream)));
-    eventually("both are asked", async || backends[0].seen.open.load(Ordering::SeqCst) == 2).await;
-    let begun = within(sender.send_request(call("/quiet", Full::from(NOTHING)))).await.unwrap();
-    // Whoever comes after them and is no call is cut off, twice.
+    let subscribed = tokio::spawn(sender.send_request(grpc_request("/held", Full::from(EMPTY_MESSAGE))));
+    let talking = tokio::spawn(streaming.send_request(grpc_request("/held", stream)));
+    eventually("the backend receives both calls", async || backends[0].seen.open.load(Ordering::SeqCst) == 2)
+        .await;
+    let begun =
+        with_timeout(sender.send_request(grpc_request("/quiet", Full::from(EMPTY_MESSAGE)))).await.unwrap();
+    // Two later non-gRPC requests time out in turn, so the calls have outlasted the timeouts.
     for _ in 0..2 {
-        let plain = within(sender.send_request(empty(Method::GET, "/quiet"))).await.unwrap();
-        // On a busy machine its head may be late, too.
-        assert!(plain.status() == 504 || within(plain.into_body().collect()).await.is_err());
+        let plain = with_timeout(sender.send_request(empty(Method::GET, "/quiet"))).await.unwrap();
+        // On a loaded machine the response head may time out too.
+        assert!(plain.status() == 504 || with_timeout(plain.into_body().collect()).await.is_err());
     }
-    eventually("the calls are left", async || lb.endpoint("b0", "in_flight").await == 3).await;
+    eventually("only the gRPC calls remain", async || lb.endpoint("b0", "in_flight").await == 3).await;
     backends[0].release();
     for late in [subscribed, talking] {
-        assert_eq!(within(late).await.unwrap().expect("it is let wait").status(), 200);
+        assert_eq!(with_timeout(late).await.unwrap().expect("the call should not time out").status(), 200);
     }
     drop(begun);
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_silence_of_a_call_is_held_against_nobody() {
+async fn idle_grpc_call_does_not_eject_the_backend() {
     let (_registry, _backends, lb) = system_with(2, "tunnelIdleTimeout: 50ms\n").await;
     let mut sender = connect(lb.http).await;
     for _ in 0..16 {
-        let late = within(sender.send_request(call("/never", Full::from(NOTHING)))).await.unwrap();
+        let late = with_timeout(sender.send_request(grpc_request("/never", Full::from(EMPTY_MESSAGE))))
+            .await
+            .unwrap();
         assert_eq!(late.headers()["grpc-status"], "4");
     }
-    lb.rotates(&["b0", "b1"]).await;
+    lb.wait_for_rotation(&["b0", "b1"]).await;
     assert!(lb.metrics().await.contains("balancer_ejections_total 0"));
 }
 
@@ -497,19 +513,25 @@ async fn sigterm_lets_streams_finish() {
     let (_registry, backends, mut lb) = system(1, &[]).await;
     let mut sender = connect(lb.http).await;
     let held = tokio::spawn(sender.send_request(empty(Method::GET, "/held")));
-    eventually("it is asked", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
+    eventually("the backend receives the request", async || {
+        backends[0].seen.open.load(Ordering::SeqCst) == 1
+    })
+    .await;
     lb.signal(Signal::SIGTERM);
-    eventually("it accepts no more", async || TcpStream::connect(lb.http).await.is_err()).await;
+    eventually("the balancer stops accepting connections", async || {
+        TcpStream::connect(lb.http).await.is_err()
+    })
+    .await;
     backends[0].release();
-    let (answer, _) = whole(within(held).await.unwrap().expect("it is let finish")).await;
+    let (answer, _) = whole(with_timeout(held).await.unwrap().expect("the request should complete")).await;
     assert_eq!((answer.status, answer.text().as_str()), (200, "b0"));
     assert_eq!(lb.exited().await.code(), Some(0));
-    assert!(within(sender.send_request(empty(Method::GET, "/"))).await.is_err());
+    assert!(with_timeout(sender.send_request(empty(Method::GET, "/"))).await.is_err());
 }
 
-/// A response that was handed over is not sent yet: its client opens its window bit by bit.
+/// The response is queued in the HTTP/2 layer but not yet sent, because the client opens its window slowly.
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_sigterm_nor_a_rest_cuts_a_response_that_is_read_slowly() {
+async fn slowly_read_response_survives_sigterm_and_keep_alive_timeout() {
     for settings in ["drainGrace: 1m\n", "keepAliveTimeout: 200ms\n"] {
         let (_registry, _backends, lb) = system_with(1, settings).await;
         let stream = TcpStream::connect(lb.http).await.unwrap();
@@ -517,27 +539,27 @@ async fn neither_sigterm_nor_a_rest_cuts_a_response_that_is_read_slowly() {
             .initial_window_size(128)
             .handshake::<_, Bytes>(stream)
             .await
-            .expect("it speaks HTTP/2");
+            .expect("the HTTP/2 handshake should succeed");
         tokio::spawn(async move { drop(connection.await) });
         let mut sender = sender.ready().await.unwrap();
-        let mut asked = request(Method::GET, "/", ());
-        asked.headers_mut().insert("x-long", "x".repeat(600).parse().unwrap());
-        let (response, _) = sender.send_request(asked, true).unwrap();
-        let mut body = within(response).await.expect("an answer").into_body();
-        nothing_is_in_flight(&lb).await;
+        let mut outgoing = request(Method::GET, "/", ());
+        outgoing.headers_mut().insert("x-long", "x".repeat(600).parse().unwrap());
+        let (response, _) = sender.send_request(outgoing, true).unwrap();
+        let mut body = with_timeout(response).await.expect("a response").into_body();
+        wait_until_idle(&lb).await;
         if settings.starts_with("drain") {
             lb.signal(Signal::SIGTERM);
         }
         let mut whole = Vec::new();
         let mut ticks = tokio::time::interval(Duration::from_millis(400));
-        while let Some(data) = within(body.data()).await {
-            let data = data.expect("it is not cut off");
+        while let Some(data) = with_timeout(body.data()).await {
+            let data = data.expect("the response should not be aborted");
             whole.extend_from_slice(&data);
             ticks.tick().await;
             body.flow_control().release_capacity(data.len()).unwrap();
         }
-        assert!(whole.len() > 600, "it took a while");
-        let json: serde_json::Value = serde_json::from_slice(&whole).expect("all of it");
+        assert!(whole.len() > 600, "the body should span several windows");
+        let json: serde_json::Value = serde_json::from_slice(&whole).expect("the body should be complete");
         assert_eq!(json["instance"], "b0");
         drop((sender, body));
         if settings.starts_with("drain") {
@@ -547,10 +569,10 @@ async fn neither_sigterm_nor_a_rest_cuts_a_response_that_is_read_slowly() {
     }
 }
 
-/// A client made of bare bytes.
+/// An HTTP/2 client that sends raw frames.
 pub struct Raw(TcpStream);
 
-/// The type of the frame that ends a connection.
+/// The frame type of GOAWAY.
 pub const GOAWAY: u8 = 7;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -564,8 +586,8 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A request's head: `GET /` or `POST /`, `http`, without anything that HPACK would have to remember. Its path and its
-/// authority are literal.
+/// Encodes a request header block with the scheme `http`. The path and authority are literals, so the HPACK dynamic
+/// table is not used.
 pub fn head(method: u8, path: &str) -> Vec<u8> {
     let mut block = vec![method, 0x86, 0x04, path.len() as u8];
     block.extend(path.as_bytes());
@@ -585,25 +607,25 @@ impl Raw {
     }
 
     pub async fn send(&mut self, bytes: &[u8]) {
-        self.0.write_all(bytes).await.expect("it is open");
+        self.0.write_all(bytes).await.expect("the connection should be open");
     }
 
-    /// Adds what comes next to `bytes`. Returns whether there is anything.
+    /// Appends the next received bytes to `bytes`. Returns false if the connection is closed.
     pub async fn read(&mut self, bytes: &mut Vec<u8>) -> bool {
-        matches!(within(self.0.read_buf(bytes)).await, Ok(1..))
+        matches!(with_timeout(self.0.read_buf(bytes)).await, Ok(1..))
     }
 
-    /// The type and the payload of the next frame.
+    /// Reads the type and payload of the next frame.
     async fn next(&mut self) -> (u8, Vec<u8>) {
         let mut head = [0; 9];
-        within(self.0.read_exact(&mut head)).await.expect("a frame");
+        with_timeout(self.0.read_exact(&mut head)).await.expect("a frame");
         let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
-        within(self.0.read_exact(&mut payload)).await.expect("all of it");
+        with_timeout(self.0.read_exact(&mut payload)).await.expect("the frame payload should be complete");
         (head[3], payload)
     }
 
-    /// Sends what `next` makes, up to a number of bytes that is far beyond any limit, until the other side has closed.
-    /// Returns everything that came, or `None` if it goes on for ever.
+    /// Sends the output of `next` repeatedly until the server closes the connection, and returns the bytes received.
+    /// Returns `None` if the connection is still open after far more frames than any limit allows.
     async fn floods(self, mut next: impl FnMut(u32) -> Vec<u8> + Send) -> Option<Vec<u8>> {
         let (mut from, mut to) = self.0.into_split();
         let reader = tokio::spawn(async move {
@@ -620,14 +642,14 @@ impl Raw {
             false
         };
         let closed = tokio::time::timeout(Duration::from_secs(60), write).await;
-        match closed.expect("it is neither served nor closed") {
-            true => Some(within(reader).await.unwrap()),
+        match closed.expect("the server should either read the flood or close the connection") {
+            true => Some(with_timeout(reader).await.unwrap()),
             false => None,
         }
     }
 }
 
-/// Type, stream and payload of each whole frame in `bytes`.
+/// Returns the type, stream ID and payload of each complete frame in `bytes`.
 pub fn frames_of(mut bytes: &[u8]) -> Vec<(u8, u32, &[u8])> {
     let mut frames = Vec::new();
     while let [a, b, c, kind, _, rest @ ..] = bytes {
@@ -640,16 +662,16 @@ pub fn frames_of(mut bytes: &[u8]) -> Vec<(u8, u32, &[u8])> {
     frames
 }
 
-/// Each flood ends its connection, and meanwhile others are served.
+/// Other clients are served during each flood.
 #[tokio::test(flavor = "multi_thread")]
-async fn floods_end_their_connection_and_nobody_elses() {
+async fn flood_closes_only_its_own_connection() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let (served, failed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (address, good, bad) = (lb.http, served.clone(), failed.clone());
     let others = tokio::spawn(async move {
         let mut sender = connect(address).await;
         loop {
-            let answer = within(sender.send_request(empty(Method::GET, "/"))).await;
+            let answer = with_timeout(sender.send_request(empty(Method::GET, "/"))).await;
             let counter = if answer.is_ok_and(|a| a.status() == 200) { &good } else { &bad };
             counter.fetch_add(1, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -676,31 +698,37 @@ async fn floods_end_their_connection_and_nobody_elses() {
         }),
         ("growing head", |i| match i {
             0 => frame(1, 0x1, 1, &head(GET, "/")),
-            // A literal field of a thousand bytes that is never ended.
+            // A 1000-byte literal field, in a header block that never ends.
             _ => frame(9, 0, 1, &[&[0x00, 1, b'x', 0x7f, 0xe9, 0x06][..], &[b'y'; 1000]].concat()),
         }),
         ("refused streams", |i| frame(1, 0x4, 2 * i + 1, &head(POST, "/"))),
     ];
     for (name, flood) in floods {
         let before = served.load(Ordering::SeqCst);
-        let told = Raw::connect(lb.http).await.floods(flood).await;
-        let told = told.unwrap_or_else(|| panic!("{name}: goes on for ever"));
-        assert!(frames_of(&told).iter().any(|(kind, ..)| *kind == GOAWAY), "{name}: ends without a word");
-        eventually("others are served", async || served.load(Ordering::SeqCst) > before + 5).await;
+        let received = Raw::connect(lb.http).await.floods(flood).await;
+        let received = received.unwrap_or_else(|| panic!("{name}: the connection was not closed"));
+        assert!(
+            frames_of(&received).iter().any(|(kind, ..)| *kind == GOAWAY),
+            "{name}: closed without GOAWAY"
+        );
+        eventually("other clients are served", async || served.load(Ordering::SeqCst) > before + 5).await;
     }
     others.abort();
     assert_eq!(failed.load(Ordering::SeqCst), 0);
-    eventually("nothing is left", async || backends[0].seen.open.load(Ordering::SeqCst) == 0).await;
-    nothing_is_in_flight(&lb).await;
-    eventually("no connection is left", async || {
+    eventually("the backend has no open requests", async || {
+        backends[0].seen.open.load(Ordering::SeqCst) == 0
+    })
+    .await;
+    wait_until_idle(&lb).await;
+    eventually("all connections are closed", async || {
         lb.metrics().await.contains("balancer_downstream_connections 0\n")
     })
     .await;
 }
 
-/// Of each response it takes the head and nothing, or one byte.
+/// The client's window admits zero bytes or one byte of each response body.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_opens_no_window_ends_and_disturbs_nobody() {
+async fn client_without_window_updates_times_out_and_does_not_affect_others() {
     let settings = "bodyIdleTimeout: 1s\nkeepAliveTimeout: 1s\n";
     let (_registry, backends, lb) = system_with(1, settings).await;
     for window in [0, 1] {
@@ -709,18 +737,18 @@ async fn a_client_that_opens_no_window_ends_and_disturbs_nobody() {
         // INITIAL_WINDOW_SIZE.
         raw.send(&frame(4, 0, 0, &[0, 4, 0, 0, 0, window])).await;
         raw.send(&[1, 3, 5].map(|stream| frame(1, 0x5, stream, &head(GET, "/big"))).concat()).await;
-        eventually("all are asked", async || backends[0].requests() == before + 3).await;
+        eventually("the backend receives all requests", async || backends[0].requests() == before + 3).await;
         assert_eq!(get(&mut connect(lb.http).await, "/").await.status, 200);
-        nothing_is_in_flight(&lb).await;
-        let mut told = Vec::new();
-        while raw.read(&mut told).await {}
+        wait_until_idle(&lb).await;
+        let mut received = Vec::new();
+        while raw.read(&mut received).await {}
     }
     assert_eq!(lb.endpoint("b0", "state").await, "up");
 }
 
-/// As gRPC's clients in Go do, which measure their line so.
+/// grpc-go clients do this to estimate the bandwidth-delay product.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_answers_each_piece_with_a_window_and_a_ping_floods_nobody() {
+async fn window_update_and_ping_per_data_frame_is_not_a_flood() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let mut raw = Raw::connect(lb.http).await;
     let piece = frame(0, 0, 1, b"x");
@@ -738,34 +766,34 @@ async fn who_answers_each_piece_with_a_window_and_a_ping_floods_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_contradicts_its_length_is_an_error_and_reaches_nobody_as_another_request() {
+async fn content_length_mismatch_resets_the_stream_and_smuggles_nothing() {
     let (_registry, backends, lb) = system(1, &[]).await;
-    // Longer and shorter than it says: a literal content-length of 3.
+    // One body is longer and one is shorter than the declared Content-Length of 3.
     for (data, flags) in [(&b"12345GET /smuggled HTTP/1.1\r\nhost: a\r\n\r\n"[..], 0x1), (b"1", 0x1)] {
         let mut raw = Raw::connect(lb.http).await;
         let mut block = head(POST, "/");
         block.extend([0x0f, 0x0d, 1, b'3']);
         raw.0.write_all(&frame(1, 0x4, 1, &block)).await.unwrap();
         raw.0.write_all(&frame(0, flags, 1, data)).await.unwrap();
-        // Another stream of the connection is served, and then the client is done.
+        // Send a second stream on the same connection, then wait for the reset of the first.
         raw.0.write_all(&frame(1, 0x5, 3, &head(GET, "/metrics"))).await.unwrap();
         let is_reset = |w: &[u8]| w[..4] == [0, 0, 4, 3] && w[5..] == [0, 0, 0, 1];
         let mut bytes = Vec::new();
         while !bytes.windows(9).any(is_reset) {
-            assert!(within(raw.0.read_buf(&mut bytes)).await.unwrap() > 0, "no reset in {bytes:?}");
+            assert!(with_timeout(raw.0.read_buf(&mut bytes)).await.unwrap() > 0, "no reset in {bytes:?}");
         }
     }
     for _ in 0..10 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().json()["target"], "/");
     }
-    nothing_is_in_flight(&lb).await;
+    wait_until_idle(&lb).await;
     assert_eq!(lb.endpoint("b0", "state").await, "up");
     assert!(backends[0].requests() <= 12);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_asks_for_nothing_ends() {
-    // Half a preface, a preface alone, a head that never ends, and one that rests after a request.
+async fn incomplete_and_idle_connections_time_out() {
+    // The cases: a partial preface, a preface only, an incomplete header block, and an idle connection after a request.
     let whole = [PREFACE, &SETTINGS].concat();
     let cases = [
         ("headerTimeout: 300ms\n", PREFACE[..20].to_vec()),
@@ -781,7 +809,7 @@ async fn a_connection_that_asks_for_nothing_ends() {
         let closed = tokio::time::timeout(Duration::from_secs(10), stream.read_to_end(&mut out)).await;
         let _ = closed.unwrap_or_else(|_| panic!("case {i} is still open"));
         assert_eq!(String::from_utf8_lossy(&out).contains("\"target\":\"/\""), i == 3, "case {i}");
-        eventually("no connection is left", async || {
+        eventually("all connections are closed", async || {
             lb.metrics().await.contains("balancer_downstream_connections 0\n")
         })
         .await;

@@ -1,4 +1,4 @@
-//! What is limited: how long a request may take, and how many connections there may be.
+//! Timeouts and connection limits.
 
 use std::net::TcpStream;
 use std::process;
@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::backend::{Backend, Full, Tape};
-use crate::balancer::{Balancer, command_through, eventually, system_with};
+use crate::backend::{Backend, FullBacklog, RecordingBackend};
+use crate::balancer::{Balancer, eventually, system_with, wrapped_command};
 use crate::client::{self, Client};
 use crate::http2;
-use crate::picking::is_waiting;
+use crate::load_balancing::wait_for_queued;
 use crate::registry::Registry;
 
-/// One failure is enough, and whoever is ejected stays so.
-const HARSH: &str = "outlierDetection: {failures: 1, baseEjection: 1m, maxEjection: 1m}\n";
+/// Ejects an endpoint after one failure, for longer than a test runs.
+const EJECT_AT_ONCE: &str = "outlierDetection: {failures: 1, baseEjection: 1m, maxEjection: 1m}\n";
 
-/// The attempts that failed of requests for `path`, once the access log tells of any.
+/// Waits until the access log has failed attempts for `path`, and returns them.
 async fn failed_attempts(lb: &Balancer, path: &str) -> Vec<Value> {
     let mut failed = Vec::new();
     eventually("a failed attempt is in the log", async || {
@@ -33,7 +33,7 @@ async fn failed_attempts(lb: &Balancer, path: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_a_slot_for_all_of_its_time_is_told_so_and_asks_nobody() {
+async fn total_timeout_in_the_queue_returns_504_without_an_attempt() {
     let settings = "
 maxRequestsPerEndpoint: 1
 queue: {size: 9, timeout: 1m}
@@ -45,7 +45,10 @@ routes:
 ";
     let (_registry, backends, lb) = system_with(1, settings).await;
     let holds = tokio::spawn(client::get(lb.http, "/slow?ms=60000"));
-    eventually("it holds the slot", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
+    eventually("the first request occupies the slot", async || {
+        backends[0].seen.open.load(Ordering::SeqCst) == 1
+    })
+    .await;
     for method in [Method::GET, Method::POST] {
         let late = client::send(lb.http, client::request(method, "/short", &[], "")).await.unwrap();
         assert_eq!(late.status, 504);
@@ -54,14 +57,14 @@ routes:
     holds.abort();
     eventually("the slot is free", async || lb.endpoint("b0", "in_flight").await == 0).await;
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
-    assert_eq!(backends[0].requests(), 2, "nobody else was let through");
+    assert_eq!(backends[0].requests(), 2, "timed-out requests should not reach the backend");
 }
 
-/// A request gets its slot when most of its time is over: that it is late then is no endpoint's fault.
+/// If a request spends most of its total timeout in the queue, the timeout is not the endpoint's failure.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_had_time_to_answer_is_blamed_for_silence() {
+async fn timeout_counts_as_failure_only_if_the_endpoint_had_enough_time() {
     let settings = format!(
-        "{HARSH}
+        "{EJECT_AT_ONCE}
 maxRequestsPerEndpoint: 1
 queue: {{size: 9, timeout: 1m}}
 routes:
@@ -74,38 +77,39 @@ routes:
     let (registry, backends, lb) = system_with(2, &settings).await;
     let holders: Vec<_> = (0..2).map(|_| tokio::spawn(client::get(lb.http, "/held"))).collect();
     let is_held = |b: &Backend| b.seen.open.load(Ordering::SeqCst) == 1;
-    eventually("both are busy", async || backends.iter().all(is_held)).await;
+    eventually("both backends are busy", async || backends.iter().all(is_held)).await;
     let late = tokio::spawn(client::get(lb.http, "/never"));
-    is_waiting(&lb, 1).await;
+    wait_for_queued(&lb, 1).await;
     let since = Instant::now();
-    eventually("most of its time is over", async || since.elapsed() >= Duration::from_secs(3)).await;
+    eventually("most of the total timeout has elapsed", async || since.elapsed() >= Duration::from_secs(3))
+        .await;
     backends.iter().for_each(Backend::release);
     let late = late.await.unwrap().unwrap();
     assert_eq!(late.status, 504, "{}", late.text());
     for holder in holders {
         assert_eq!(holder.await.unwrap().unwrap().status, 200);
     }
-    // By the time that a newcomer is in rotation, whatever was reported has been heard.
+    // Once a new endpoint is in rotation, all earlier failure reports have been processed.
     let fresh = Backend::start("b2");
     registry.register("b2", &fresh.url());
-    lb.rotates(&["b0", "b1", "b2"]).await;
+    lb.wait_for_rotation(&["b0", "b1", "b2"]).await;
 
     let silent = client::get(lb.http, "/never").await.unwrap();
     assert!(silent.text().ends_with("did not answer within 4s"), "{}", silent.text());
-    eventually("who had all of it is ejected", async || {
+    eventually("the endpoint that had the full timeout is ejected", async || {
         lb.metrics().await.contains("balancer_ejections_total 1\n")
     })
     .await;
 }
 
-/// Another one is there, and nothing would come of asking it with no time left.
+/// A second endpoint is available, but there is no retry once the total timeout has elapsed.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_takes_no_connection_costs_its_limit_or_all_of_the_time() {
+async fn connect_is_bounded_by_the_connect_timeout_and_the_total_timeout() {
     let registry = Registry::start().await;
-    let (full, good) = (Full::start(), Backend::start("good"));
+    let (full, good) = (FullBacklog::start(), Backend::start("good"));
     registry.register_as("full", &full.url(), &json!({"metadata": {"health-check": "tcp"}}));
     registry.register("good", &good.url());
-    // One probe is what the full one has room for.
+    // The backlog holds only one health check, hence the long interval.
     let config = format!(
         "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nworkers: 1\naccessLog: stdout
 healthCheckInterval: 1m
@@ -119,9 +123,9 @@ routes:
         registry.url()
     );
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(&["full", "good"]).await;
+    lb.wait_for_rotation(&["full", "good"]).await;
     for (path, status, limit) in [("/short", 504, "2s"), ("/", 200, "3s")] {
-        // In turns: one of two goes there first.
+        // With round robin, one of two requests tries the unreachable endpoint first.
         let mut statuses = Vec::new();
         for _ in 0..2 {
             statuses.push(client::get(lb.http, path).await.unwrap().status);
@@ -135,24 +139,24 @@ routes:
     }
 }
 
-/// One that goes on for ever, and one that stops in the middle.
+/// Covers a head that exceeds the size limit and one that stalls.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_head_without_an_end_fails_its_request_and_no_other() {
-    const STOPS: &[u8] = b"HTTP/1.1 200 OK\r\nX: y\r\n";
-    static GOES_ON: LazyLock<Vec<u8>> = LazyLock::new(|| [STOPS, &b"X: y\r\n".repeat(100_000)].concat());
+async fn unterminated_response_head_fails_only_its_own_request() {
+    const STALLED: &[u8] = b"HTTP/1.1 200 OK\r\nX: y\r\n";
+    static OVERSIZED: LazyLock<Vec<u8>> = LazyLock::new(|| [STALLED, &b"X: y\r\n".repeat(100_000)].concat());
     let cases: [(&'static [u8], u16, &str); 2] = [
-        (&GOES_ON, 502, "Bad gateway: backend tape sent what is not HTTP: the head is too long"),
-        (STOPS, 504, "Gateway timeout: backend tape did not answer within 1s"),
+        (&OVERSIZED, 502, "Bad gateway: backend tape sent what is not HTTP: the head is too long"),
+        (STALLED, 504, "Gateway timeout: backend tape did not answer within 1s"),
     ];
     for (answer, status, text) in cases {
         let registry = Registry::start().await;
-        let (tape, good) = (Tape::start(answer).await, Backend::start("good"));
+        let (tape, good) = (RecordingBackend::start(answer).await, Backend::start("good"));
         registry.register("good", &good.url());
         registry.register("tape", &tape.url());
         let url = registry.url();
         let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nresponseTimeout: 1s\n");
         let lb = Balancer::spawn(&["--workers", "1"], &config).await;
-        lb.rotates(&["good", "tape"]).await;
+        lb.wait_for_rotation(&["good", "tape"]).await;
         let posts = futures_util::future::join_all((0..4).map(|_| client::post(lb.http, "/", "x"))).await;
         let (passed, failed): (Vec<_>, Vec<_>) =
             posts.into_iter().map(Result::unwrap).partition(|answer| answer.status == 200);
@@ -164,7 +168,7 @@ async fn a_response_head_without_an_end_fails_its_request_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_connection_too_many_waits_until_another_has_left() {
+async fn connection_over_the_limit_waits_until_another_closes() {
     let (_registry, _backends, lb) = system_with(1, "workers: 1\nmaxConnections: 1\n").await;
     let mut first = Client::connect(lb.http).await.unwrap();
     assert_eq!(first.get("/").await.unwrap().status, 200);
@@ -172,24 +176,24 @@ async fn one_connection_too_many_waits_until_another_has_left() {
     for _ in 0..100 {
         assert_eq!(first.get("/").await.unwrap().status, 200);
     }
-    assert!(!second.is_finished(), "it was served beside the first");
+    assert!(!second.is_finished(), "the second connection was served while the first was open");
     assert!(lb.metrics().await.contains("balancer_downstream_connections 1\n"));
     drop(first);
     assert_eq!(second.await.unwrap().unwrap().status, 200);
 }
 
-/// The limit that it is started with is raised as far as it may be. At that one nobody is let in until others leave.
+/// The balancer raises its soft file limit to the hard limit. At that limit, new clients wait until others disconnect.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_when_no_file_can_be_opened_is_served_once_others_have_left() {
+async fn accept_resumes_after_file_descriptor_exhaustion() {
     let (registry, backend) = (Registry::start().await, Backend::start("b0"));
     registry.register("b0", &backend.url());
     let dir = tempfile::tempdir().unwrap();
-    let limited = command_through(&["prlimit", "--nofile=64:1024"], dir.path());
+    let limited = wrapped_command(&["prlimit", "--nofile=64:1024"], dir.path());
     let url = registry.url();
     let config =
         format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nworkers: 1\nheaderTimeout: 1m\n");
     let lb = Balancer::spawn_as(limited, dir, &[], &config).await;
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     let connect = |_| TcpStream::connect(lb.http).unwrap();
     let mut idle: Vec<TcpStream> = (0..100).map(connect).collect();
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
@@ -197,19 +201,19 @@ async fn who_comes_when_no_file_can_be_opened_is_served_once_others_have_left() 
     let pid = format!("--pid={}", lb.pid());
     let lowered = process::Command::new("prlimit").args(["--nofile=64:64", &pid]).status();
     assert!(lowered.unwrap().success());
-    // Numbers below the limit that have become free are given out once more.
+    // Use up any free descriptor numbers below the new limit.
     idle.extend((0..50).map(connect));
     let mut late = tokio::spawn(client::get(lb.http, "/"));
     let answered = tokio::time::timeout(Duration::from_millis(200), &mut late).await;
-    assert!(answered.is_err(), "served without a file: {answered:?}");
+    assert!(answered.is_err(), "served despite the file descriptor limit: {answered:?}");
     drop(idle);
     assert_eq!(late.await.unwrap().unwrap().status, 200);
     assert!(lb.ready().await);
 }
 
-/// Fewer connections than there are places to wait for one.
+/// `maxConnections` is lower than the number of accept loops.
 #[tokio::test(flavor = "multi_thread")]
-async fn at_the_limit_every_listener_has_its_turn() {
+async fn every_listener_is_served_at_the_connection_limit() {
     let registry = Registry::start().await;
     let backend = Backend::start("b0");
     registry.register("b0", &backend.url());
@@ -220,7 +224,7 @@ async fn at_the_limit_every_listener_has_its_turn() {
         listener.repeat(3)
     );
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     for _ in 0..8 {
         for address in &lb.listeners {
             assert_eq!(client::get(*address, "/").await.unwrap().status, 200);
@@ -228,17 +232,17 @@ async fn at_the_limit_every_listener_has_its_turn() {
     }
 }
 
-/// An endpoint that closes kept connections when the next request comes, as one does whose patience ends just then.
+/// The endpoint closes an idle connection just as the next request arrives, as in a race with its keep-alive timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kept_connection_that_closes_under_a_request_fails_no_get_nor_put_and_repeats_no_post() {
+async fn stale_keep_alive_connection_retries_get_and_put_but_not_post() {
     const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
     const LATE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 4\r\n\r\nlate";
-    for farewell in [b"", LATE] {
+    for last_response in [b"", LATE] {
         let registry = Registry::start().await;
-        let tape = Tape::start_once(OK, farewell).await;
+        let tape = RecordingBackend::start_once(OK, last_response).await;
         registry.register("tape", &tape.url());
         let lb = Balancer::start(&registry, &["--workers", "1"]).await;
-        lb.rotates(&["tape"]).await;
+        lb.wait_for_rotation(&["tape"]).await;
         let mut client = Client::connect(lb.http).await.unwrap();
         for n in 0..20 {
             let answer = client.get("/").await.unwrap();
@@ -251,18 +255,18 @@ async fn a_kept_connection_that_closes_under_a_request_fails_no_get_nor_put_and_
             let sent = tape.text().matches(&format!("POST /order/{n}/ ")).count();
             assert_eq!(sent, 1, "POST {n} is delivered once");
         }
-        let failed = if farewell.is_empty() { 502 } else { 408 };
+        let failed = if last_response.is_empty() { 502 } else { 408 };
         assert!(statuses.iter().all(|status| [200, failed].contains(status)), "{statuses:?}");
         assert!(statuses.contains(&200) && statuses.contains(&failed), "{statuses:?}");
-        let mut newer = http2::connect(lb.http).await;
+        let mut http2_sender = http2::connect(lb.http).await;
         for n in 0..10 {
             let path = format!("/shelf/{n}/");
             let put = client::request(Method::PUT, &path, &[], "one book");
             assert_eq!(client.send(put).await.unwrap().status, 200, "PUT {n}");
             let text = tape.text();
-            let (_, last) = text.rsplit_once(path.as_str()).expect("it has come");
-            assert!(last.contains("\r\n\r\none book"), "PUT {n} is whole: {last}");
-            let answer = http2::send(&mut newer, Method::PUT, "/shelf", "one book").await;
+            let (_, last) = text.rsplit_once(path.as_str()).expect("the backend should receive the PUT");
+            assert!(last.contains("\r\n\r\none book"), "PUT {n} should have its whole body: {last}");
+            let answer = http2::send(&mut http2_sender, Method::PUT, "/shelf", "one book").await;
             assert_eq!(answer.status, 200, "PUT {n} over HTTP/2");
         }
     }

@@ -1,4 +1,4 @@
-//! How connections come in: TLS, PROXY protocol, several addresses.
+//! Listeners: TLS, the PROXY protocol and multiple addresses.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -23,7 +23,7 @@ use crate::registry::Registry;
 /// Writes `NAME.pem` and `NAME.key` for the host `name`; returns the certificate.
 fn certificate(dir: &Path, name: &str) -> String {
     let made = rcgen::generate_simple_self_signed(vec![name.to_owned()]).unwrap();
-    // As tools do that know that somebody reads along: never half a file under its name.
+    // Replace each file atomically, so that the balancer never reads a partial file.
     for (file, text) in
         [(format!("{name}.key"), made.signing_key.serialize_pem()), (format!("{name}.pem"), made.cert.pem())]
     {
@@ -33,17 +33,17 @@ fn certificate(dir: &Path, name: &str) -> String {
     made.cert.pem()
 }
 
-/// Connects as a client that trusts only `certificate` and asks for `name`.
+/// Connects with the server name `name`, trusting only `certificate`.
 async fn connect(
     address: SocketAddr,
     name: &str,
     certificate: &str,
 ) -> std::io::Result<TlsStream<TcpStream>> {
-    connect_speaking(ALL_VERSIONS, &[], address, name, certificate).await
+    connect_with(ALL_VERSIONS, &[], address, name, certificate).await
 }
 
-/// Offers these `versions` of TLS, and to speak `protocols` within.
-async fn connect_speaking(
+/// Like [`connect`], offering the TLS `versions` and the ALPN `protocols`.
+async fn connect_with(
     versions: &[&'static SupportedProtocolVersion],
     protocols: &[&[u8]],
     address: SocketAddr,
@@ -63,14 +63,14 @@ async fn connect_speaking(
     connector.connect(ServerName::try_from(name.to_owned()).unwrap(), stream).await
 }
 
-/// A balancer in `dir` with these `listeners`, in front of one backend.
+/// Starts one backend, and a balancer in `dir` with `listeners`.
 async fn system(dir: tempfile::TempDir, listeners: &str) -> (Registry, Backend, Balancer) {
     let registry = Registry::start().await;
     let backend = Backend::start("b0");
     registry.register("b0", &backend.url());
     let config = format!("serviceRegistryURL: {}\nlisteners:\n{listeners}", registry.url());
     let lb = Balancer::spawn_in(dir, &[], &config).await;
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     (registry, backend, lb)
 }
 
@@ -89,7 +89,7 @@ async fn tls_serves_each_host_with_its_own_certificate() {
     let (a, b) = (certificate(dir.path(), "a.example"), certificate(dir.path(), "b.example"));
     let (_registry, _backend, lb) = system(dir, TLS).await;
     for (name, own) in [("a.example", &a), ("b.example", &b)] {
-        let stream = connect(lb.http, name, own).await.expect("its own certificate");
+        let stream = connect(lb.http, name, own).await.expect("the host's own certificate should be served");
         let mut client = Client::over(stream).await.unwrap();
         let body = "x".repeat(300_000);
         for _ in 0..3 {
@@ -106,7 +106,7 @@ async fn tls_serves_each_host_with_its_own_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tls_agrees_on_http_2_with_clients_that_offer_it_and_on_no_version_too_old() {
+async fn tls_negotiates_http2_and_enforces_the_minimum_version() {
     let dir = tempfile::tempdir().unwrap();
     let a = certificate(dir.path(), "a.example");
     certificate(dir.path(), "b.example");
@@ -118,7 +118,7 @@ async fn tls_agrees_on_http_2_with_clients_that_offer_it_and_on_no_version_too_o
     let offers: [(&[&[u8]], &[u8]); 3] =
         [(&[b"http/1.1", b"h2"], b"h2"), (&[b"h2"], b"h2"), (&[b"http/1.1"], b"http/1.1")];
     for (protocols, agreed) in offers {
-        let stream = connect_speaking(ALL_VERSIONS, protocols, lb.http, "a.example", &a).await.unwrap();
+        let stream = connect_with(ALL_VERSIONS, protocols, lb.http, "a.example", &a).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(agreed));
         let answer = match agreed {
             b"h2" => crate::http2::get(&mut crate::http2::over(stream).await, "/").await,
@@ -130,7 +130,7 @@ async fn tls_agrees_on_http_2_with_clients_that_offer_it_and_on_no_version_too_o
         assert_eq!((answer.status, answer.echoed("x-forwarded-proto").as_str()), (200, "https"));
     }
     for (listener, version, is_served) in [(0, &TLS12, true), (2, &TLS12, false), (2, &TLS13, true)] {
-        let agreed = connect_speaking(&[version], &[], lb.listeners[listener], "a.example", &a).await;
+        let agreed = connect_with(&[version], &[], lb.listeners[listener], "a.example", &a).await;
         assert_eq!(agreed.is_ok(), is_served, "{version:?} at {listener}: {:?}", agreed.err());
     }
 }
@@ -152,7 +152,7 @@ async fn tls_carries_upgraded_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_is_replaced_while_connections_go_on() {
+async fn certificate_is_reloaded_without_dropping_connections() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     let old = certificate(&path, "a.example");
@@ -162,17 +162,21 @@ async fn a_certificate_is_replaced_while_connections_go_on() {
     assert_eq!(client.get("/").await.unwrap().status, 200);
 
     std::fs::write(path.join("a.example.pem"), "not a certificate").unwrap();
-    eventually("it is said", async || lb.log().contains("a.example.pem: holds no certificate")).await;
-    connect(lb.http, "a.example", &old).await.expect("the one before stays in force");
+    eventually("the invalid certificate is logged", async || {
+        lb.log().contains("a.example.pem: holds no certificate")
+    })
+    .await;
+    connect(lb.http, "a.example", &old).await.expect("the previous certificate should stay in use");
 
     let new = certificate(&path, "a.example");
-    eventually("the new one is used", async || connect(lb.http, "a.example", &new).await.is_ok()).await;
-    assert_eq!(client.get("/").await.unwrap().status, 200, "on the connection of before");
+    eventually("the new certificate is served", async || connect(lb.http, "a.example", &new).await.is_ok())
+        .await;
+    assert_eq!(client.get("/").await.unwrap().status, 200, "the existing connection should still work");
     let counted = |metrics: &str, result: &str| {
         let count = metrics.split(&format!(r#"balancer_tls_reloads_total{{result="{result}"}} "#)).nth(1);
         count.is_some_and(|count| !count.starts_with("0\n"))
     };
-    eventually("both count", async || {
+    eventually("the failed and the successful reload are counted", async || {
         let metrics = lb.metrics().await;
         counted(&metrics, "failed") && counted(&metrics, "done")
     })
@@ -180,38 +184,39 @@ async fn a_certificate_is_replaced_while_connections_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_handshake_ends() {
+async fn invalid_or_missing_tls_handshake_closes_the_connection() {
     let dir = tempfile::tempdir().unwrap();
     let a = certificate(dir.path(), "a.example");
     certificate(dir.path(), "b.example");
     let (_registry, backend, lb) = system(dir, &format!("{TLS}accessLog: stdout\nheaderTimeout: 3s\n")).await;
     client::raw(lb.http, b"GET / HTTP/1.1\r\nhost: a.example\r\n\r\n").await;
-    // Says nothing, for longer than `headerTimeout`.
+    // Send nothing for longer than `headerTimeout`.
     client::raw(lb.http, b"").await;
     assert_eq!(backend.requests(), 0);
     let counted = r#"balancer_refused_total{reason="handshake"} 2"#;
-    eventually("both count", async || lb.metrics().await.contains(counted)).await;
-    eventually("both have a line", async || {
+    eventually("both handshake failures are counted", async || lb.metrics().await.contains(counted)).await;
+    eventually("both handshake failures are logged", async || {
         let lines: Vec<serde_json::Value> =
             lb.output().iter().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-        let told = |line: &&serde_json::Value| {
+        let is_handshake_failure = |line: &&serde_json::Value| {
             line["reason"] == "handshake" && line["client"] == "127.0.0.1" && line["status"].is_null()
         };
-        let whys = lines.iter().filter(told).filter_map(|line| line["why"].as_str());
-        whys.collect::<Vec<_>>().contains(&"took too long to begin") && lines.iter().filter(told).count() == 2
+        let whys = lines.iter().filter(is_handshake_failure).filter_map(|line| line["why"].as_str());
+        whys.collect::<Vec<_>>().contains(&"took too long to begin")
+            && lines.iter().filter(is_handshake_failure).count() == 2
     })
     .await;
-    // Within, everything is as strict as without.
+    // Requests over TLS are validated as strictly as plaintext ones.
     let mut stream = connect(lb.http, "a.example", &a).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\nhost: a.example\r\nhost: b.example\r\n\r\n").await.unwrap();
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("it ends as TLS does");
+    stream.read_to_string(&mut answer).await.expect("the connection should end with close_notify");
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
 }
 
-/// They have not begun to speak HTTP, and have a minute for it.
+/// The clients have not sent a TLS handshake or PROXY header, and their timeout is one minute.
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_does_not_wait_for_who_says_nothing() {
+async fn sigterm_does_not_wait_for_pending_handshakes() {
     let dir = tempfile::tempdir().unwrap();
     certificate(dir.path(), "a.example");
     certificate(dir.path(), "b.example");
@@ -225,7 +230,7 @@ async fn sigterm_does_not_wait_for_who_says_nothing() {
         TcpStream::connect(lb.listeners[0]).await.unwrap(),
         TcpStream::connect(lb.listeners[2]).await.unwrap(),
     ];
-    eventually("both are let in", async || {
+    eventually("both connections are accepted", async || {
         lb.metrics().await.contains("balancer_downstream_connections 2\n")
     })
     .await;
@@ -234,7 +239,7 @@ async fn sigterm_does_not_wait_for_who_says_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_listener_that_stays_may_begin_to_speak_tls() {
+async fn reload_can_enable_tls_on_an_existing_listener() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     let a = certificate(&path, "a.example");
@@ -244,13 +249,14 @@ async fn a_listener_that_stays_may_begin_to_speak_tls() {
     let tls = "- address: 127.0.0.1:0\n  tls: {certificates: [{cert: a.example.pem, key: a.example.key}]}\n";
     let config = format!("serviceRegistryURL: {}\nlisteners:\n{tls}", registry.url());
     std::fs::write(path.join("config.yaml"), config).unwrap();
-    eventually("it speaks TLS", async || connect(lb.http, "a.example", &a).await.is_ok()).await;
+    eventually("the listener serves TLS", async || connect(lb.http, "a.example", &a).await.is_ok()).await;
     let mut secure = Client::over(connect(lb.http, "a.example", &a).await.unwrap()).await.unwrap();
     assert_eq!(secure.get("/").await.unwrap().echoed("x-forwarded-proto"), "https");
-    assert_eq!(plain.get("/").await.unwrap().status, 200, "on the connection of before");
-    // Its files are watched from now on.
+    assert_eq!(plain.get("/").await.unwrap().status, 200, "the existing connection should still work");
+    // The certificate files are now watched too.
     let new = certificate(&path, "a.example");
-    eventually("the new one is used", async || connect(lb.http, "a.example", &new).await.is_ok()).await;
+    eventually("the new certificate is served", async || connect(lb.http, "a.example", &new).await.is_ok())
+        .await;
 }
 
 #[test]
@@ -271,7 +277,7 @@ fn check_reads_the_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_protocol_header_says_who_the_client_is() {
+async fn proxy_protocol_header_sets_the_client_address() {
     let listeners = "\
 - {address: '127.0.0.1:0', proxyProtocol: true}
 - {address: '127.0.0.1:0', proxyProtocol: true, proxyProtocolFrom: [192.0.2.1]}
@@ -285,7 +291,11 @@ headerTimeout: 3s
     assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains("203.0.113.9"), "{answer}");
     let seen = backend.requests();
     assert_eq!(client::raw(lb.http, get).await, "", "without a header");
-    assert_eq!(client::raw(lb.http, &header[..20]).await, "", "with half of one");
-    assert_eq!(client::raw(lb.listeners[1], &[&header[..], get].concat()).await, "", "from a stranger");
+    assert_eq!(client::raw(lb.http, &header[..20]).await, "", "with a truncated header");
+    assert_eq!(
+        client::raw(lb.listeners[1], &[&header[..], get].concat()).await,
+        "",
+        "from an untrusted address"
+    );
     assert_eq!(backend.requests(), seen);
 }

@@ -1,8 +1,8 @@
-//! The real balancer process over real sockets, against small backends in this process and a registry that
-//! speaks only the wire.
+//! Integration tests. They run the balancer binary over real sockets, against in-process backends and a fake registry.
 
-#![allow(clippy::unwrap_used)] // Tests may be blunt.
+#![allow(clippy::unwrap_used)] // A failed unwrap fails the test.
 
+mod access_log;
 mod admin;
 mod backend;
 mod balancer;
@@ -13,17 +13,16 @@ mod h2c;
 mod http2;
 mod limits;
 mod listeners;
+mod load_balancing;
 mod mirror;
 mod operation;
-mod picking;
 mod protocol;
 mod registry;
 mod reload;
 mod rfc9113;
 mod routes;
 mod routing;
-mod seeing;
-mod slow;
-mod strict;
+mod slow_clients;
+mod smuggling;
 mod syscalls;
 mod traces;

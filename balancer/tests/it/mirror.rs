@@ -1,11 +1,11 @@
-//! Copies of requests: they are what the route's own endpoint got, and no client notices what becomes of them.
+//! Request mirroring. The copy equals the primary request, and its outcome never affects the client.
 
 use std::sync::atomic::Ordering;
 
 use http::Method;
 use serde_json::json;
 
-use crate::backend::{Breaker, Tape};
+use crate::backend::{ClosingBackend, RecordingBackend};
 use crate::balancer::{Balancer, eventually};
 use crate::client::{self, Client};
 use crate::http2;
@@ -14,34 +14,37 @@ use crate::routes::system;
 
 const ALL: &str = "workers: 1\nroutes: [{ service: web, mirror: { service: shadow } }]";
 
-/// The endpoint at `url` is of `service`, is called so, and is up.
+/// Registers `url` with `service` as both its ID and its service name, and waits until it is up.
 async fn add(registry: &Registry, lb: &Balancer, service: &str, url: &str) {
     registry.register_as(service, url, &json!({"service": service}));
-    eventually("it is up", async || lb.endpoint(service, "state").await == "up").await;
+    eventually("the endpoint is up", async || lb.endpoint(service, "state").await == "up").await;
 }
 
 async fn copies(lb: &Balancer, result: &str) -> usize {
     lb.metric(&format!("balancer_mirrored_total{{result=\"{result}\"}}")).await as usize
 }
 
-async fn counts(lb: &Balancer, result: &str, n: usize) {
-    eventually(&format!("{n} are {result}"), async || copies(lb, result).await == n).await;
+async fn wait_for_copies(lb: &Balancer, result: &str, n: usize) {
+    eventually(&format!("{n} mirrored requests have the result {result}"), async || {
+        copies(lb, result).await == n
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_the_request_as_its_endpoint_got_it_and_its_answer_is_dropped() {
+async fn mirror_gets_the_same_request_and_its_response_is_discarded() {
     let routes =
         "workers: 1\nroutes: [{ service: web, mirror: { service: shadow }, rewrite: { host: inside } }]";
     let (registry, _backends, lb) = system(&["w web"], routes).await;
     let answer = b"HTTP/1.1 103 Early Hints\r\n\r\n\
                    HTTP/1.1 500 Oops\r\ntransfer-encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n";
-    let shadow = Tape::start(answer).await;
+    let shadow = RecordingBackend::start(answer).await;
     add(&registry, &lb, "shadow", &shadow.url()).await;
 
     let request = client::request(Method::POST, "/cart?x=1", &[("x-request-id", "7")], "one");
     let answer = client::send(lb.http, request).await.unwrap();
     assert_eq!((answer.status, answer.header("x-instance")), (200, "w".to_owned()));
-    counts(&lb, "server_error", 1).await;
+    wait_for_copies(&lb, "server_error", 1).await;
     assert_eq!(
         shadow.text(),
         "POST /cart?x=1 HTTP/1.1\r\nhost: inside\r\ncontent-length: 3\r\nx-forwarded-for: 127.0.0.1\r\n\
@@ -51,33 +54,37 @@ async fn a_copy_is_the_request_as_its_endpoint_got_it_and_its_answer_is_dropped(
     let chunked = b"POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n\
                     3;ext\r\ntwo\r\n0\r\nx-sum: 1\r\n\r\n";
     assert!(client::raw(lb.http, chunked).await.starts_with("HTTP/1.1 200 "));
-    counts(&lb, "server_error", 2).await;
+    wait_for_copies(&lb, "server_error", 2).await;
     assert!(shadow.text().ends_with("\r\n\r\n3\r\ntwo\r\n0\r\nx-sum: 1\r\n\r\n"), "{}", shadow.text());
 
     let mut sender = http2::connect(lb.http).await;
     assert_eq!(http2::send(&mut sender, Method::POST, "/", "three").await.status, 200);
-    counts(&lb, "server_error", 3).await;
+    wait_for_copies(&lb, "server_error", 3).await;
     assert!(shadow.text().ends_with("\r\n\r\nthree"), "{}", shadow.text());
 
-    assert_eq!(http2::in_pieces(lb.http, &["fo", "ur"]).await.status, 200);
-    counts(&lb, "server_error", 4).await;
+    assert_eq!(http2::post_streamed(lb.http, &["fo", "ur"]).await.status, 200);
+    wait_for_copies(&lb, "server_error", 4).await;
     assert!(shadow.text().ends_with("\r\n\r\n4\r\nfour\r\n0\r\n\r\n"), "{}", shadow.text());
-    assert_eq!(shadow.connections(), 1, "each answer was read to its end");
+    assert_eq!(
+        shadow.connections(),
+        1,
+        "each mirror response should be drained so that the connection is reused"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_may_speak_http2() {
+async fn mirror_can_use_http2() {
     let (_registry, backends, lb) =
         system(&["w web", "s shadow"], &format!("protocols: {{shadow: h2c}}\n{ALL}")).await;
     for n in 1..=3 {
         assert_eq!(client::post(lb.http, "/", "body").await.unwrap().header("x-instance"), "w");
-        counts(&lb, "answered", n).await;
+        wait_for_copies(&lb, "answered", n).await;
     }
     assert_eq!(backends[1].requests(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_share_is_copied_and_each_once_however_many_attempts_it_took() {
+async fn percentage_is_mirrored_and_retries_are_not() {
     let routes = "routes:
       - { service: web, mirror: { service: shadow, percent: 25 }, match: { path: /some } }
       - { service: web, mirror: { service: shadow, percent: 0 }, match: { path: /none } }
@@ -87,7 +94,7 @@ async fn a_share_is_copied_and_each_once_however_many_attempts_it_took() {
     for path in ["/some", "/none"].repeat(400) {
         assert_eq!(client.get(path).await.unwrap().status, 200);
     }
-    eventually("none is under way", async || lb.endpoint("s", "in_flight").await == 0).await;
+    eventually("no mirrored request is in flight", async || lb.endpoint("s", "in_flight").await == 0).await;
     // Six standard deviations.
     let some = backends[1].requests();
     assert!((48..=152).contains(&some), "{some} of 400");
@@ -97,17 +104,17 @@ async fn a_share_is_copied_and_each_once_however_many_attempts_it_took() {
         "instances of web (weight 1); 25 % copied to instances of shadow"
     );
 
-    let breaker = Breaker::start().await;
+    let breaker = ClosingBackend::start().await;
     add(&registry, &lb, "web", &breaker.url()).await;
     for _ in 0..4 {
         assert_eq!(client.get("/").await.unwrap().status, 200);
     }
-    counts(&lb, "answered", some + 4).await;
+    wait_for_copies(&lb, "answered", some + 4).await;
     assert!(breaker.requests() > 0 && backends[2].requests() == 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_that_hangs_gets_a_hundred_and_holds_up_neither_clients_nor_a_stop() {
+async fn hung_mirror_is_capped_and_blocks_neither_clients_nor_shutdown() {
     let (_registry, backends, mut lb) =
         system(&["w web", "s shadow"], &format!("drainGrace: 1m\n{ALL}")).await;
     backends[0].release();
@@ -115,47 +122,48 @@ async fn a_mirror_that_hangs_gets_a_hundred_and_holds_up_neither_clients_nor_a_s
     for _ in 0..120 {
         assert_eq!(client.get("/held").await.unwrap().text(), "w");
     }
-    eventually("it holds them", async || backends[1].seen.open.load(Ordering::SeqCst) == 100).await;
+    eventually("the mirror holds 100 requests", async || backends[1].seen.open.load(Ordering::SeqCst) == 100)
+        .await;
     assert_eq!(copies(&lb, "full").await, 20);
     lb.signal(nix::sys::signal::Signal::SIGTERM);
     assert!(lb.exited().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_copied_or_not_answered_is_counted_and_held_against_nobody() {
+async fn skipped_and_failed_copies_are_counted_and_eject_nothing() {
     let routes = "routes:
       - { service: web, mirror: { service: shadow } }
       - { service: web, mirror: { service: shadow }, match: { path: /brief }, timeouts: { response: 2s } }";
     let (registry, _backends, lb) = system(&["w web"], routes).await;
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
-    counts(&lb, "no_endpoint", 1).await;
+    wait_for_copies(&lb, "no_endpoint", 1).await;
 
-    let breaker = Breaker::start().await;
+    let breaker = ClosingBackend::start().await;
     add(&registry, &lb, "shadow", &breaker.url()).await;
     let long = "x".repeat(16 * 1024 + 1);
     assert_eq!(client::post(lb.http, "/", &long).await.unwrap().json()["body_bytes"], long.len());
-    counts(&lb, "incomplete", 1).await;
+    wait_for_copies(&lb, "incomplete", 1).await;
     let early = b"POST /early HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\nhalf";
     assert!(client::raw(lb.http, early).await.starts_with("HTTP/1.1 413 "));
-    counts(&lb, "incomplete", 2).await;
+    wait_for_copies(&lb, "incomplete", 2).await;
     assert_eq!(breaker.requests(), 0);
 
     for _ in 0..10 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
-    counts(&lb, "failed", 10).await;
+    wait_for_copies(&lb, "failed", 10).await;
     assert_eq!((breaker.requests(), lb.endpoint("shadow", "state").await), (10, json!("up")));
 
-    let endless = Tape::start(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf").await;
+    let endless = RecordingBackend::start(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf").await;
     registry.deregister("shadow");
-    eventually("it has gone", async || lb.endpoint("shadow", "state").await.is_null()).await;
+    eventually("the endpoint is removed", async || lb.endpoint("shadow", "state").await.is_null()).await;
     add(&registry, &lb, "shadow", &endless.url()).await;
     assert_eq!(client::get(lb.http, "/brief").await.unwrap().status, 200);
-    counts(&lb, "failed", 11).await;
+    wait_for_copies(&lb, "failed", 11).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_leave_half_of_an_endpoints_slots_to_clients() {
+async fn mirroring_leaves_half_of_an_endpoints_slots_to_clients() {
     let routes = "maxRequestsPerEndpoint: 4
 routes: [{ service: web, mirror: { service: shadow } }, { service: shadow, match: { path: /beta } }]";
     let (_registry, backends, lb) = system(&["w web", "s shadow"], routes).await;

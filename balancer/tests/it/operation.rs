@@ -1,4 +1,4 @@
-//! What operators see and do: configuration, metrics, drain.
+//! Operations: configuration, metrics, readiness and shutdown.
 
 use std::io::{Read, Write};
 use std::process::Stdio;
@@ -15,7 +15,7 @@ use crate::client::{self, Client};
 use crate::registry::Registry;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_original_config_file_starts_it() {
+async fn original_config_file_is_accepted() {
     let registry = Registry::start().await;
     let backend = Backend::start("b0");
     registry.register("b0", &backend.url());
@@ -26,14 +26,14 @@ async fn the_original_config_file_starts_it() {
         registry.url()
     );
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(&["b0"]).await;
+    lb.wait_for_rotation(&["b0"]).await;
     assert_eq!(lb.endpoints().await["strategy"], "least_connections");
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], lb.http.port()));
     assert_eq!(client::get(address, "/").await.unwrap().status, 200);
 }
 
 #[test]
-fn check_tells_good_from_bad() {
+fn check_accepts_valid_and_rejects_invalid_config() {
     let dir = tempfile::tempdir().unwrap();
     let run = |text: &str| {
         std::fs::write(dir.path().join("c.yaml"), text).unwrap();
@@ -58,7 +58,7 @@ fn check_tells_good_from_bad() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_is_taken_is_refused() {
+async fn startup_fails_if_the_port_is_in_use() {
     let registry = Registry::start().await;
     let lb = Balancer::start(&registry, &[]).await;
     let dir = tempfile::tempdir().unwrap();
@@ -75,14 +75,14 @@ async fn a_port_that_is_taken_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_metric_is_there_on_both_ports_and_goes_with_its_backend() {
+async fn metrics_are_served_on_both_ports_and_removed_with_their_backend() {
     let (registry, mut backends, lb) = system(2, &[]).await;
     for i in 0..4 {
         client::get(lb.http, &format!("/some/path/{i}")).await.unwrap();
     }
     client::send(lb.http, client::request("BREW".parse().unwrap(), "/", &[], "")).await.unwrap();
-    // A response is counted when all of it is sent; its client may be quicker.
-    eventually("all are counted", async || {
+    // A response is counted after it has been sent, so the client can receive it first.
+    eventually("all requests are counted", async || {
         let text = lb.metrics().await;
         let counted = text.lines().filter(|l| l.starts_with("loadbalancer_total_requests{"));
         counted.filter_map(|l| l.rsplit(' ').next()?.parse::<u32>().ok()).sum::<u32>() == 5
@@ -122,19 +122,19 @@ async fn every_metric_is_there_on_both_ports_and_goes_with_its_backend() {
     }
     backends[0].kill();
     let dead = format!(r#"loadbalancer_backend_status{{backend_host="{host}",backend_id="b0"}} 0"#);
-    eventually("it is known to be dead", async || {
-        // Whoever is sent there finds out, and goes elsewhere.
+    eventually("the backend is reported as down", async || {
+        // A request to the dead backend detects the failure and is retried.
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
         lb.metrics().await.contains(&dead)
     })
     .await;
     registry.deregister("b0");
-    eventually("its series are gone", async || !lb.metrics().await.contains("\"b0\"")).await;
+    eventually("the backend's series are removed", async || !lb.metrics().await.contains("\"b0\"")).await;
     assert!(lb.metrics().await.contains("backend_id=\"b1\""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readiness_says_what_is_missing() {
+async fn readiness_reports_a_missing_catalog() {
     let lb = Balancer::spawn(&["--registry", "http://127.0.0.1:1"], "").await;
     let answer = client::get(lb.admin, "/readyz").await.unwrap();
     assert!(answer.status == 503 && answer.text().starts_with("no catalog yet"), "{}", answer.text());
@@ -143,48 +143,50 @@ async fn readiness_says_what_is_missing() {
     let answer = client::send(lb.admin, client::request(Method::POST, "/livez", &[], "")).await.unwrap();
     assert_eq!(answer.status, 405);
     assert_eq!(client::get(lb.http, "/").await.unwrap().text(), "No healthy backend available");
-    assert_eq!(lb.pool_age_seconds().await, f64::INFINITY, "it has never heard of a registry");
+    assert_eq!(lb.pool_age_seconds().await, f64::INFINITY, "no catalog has been received");
 }
 
-/// As that of a host that is gone. A balancer that starts waits for the others' first probes, and for its only a moment.
+/// The endpoint behaves like an unreachable host. At startup, the balancer waits only briefly for the first health
+/// checks.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_answers_no_probe_keeps_nobody_from_starting() {
+async fn unresponsive_endpoint_does_not_block_startup() {
     let (registry, backend) = (Registry::start().await, Backend::start("b0"));
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     registry.register("b0", &backend.url());
     registry.register("b1", &format!("http://{}", mute.local_addr().unwrap()));
     let config = "port: 0\nhost: 127.0.0.1\nhealthCheckTimeout: 60s\n";
     let lb = Balancer::spawn(&["--registry", &registry.url()], config).await;
-    eventually("it is ready", async || lb.ready().await).await;
-    lb.rotates(&["b0"]).await;
+    eventually("the balancer is ready", async || lb.ready().await).await;
+    lb.wait_for_rotation(&["b0"]).await;
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_finishes_what_is_in_flight_and_exits_0() {
+async fn sigterm_finishes_in_flight_requests_and_exits_0() {
     let (_registry, backends, mut lb) = system(1, &[]).await;
     let (http, admin) = (lb.http, lb.admin);
     let held = tokio::spawn(client::get(http, "/held"));
-    eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
-    let mut resting = Client::connect(http).await.unwrap();
-    assert_eq!(resting.get("/").await.unwrap().status, 200);
+    eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+    let mut idle = Client::connect(http).await.unwrap();
+    assert_eq!(idle.get("/").await.unwrap().status, 200);
     lb.signal(Signal::SIGTERM);
-    eventually("it is not ready", async || {
+    eventually("the balancer is not ready", async || {
         client::get(admin, "/readyz")
             .await
             .is_ok_and(|r| (r.status, r.text().as_str()) == (503, "draining\n"))
     })
     .await;
-    eventually("it accepts no more", async || client::get(http, "/").await.is_err()).await;
+    eventually("the balancer stops accepting connections", async || client::get(http, "/").await.is_err())
+        .await;
     backends[0].release();
-    let answer = held.await.unwrap().expect("it is finished");
+    let answer = held.await.unwrap().expect("the request should complete");
     assert_eq!((answer.status, answer.header("connection").as_str()), (200, "close"));
     assert_eq!(lb.exited().await.code(), Some(0));
 }
 
-/// Each change is a line of the log.
+/// Each catalog change writes a log line to a full pipe.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_nobody_reads_stops_nothing() {
+async fn blocked_stderr_does_not_block_the_balancer() {
     let registry = Registry::start().await;
     let (stays, comes) = (Backend::start("b0"), Backend::start("b1"));
     registry.register("b0", &stays.url());
@@ -192,9 +194,9 @@ async fn a_log_that_nobody_reads_stops_nothing() {
     let mut lb = Balancer::logging_to(stderr, &registry).await;
     for _ in 0..10 {
         registry.register("b1", &comes.url());
-        lb.rotates(&["b0", "b1"]).await;
+        lb.wait_for_rotation(&["b0", "b1"]).await;
         registry.deregister("b1");
-        lb.rotates(&["b0"]).await;
+        lb.wait_for_rotation(&["b0"]).await;
     }
     assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     lb.signal(Signal::SIGTERM);
@@ -202,7 +204,7 @@ async fn a_log_that_nobody_reads_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_grace_ends_and_a_second_signal_ends_it_at_once() {
+async fn drain_ends_after_the_grace_period_or_a_second_signal() {
     let registry = Registry::start().await;
     let backend = Backend::start("b0");
     registry.register("b0", &backend.url());
@@ -212,13 +214,13 @@ async fn the_grace_ends_and_a_second_signal_ends_it_at_once() {
             registry.url()
         );
         let mut lb = Balancer::spawn(&[], &config).await;
-        lb.rotates(&["b0"]).await;
+        lb.wait_for_rotation(&["b0"]).await;
         let endless = tokio::spawn(client::get(lb.http, "/sse"));
-        eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+        eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
         let since = Instant::now();
         for _ in 0..signals {
             lb.signal(Signal::SIGTERM);
-            eventually("it is heard", async || {
+            eventually("the signal is handled", async || {
                 lb.log().contains("draining") || client::get(lb.admin, "/livez").await.is_err()
             })
             .await;
@@ -229,20 +231,21 @@ async fn the_grace_ends_and_a_second_signal_ends_it_at_once() {
     }
 }
 
-/// Whoever could connect counts on an answer, whether the request was already sent or comes now.
+/// Every established connection gets a response, whether its request is sent before or just after the signal.
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_resets_no_connection_that_was_made() {
+async fn sigterm_resets_no_established_connection() {
     for _ in 0..20 {
         if requests_cross_sigterm().await {
             return;
         }
     }
-    panic!("this machine is too slow to send a request within {SOON:?} of a signal");
+    panic!("this machine is too slow to send a request within {SEND_DEADLINE:?} of a signal");
 }
 
-/// It connects anew, and must hear at once that it has to go elsewhere: where it hears nothing, its kernel asks again after a second.
+/// A client that receives `Connection: close` reconnects, and must be refused immediately. If its SYN were dropped, the
+/// kernel would retransmit only after a second.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_is_told_to_close_is_refused_from_then_on() {
+async fn reconnect_during_drain_is_refused_immediately() {
     let (_registry, _backends, mut lb) = system(1, &["--workers", "8"]).await;
     let mut clients = Vec::new();
     for _ in 0..16 {
@@ -255,37 +258,39 @@ async fn whoever_is_told_to_close_is_refused_from_then_on() {
     join_all(clients.into_iter().map(async |mut client| {
         while client.get("/").await.expect("no reset").header("connection") != "close" {}
         let again = tokio::time::timeout(Duration::from_millis(900), TcpStream::connect(address)).await;
-        let refused = again.expect("it hears at once").expect_err("nobody listens");
+        let refused =
+            again.expect("the connect should not time out").expect_err("the connection should be refused");
         assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
     }))
     .await;
     assert_eq!(lb.exited().await.code(), Some(0));
 }
 
-/// Less than a balancer that stops waits for the first request of a connection.
-const SOON: Duration = Duration::from_millis(400);
+/// Shorter than the time that a draining balancer waits for a connection's first request.
+const SEND_DEADLINE: Duration = Duration::from_millis(400);
 
-/// Returns false if the later requests were sent too late to count on an answer.
+/// Returns false if the late requests were sent too late for a response to be guaranteed.
 async fn requests_cross_sigterm() -> bool {
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
     let (_registry, _backends, mut lb) = system(1, &[]).await;
-    let connect = || std::net::TcpStream::connect(lb.http).expect("it listens");
+    let connect =
+        || std::net::TcpStream::connect(lb.http).expect("the balancer should accept the connection");
     let mut late: Vec<_> = (0..16).map(|_| connect()).collect();
     let mut early: Vec<_> = (0..64).map(|_| connect()).collect();
-    // Kept after a request, with nothing said of an end.
+    // Idle keep-alive connections that have not received `Connection: close`.
     let mut kept = Vec::new();
     for _ in 0..16 {
         let mut client = Client::connect(lb.http).await.unwrap();
         assert_eq!(client.get("/").await.unwrap().status, 200);
         kept.push(client);
     }
-    early.iter_mut().for_each(|stream| stream.write_all(REQUEST).expect("it is sent"));
+    early.iter_mut().for_each(|stream| stream.write_all(REQUEST).expect("the write should succeed"));
     let since = Instant::now();
     lb.signal(Signal::SIGTERM);
-    eventually("it stops", async || lb.log().contains("draining")).await;
+    eventually("the balancer starts draining", async || lb.log().contains("draining")).await;
     let sent = late.iter_mut().all(|stream| stream.write_all(REQUEST).is_ok());
     let answers = join_all(kept.iter_mut().map(|client| client.get("/"))).await;
-    if since.elapsed() > SOON {
+    if since.elapsed() > SEND_DEADLINE {
         return false;
     }
     assert!(sent);

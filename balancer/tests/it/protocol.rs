@@ -1,4 +1,4 @@
-//! Headers on their way through, and everything that is refused.
+//! HTTP/1 header forwarding and rejection of invalid requests.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::balancer::{eventually, system, system_with};
 use crate::client;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backend_learns_who_asked_and_nothing_hop_by_hop() {
+async fn forwarded_headers_are_added_and_hop_by_hop_headers_removed() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let headers = [
         ("host", "shop.example:81"),
@@ -27,11 +27,15 @@ async fn a_backend_learns_who_asked_and_nothing_hop_by_hop() {
             .map(|name| answer.echoed(name));
     assert_eq!(got, ["shop.example:81", "203.0.113.7, 127.0.0.1", "http", "shop.example:81", "", "", ""]);
     assert_eq!(answer.echoed("x-request-id").len(), 36);
-    assert_eq!(answer.header("x-secret"), "", "named by the backend's own Connection");
+    assert_eq!(
+        answer.header("x-secret"),
+        "",
+        "a header listed in the backend's Connection header should be removed"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn malformed_requests_are_refused_and_service_goes_on() {
+async fn malformed_requests_are_rejected() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let big = format!("GET / HTTP/1.1\r\nhost: a\r\nx-big: {}\r\n\r\n", "x".repeat(100 * 1024));
     let cases: [(&[u8], &str); 12] = [
@@ -61,8 +65,8 @@ async fn malformed_requests_are_refused_and_service_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_trickles_its_head_is_cut_off() {
-    // Nothing at all, a first head and a second one that never end, and a connection at rest after a request.
+async fn incomplete_heads_and_idle_connections_time_out() {
+    // The cases: no bytes, an incomplete first head, an incomplete second head, and an idle keep-alive connection.
     for (limit, bytes, rest) in [
         ("headerTimeout: 300ms\n", "", false),
         ("headerTimeout: 300ms\n", "GET / HTTP/1.1\r\n", false),
@@ -76,7 +80,7 @@ async fn a_client_that_trickles_its_head_is_cut_off() {
         let closed = tokio::time::timeout(Duration::from_secs(5), stream.read_to_end(&mut out)).await;
         let _ = closed.unwrap_or_else(|_| panic!("still open after {bytes:?}"));
         assert_eq!(!out.is_empty(), rest, "{bytes:?}");
-        eventually("no connection is left", async || {
+        eventually("all connections are closed", async || {
             lb.metrics().await.contains("balancer_downstream_connections 0\n")
         })
         .await;
@@ -84,12 +88,12 @@ async fn a_client_that_trickles_its_head_is_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http_1_0_and_pipelining_are_understood() {
+async fn http_1_0_and_pipelining_are_supported() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let answer = client::raw(lb.http, b"GET /old HTTP/1.0\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.0 200") && answer.contains("\"target\":\"/old\""), "{answer}");
     let host = format!("[\"host\",\"{}\"]", backends[0].address);
-    assert!(answer.contains(&host), "HTTP/1.1 demands a host: {answer}");
+    assert!(answer.contains(&host), "the upstream HTTP/1.1 request needs a Host header: {answer}");
     let two = b"GET /1 HTTP/1.1\r\nhost: a\r\n\r\nGET /2 HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
     let answer = client::raw(lb.http, two).await;
     assert_eq!(answer.matches("HTTP/1.1 200").count(), 2, "{answer}");

@@ -1,5 +1,5 @@
-//! A registry that knows two calls: who is a member (nobody) and `GET /v1/watch`, as long polls over HTTP/1.1. Following it over gRPC fails,
-//! which is what makes a watch fall back.
+//! A fake registry. It serves an empty `GET /v1/members`, and `GET /v1/watch` as HTTP/1.1 long polls. It does not
+//! support gRPC, so the balancer's watch falls back to long polling.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -18,10 +18,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::backend::own_address;
+use crate::backend::unique_address;
 use crate::balancer::eventually;
 
-/// The fake. Dropping it ends it and all its connections.
+/// The fake registry. Dropping it stops the server and closes its connections.
 pub struct Registry {
     pub address: SocketAddr,
     inner: Arc<Inner>,
@@ -44,7 +44,7 @@ struct Catalog {
 
 impl Registry {
     pub async fn start() -> Registry {
-        Registry::on(own_address(), Arc::default()).await
+        Registry::on(unique_address(), Arc::default()).await
     }
 
     async fn on(address: SocketAddr, inner: Arc<Inner>) -> Registry {
@@ -54,19 +54,22 @@ impl Registry {
         Registry { address, inner, server }
     }
 
-    /// Another way to the same catalog, which ends by itself.
-    pub async fn another_way(&self) -> Registry {
-        Registry::on(own_address(), self.inner.clone()).await
+    /// Starts a second server for the same catalog, which can be stopped independently.
+    pub async fn another_server(&self) -> Registry {
+        Registry::on(unique_address(), self.inner.clone()).await
     }
 
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Ends it. What it held is kept by what is returned.
+    /// Stops the server. The returned value keeps the catalog.
     pub async fn stop(self) -> Stopped {
         self.server.abort();
-        eventually("nobody listens", async || TcpStream::connect(self.address).await.is_err()).await;
+        eventually("the registry refuses connections", async || {
+            TcpStream::connect(self.address).await.is_err()
+        })
+        .await;
         Stopped { address: self.address, inner: self.inner.clone() }
     }
 
@@ -82,7 +85,7 @@ impl Registry {
         });
     }
 
-    /// As [`Registry::register`], with further fields of an instance.
+    /// Like [`Registry::register`], with additional instance fields.
     pub fn register_as(&self, id: &str, url: &str, fields: &Value) {
         self.change(id, "PUT", |revision| {
             let mut instance = json!({"id": id, "service": "web", "url": url, "healthPath": "/health",
@@ -98,7 +101,7 @@ impl Registry {
         self.change(id, "DELETE", |_| json!({"id": id, "service": "web"}));
     }
 
-    /// Forgets everything, as a registry that lost its disks would.
+    /// Clears the catalog and changes the cluster ID, as if the registry had lost its disks.
     pub fn lose_everything(&self) {
         let mut catalog = self.inner.catalog.lock().unwrap();
         *catalog = Catalog { cluster: catalog.cluster + 1, revision: 1, ..Catalog::default() };
@@ -128,14 +131,14 @@ impl Drop for Registry {
     }
 }
 
-/// A registry that is away.
+/// A stopped registry.
 pub struct Stopped {
     address: SocketAddr,
     inner: Arc<Inner>,
 }
 
 impl Stopped {
-    /// Back at the same address with what it held.
+    /// Restarts the registry with the same address and catalog.
     pub async fn restart(self) -> Registry {
         Registry::on(self.address, self.inner).await
     }

@@ -1,4 +1,4 @@
-//! The configuration changes while requests are being served.
+//! Configuration reloads while requests are being served.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use tokio::net::TcpStream;
 
 use crate::backend::Backend;
 use crate::balancer::{Balancer, eventually};
-use crate::client::{self, Answer, Client};
+use crate::client::{self, Client, TestResponse};
 use crate::failures::Load;
 use crate::registry::Registry;
 
-/// A file that leads `path` to `service`.
+/// Returns a config file that routes all requests to `service`.
 fn config(registry: &Registry, service: &str, more: &str) -> String {
     let url = registry.url();
     format!(
@@ -32,7 +32,7 @@ struct System {
     _dir: tempfile::TempDir,
 }
 
-/// Services `a` and `b`, a balancer that leads everything to `a`, and its file.
+/// Starts the services `a` and `b`, and a balancer whose config file routes all requests to `a`.
 async fn system() -> System {
     let registry = Registry::start().await;
     let backends: Vec<Backend> = ["a", "b"].map(Backend::start).into();
@@ -44,53 +44,53 @@ async fn system() -> System {
     std::fs::write(&file, config(&registry, "a", "")).unwrap();
     let lb = Balancer::spawn(&["--config", file.to_str().unwrap()], "").await;
     for id in ["a", "b"] {
-        eventually("it is up", async || lb.endpoint(id, "state").await == "up").await;
+        eventually("the endpoint is up", async || lb.endpoint(id, "state").await == "up").await;
     }
     System { registry, backends, file, lb, _dir: dir }
 }
 
 impl System {
-    /// As editors do it: another file takes the name.
+    /// Replaces the config file by renaming another file over it, as editors do.
     fn replace(&self, text: &str) {
         let fresh = self.file.with_extension("new");
         std::fs::write(&fresh, text).unwrap();
         std::fs::rename(fresh, &self.file).unwrap();
     }
 
-    async fn who(&self) -> String {
-        client::get(self.lb.http, "/").await.expect("an answer").header("x-instance")
+    async fn served_by(&self) -> String {
+        client::get(self.lb.http, "/").await.expect("a response").header("x-instance")
     }
 
     async fn reload(&self) -> (u16, Value) {
         let answer = client::send(self.lb.admin, client::request(Method::POST, "/v1/reload", &[], "")).await;
-        let answer = answer.expect("an answer");
+        let answer = answer.expect("a response");
         (answer.status, answer.json())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_file_is_noticed_and_a_request_in_flight_finishes_where_it_began() {
+async fn changed_file_is_reloaded_and_in_flight_requests_finish() {
     let system = system().await;
-    assert_eq!(system.who().await, "a");
+    assert_eq!(system.served_by().await, "a");
     let held = tokio::spawn(client::get(system.lb.http, "/held"));
-    eventually("it is in flight", async || system.lb.endpoint("a", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || system.lb.endpoint("a", "in_flight").await == 1).await;
     system.replace(&config(&system.registry, "b", ""));
-    eventually("the new route is taken", async || system.who().await == "b").await;
+    eventually("the new route is used", async || system.served_by().await == "b").await;
     system.backends[0].release();
-    assert_eq!(held.await.unwrap().expect("it is finished").text(), "a");
-    // A link that is swapped, as Kubernetes does it.
+    assert_eq!(held.await.unwrap().expect("the request should complete").text(), "a");
+    // Swap a symlink, as Kubernetes does.
     let (other, link) = (system.file.with_extension("2"), system.file.with_extension("link"));
     std::fs::write(&other, config(&system.registry, "a", "# again\n")).unwrap();
     std::os::unix::fs::symlink(&other, &link).unwrap();
     std::fs::rename(&link, &system.file).unwrap();
-    eventually("the old route is back", async || system.who().await == "a").await;
+    eventually("the old route is back", async || system.served_by().await == "a").await;
     let metrics = system.lb.metrics().await;
     assert!(metrics.contains("balancer_config_generation 3"), "{metrics}");
     assert!(metrics.contains("balancer_config_reloads_total{result=\"done\"} 2"), "{metrics}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mistake_changes_nothing_and_is_told() {
+async fn invalid_config_is_reported_and_not_applied() {
     let system = system().await;
     let text = config(&system.registry, "b", "ruotes: []\n");
     system.replace(&text);
@@ -99,84 +99,87 @@ async fn a_mistake_changes_nothing_and_is_told() {
         let metrics = system.lb.metrics().await;
         metrics.lines().find_map(|l| l.strip_prefix(failed)?.trim().parse::<u32>().ok()).unwrap_or_default()
     };
-    eventually("it is noticed", async || count().await == 1).await;
+    eventually("the failed reload is counted", async || count().await == 1).await;
     let (status, problem) = system.reload().await;
     assert_eq!((status, &problem["type"]), (422, &json!("urn:balancer:problem:bad-configuration")));
     let detail = problem["detail"].as_str().unwrap();
     assert!(detail.contains(r#"lb.yaml:6:1: unknown key "ruotes", did you mean "routes"?"#), "{detail}");
-    assert_eq!((count().await, system.who().await.as_str()), (2, "a"));
+    assert_eq!((count().await, system.served_by().await.as_str()), (2, "a"));
     system.lb.signal(Signal::SIGHUP);
-    eventually("the signal is heard", async || count().await == 3).await;
+    eventually("SIGHUP triggers a reload", async || count().await == 3).await;
     assert!(system.lb.log().contains("the one before stays in force"));
-    // Away is not empty.
+    // A missing file is an error, not an empty configuration.
     std::fs::remove_file(&system.file).unwrap();
-    assert_eq!((system.reload().await.0, system.who().await.as_str()), (422, "a"));
+    assert_eq!((system.reload().await.0, system.served_by().await.as_str()), (422, "a"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_says_what_it_did_and_what_it_could_not() {
+async fn reload_reports_changes_and_settings_that_need_a_restart() {
     let system = system().await;
     let (status, outcome) = system.reload().await;
     let nothing = json!({"changed": false, "generation": 1, "needs_restart": [], "warnings": []});
     assert_eq!((status, outcome), (200, nothing));
     client::get(system.lb.http, "/").await.unwrap();
-    eventually("it is counted", async || system.lb.metrics().await.contains("path=\"all\"")).await;
-    // Whichever comes first, the watch or the call: the change is made once, and what it came to stays known.
+    eventually("the request is counted", async || system.lb.metrics().await.contains("path=\"all\"")).await;
+    // Either the file watcher or the API call applies the change. It is applied once, and its result is kept.
     let more = "  - { name: dead, service: a }\nworkers: 7\nstrategy: random\n";
     system.replace(&config(&system.registry, "b", more).replace("name: all", "name: every"));
-    eventually("it is done", async || system.reload().await.1["generation"] == 2).await;
+    eventually("the new config is applied", async || system.reload().await.1["generation"] == 2).await;
     let (_, outcome) = system.reload().await;
     assert_eq!(outcome["needs_restart"], json!(["workers"]));
     assert_eq!(system.lb.endpoints().await["strategy"], "random");
     assert_eq!(outcome["warnings"].as_array().map(Vec::len), Some(1), "{outcome}");
-    eventually("the new route is taken", async || system.who().await == "b").await;
-    eventually("series follow", async || system.lb.metrics().await.contains("path=\"every\"")).await;
-    assert!(!system.lb.metrics().await.contains("path=\"all\""), "a route's series go with it");
+    eventually("the new route is used", async || system.served_by().await == "b").await;
+    eventually("the new route has metrics", async || system.lb.metrics().await.contains("path=\"every\""))
+        .await;
+    assert!(!system.lb.metrics().await.contains("path=\"all\""), "the old route's series should be removed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_time_out_is_in_force_without_a_restart_and_what_is_not_is_called_by_its_name() {
+async fn timeouts_are_reloaded_and_outlier_settings_need_a_restart() {
     let system = system().await;
     let more = "responseTimeout: 300ms\noutlierDetection: {gatewayErrors: true}\n";
     system.replace(&config(&system.registry, "b", more));
-    eventually("it is read", async || system.reload().await.1["generation"] == 2).await;
+    eventually("the new config is applied", async || system.reload().await.1["generation"] == 2).await;
     let outliers = "health checks, outlierDetection, zones or slowStart";
     assert_eq!(system.reload().await.1["needs_restart"], json!([outliers]));
-    eventually("the new route is taken", async || system.who().await == "b").await;
+    eventually("the new route is used", async || system.served_by().await == "b").await;
     let late = client::get(system.lb.http, "/never").await.unwrap();
     let text = "Gateway timeout: backend b did not answer within 300ms";
     assert_eq!((late.status, late.text().as_str()), (504, text));
 }
 
-/// A request keeps its route when routes are replaced, and goes to whoever serves by then.
+/// A queued request keeps its route across a reload, and still sees new endpoints of that route.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_waits_over_a_reload_gets_who_comes_after_it() {
+async fn request_queued_across_a_reload_can_use_a_new_endpoint() {
     let system = system().await;
     let limits = "maxRequestsPerEndpoint: 1\nqueue: {size: 9, timeout: 1m}\n";
     let file = system.file.with_extension("limited");
     std::fs::write(&file, config(&system.registry, "a", limits)).unwrap();
     let lb = Balancer::spawn(&["--config", file.to_str().unwrap()], "").await;
-    eventually("it is up", async || lb.endpoint("a", "state").await == "up").await;
+    eventually("the endpoint is up", async || lb.endpoint("a", "state").await == "up").await;
     let first = tokio::spawn(client::get(lb.http, "/never"));
-    eventually("it has its slot", async || lb.endpoint("a", "in_flight").await == 1).await;
+    eventually("the first request is in flight", async || lb.endpoint("a", "in_flight").await == 1).await;
     let second = tokio::spawn(client::get(lb.http, "/x"));
-    eventually("it waits", async || lb.metrics().await.contains("balancer_requests_waiting 1\n")).await;
+    eventually("the second request is queued", async || {
+        lb.metrics().await.contains("balancer_requests_waiting 1\n")
+    })
+    .await;
     std::fs::write(&file, config(&system.registry, "b", limits)).unwrap();
     let reload = client::request(Method::POST, "/v1/reload", &[], "");
     assert_eq!(client::send(lb.admin, reload).await.unwrap().status, 200);
-    // One that comes before its worker has the new route waits as well, and is given up.
-    eventually("the new route is taken", async || {
+    // A request that arrives before its worker has the new route is queued too, so abandon it after a timeout.
+    eventually("the new route is used", async || {
         let asked = tokio::time::timeout(Duration::from_secs(1), client::get(lb.http, "/")).await;
         asked.is_ok_and(|answer| answer.is_ok_and(|answer| answer.header("x-instance") == "b"))
     })
     .await;
     let another = Backend::start("a2");
     system.registry.register_as("a2", &another.url(), &json!({"service": "a"}));
-    assert_eq!(second.await.unwrap().expect("an answer").header("x-instance"), "a2");
+    assert_eq!(second.await.unwrap().expect("a response").header("x-instance"), "a2");
     first.abort();
 }
 
-/// Routes and instances come and go; nobody notices.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_while_routes_and_instances_change() {
     let system = system().await;
@@ -185,16 +188,17 @@ async fn no_request_fails_while_routes_and_instances_change() {
         .map(|_| {
             let (address, done, served) = (system.lb.http, done.clone(), served.clone());
             tokio::spawn(async move {
-                let mut kept = Client::connect(address).await.expect("it listens");
+                let mut kept =
+                    Client::connect(address).await.expect("the balancer should accept the connection");
                 while !done.load(Ordering::Relaxed) {
-                    let answer = kept.get("/x").await.expect("an answer");
+                    let answer = kept.get("/x").await.expect("a response");
                     assert_eq!(answer.status, 200, "{}", answer.text());
                     served.fetch_add(1, Ordering::Relaxed);
                 }
             })
         })
         .collect();
-    // 300 changes of the catalog in three seconds, and a reload for every thirtieth.
+    // Make 300 catalog changes in three seconds, and reload after every 30th.
     let extra = Backend::start("extra");
     let mut ticks = tokio::time::interval(Duration::from_millis(10));
     for change in 0..300 {
@@ -221,27 +225,27 @@ async fn no_request_fails_while_routes_and_instances_change() {
     assert!(system.lb.metrics().await.contains("balancer_config_generation 11"));
 }
 
-/// Where the log says that requests arrive since the start.
+/// Returns the addresses of the listeners that reloads have opened, according to the log.
 fn opened(lb: &Balancer) -> Vec<SocketAddr> {
     let log = lb.log();
     let lines = log.lines().filter(|line| line.contains("listening there, too"));
     lines.map(|line| line.split("http://").nth(1).expect("a URL").trim().parse().unwrap()).collect()
 }
 
-/// Each time on a new connection. Whoever gets one gets an answer.
+/// Sends each request on a new connection. Every connection that is established must get a response.
 async fn ask_until_refused(address: SocketAddr, served: Arc<AtomicUsize>) {
     loop {
         let stream = match TcpStream::connect(address).await {
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => return,
             connected => connected.expect("a connection"),
         };
-        let answer = Client::over(stream).await.unwrap().get("/").await.expect("an answer");
+        let answer = Client::over(stream).await.unwrap().get("/").await.expect("a response");
         assert_eq!(answer.status, 200);
         served.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// A file that says where requests arrive, and the balancer that it is for.
+/// A balancer whose listeners are set by a reloadable config file.
 struct Listening {
     registry: Registry,
     backend: Backend,
@@ -249,7 +253,7 @@ struct Listening {
     lb: Balancer,
 }
 
-const STAYS: &str = "- {address: '127.0.0.1:0'}\n";
+const BASE_LISTENER: &str = "- {address: '127.0.0.1:0'}\n";
 
 impl Listening {
     async fn start() -> Listening {
@@ -257,8 +261,8 @@ impl Listening {
         registry.register("b0", &backend.url());
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("config.yaml");
-        let lb = Balancer::spawn_in(dir, &[], &Listening::config(&registry, STAYS)).await;
-        lb.rotates(&["b0"]).await;
+        let lb = Balancer::spawn_in(dir, &[], &Listening::config(&registry, BASE_LISTENER)).await;
+        lb.wait_for_rotation(&["b0"]).await;
         Listening { registry, backend, file, lb }
     }
 
@@ -266,42 +270,42 @@ impl Listening {
         format!("serviceRegistryURL: {}\nlisteners:\n{listeners}", registry.url())
     }
 
-    /// Has it read that `listeners` are wanted.
-    async fn reload(&self, listeners: &str) -> Answer {
+    /// Writes `listeners` to the config file and reloads it.
+    async fn reload(&self, listeners: &str) -> TestResponse {
         std::fs::write(&self.file, Listening::config(&self.registry, listeners)).unwrap();
         let reload = client::request(Method::POST, "/v1/reload", &[], "");
-        client::send(self.lb.admin, reload).await.expect("an answer")
+        client::send(self.lb.admin, reload).await.expect("a response")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_comes_and_goes_under_load_and_no_request_fails() {
+async fn adding_and_removing_a_listener_fails_no_request() {
     let system = Listening::start().await;
     let load = Load::start(&system.lb, 2);
     for round in 1..=5 {
-        let both = ["- {address: '127.0.0.2:0'}\n", STAYS].concat();
+        let both = ["- {address: '127.0.0.2:0'}\n", BASE_LISTENER].concat();
         assert_eq!(system.reload(&both).await.json()["needs_restart"], json!([]));
-        eventually("it listens there", async || opened(&system.lb).len() == round).await;
+        eventually("the new listener is open", async || opened(&system.lb).len() == round).await;
         let (address, served) = (opened(&system.lb)[round - 1], Arc::new(AtomicUsize::new(0)));
         let mut kept = Client::connect(address).await.unwrap();
         let clients: Vec<_> =
             (0..4).map(|_| tokio::spawn(ask_until_refused(address, served.clone()))).collect();
-        eventually("they are served", async || served.load(Ordering::Relaxed) > 50).await;
-        assert_eq!(system.reload(STAYS).await.status, 200);
+        eventually("the new listener serves requests", async || served.load(Ordering::Relaxed) > 50).await;
+        assert_eq!(system.reload(BASE_LISTENER).await.status, 200);
         for client in clients {
             client.await.expect("no request fails");
         }
-        assert_eq!(kept.get("/").await.unwrap().status, 200, "a connection goes on");
+        assert_eq!(kept.get("/").await.unwrap().status, 200, "a connection should outlive its listener");
     }
     assert_eq!(load.stop().await, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_that_cannot_be_had_changes_nothing() {
+async fn reload_with_an_address_in_use_changes_nothing() {
     let system = Listening::start().await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
-    // Another one is new and could be had, and the one before is not wanted any more.
+    // The new config also adds an available address and removes the current one.
     let wanted = format!("- {{address: '127.0.0.2:0'}}\n- {{address: '{address}'}}\n");
     let answer = system.reload(&wanted).await;
     let detail = answer.json()["detail"].as_str().unwrap_or_default().to_owned();
@@ -312,19 +316,19 @@ async fn an_address_that_cannot_be_had_changes_nothing() {
     drop(taken);
     assert_eq!(system.reload(&format!("{wanted}# now\n")).await.status, 200);
     assert_eq!(client::get(address, "/").await.unwrap().status, 200);
-    eventually("the one before is closed", async || client::get(system.lb.http, "/").await.is_err()).await;
+    eventually("the old listener is closed", async || client::get(system.lb.http, "/").await.is_err()).await;
 }
 
-/// Nobody would answer there, and whoever is started in its place could not have the address.
+/// A new listener would not be served, and it would keep the replacement process from binding the address.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_balancer_that_drains_listens_nowhere_else() {
+async fn draining_balancer_opens_no_new_listener() {
     let system = Listening::start().await;
     let held = tokio::spawn(client::get(system.lb.http, "/held"));
-    eventually("it is in flight", async || system.lb.endpoint("b0", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || system.lb.endpoint("b0", "in_flight").await == 1).await;
     assert_eq!(client::post(system.lb.admin, "/v1/drain", "").await.unwrap().status, 202);
-    eventually("it drains", async || !system.lb.ready().await).await;
-    let answer = system.reload(&["- {address: '127.0.0.2:0'}\n", STAYS].concat()).await;
+    eventually("the balancer is draining", async || !system.lb.ready().await).await;
+    let answer = system.reload(&["- {address: '127.0.0.2:0'}\n", BASE_LISTENER].concat()).await;
     assert_eq!((answer.status, opened(&system.lb)), (422, Vec::new()), "{}", answer.text());
     system.backend.release();
-    assert_eq!(held.await.unwrap().expect("it is finished").status, 200);
+    assert_eq!(held.await.unwrap().expect("the request should complete").status, 200);
 }

@@ -1,10 +1,11 @@
-//! What RFC 9113 calls an error is one, and has the same name here. But two are a PROTOCOL_ERROR, as h2 has it:
-//! - a head that HPACK cannot read, a COMPRESSION_ERROR (§4.3): it would take a second HPACK decoder to tell it from a head with a
-//!   name that is not allowed;
-//! - DATA on a stream that the client has ended, STREAM_CLOSED (§5.1), while it is being served: it would take a second
-//!   record of every stream's state.
+//! RFC 9113 error handling. Each violation gets the error code that the RFC specifies, except for two that the h2 crate
+//! reports as PROTOCOL_ERROR:
+//! - An undecodable header block should be COMPRESSION_ERROR (§4.3). Distinguishing it from an invalid field name would
+//!   need a second HPACK decoder.
+//! - DATA on a half-closed stream that is still being served should be STREAM_CLOSED (§5.1). Detecting it would need a
+//!   second copy of every stream's state.
 //!
-//! Some errors of a stream end the connection, which §5.4.1 leaves to us.
+//! Some stream errors close the connection, which §5.4.1 permits.
 
 use std::fmt::Write;
 
@@ -23,19 +24,19 @@ const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 
-/// Flags; the second also stands for an acknowledgement.
+/// Frame flags. END_STREAM has the same value as ACK.
 const END_HEADERS: u8 = 0x4;
 const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 
-/// A request that is whole.
+/// Flags of a complete request without a body.
 const WHOLE: u8 = END_HEADERS | END_STREAM;
 
-/// The stream of a request that follows, and is served if nothing was wrong.
+/// Stream ID of a follow-up request, which is served if there was no error.
 const NEXT: u32 = 101;
 
-/// How the other side took it: the first error that it tells, of the connection or of a stream, if any comes before the
-/// answer to the next request.
+/// Returns the first connection or stream error in `bytes`, or "served" if the response to the follow-up request comes
+/// first.
 fn verdict(bytes: &[u8]) -> Option<String> {
     let error = |whose: &str, code: &[u8]| {
         let name = match code.last()? {
@@ -57,26 +58,27 @@ fn verdict(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// Each on a connection of its own.
+/// Runs each case on a new connection.
 async fn check(cases: &[(&str, Vec<u8>)], want: Expect) {
     let (_registry, _backends, lb) = system(1, &[]).await;
-    let mut told = String::new();
+    let mut report = String::new();
     for (what, bytes) in cases {
         let mut raw = Raw::connect(lb.http).await;
         raw.send(&[&bytes[..], &frame(HEADERS, WHOLE, NEXT, &head(GET, "/metrics"))].concat()).await;
         let mut answer = Vec::new();
         while verdict(&answer).is_none() && raw.read(&mut answer).await {}
-        writeln!(told, "{what}: {}", verdict(&answer).unwrap_or("closed without a word".into())).unwrap();
+        writeln!(report, "{what}: {}", verdict(&answer).unwrap_or("closed without an error code".into()))
+            .unwrap();
     }
-    want.assert_eq(&told);
+    want.assert_eq(&report);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_that_break_the_rules_end_the_connection() {
+async fn invalid_frames_close_the_connection() {
     let get = || head(GET, "/metrics");
     let setting = |id: u8, value: u32| [&[0, id][..], &value.to_be_bytes()].concat();
     let cases = [
-        ("nothing wrong", frame(HEADERS, WHOLE, 1, &get())),
+        ("valid request", frame(HEADERS, WHOLE, 1, &get())),
         ("6.1 DATA on stream 0", frame(DATA, 0, 0, b"x")),
         ("5.1 DATA on an idle stream", frame(DATA, 0, 1, b"x")),
         ("6.1 padding longer than its frame", {
@@ -108,17 +110,17 @@ async fn frames_that_break_the_rules_end_the_connection() {
         ("6.9 WINDOW_UPDATE of 0", frame(WINDOW_UPDATE, 0, 0, &[0; 4])),
         ("6.9 WINDOW_UPDATE of 3 bytes", frame(WINDOW_UPDATE, 0, 0, &[0, 0, 1])),
         ("6.9.1 a window beyond 2^31-1", frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff])),
-        ("6.10 CONTINUATION of nothing", frame(CONTINUATION, END_HEADERS, 1, &get())),
-        ("6.10 another frame within a head", {
+        ("6.10 CONTINUATION without HEADERS", frame(CONTINUATION, END_HEADERS, 1, &get())),
+        ("6.10 another frame within a header block", {
             [frame(HEADERS, END_STREAM, 1, &get()), frame(PING, 0, 0, &[0; 8])].concat()
         }),
-        ("4.2 a frame longer than was agreed", frame(DATA, 0, 1, &[0; 16_385])),
-        ("4.3 a head that HPACK cannot read", frame(HEADERS, WHOLE, 1, &[0xff; 20])),
+        ("4.2 a frame over the size limit", frame(DATA, 0, 1, &[0; 16_385])),
+        ("4.3 an undecodable header block", frame(HEADERS, WHOLE, 1, &[0xff; 20])),
     ];
     check(
         &cases,
         expect![[r#"
-        nothing wrong: served
+        valid request: served
         6.1 DATA on stream 0: connection PROTOCOL_ERROR
         5.1 DATA on an idle stream: connection PROTOCOL_ERROR
         6.1 padding longer than its frame: connection PROTOCOL_ERROR
@@ -144,17 +146,17 @@ async fn frames_that_break_the_rules_end_the_connection() {
         6.9 WINDOW_UPDATE of 0: connection PROTOCOL_ERROR
         6.9 WINDOW_UPDATE of 3 bytes: connection FRAME_SIZE_ERROR
         6.9.1 a window beyond 2^31-1: connection FLOW_CONTROL_ERROR
-        6.10 CONTINUATION of nothing: connection PROTOCOL_ERROR
-        6.10 another frame within a head: connection PROTOCOL_ERROR
-        4.2 a frame longer than was agreed: connection FRAME_SIZE_ERROR
-        4.3 a head that HPACK cannot read: connection PROTOCOL_ERROR
+        6.10 CONTINUATION without HEADERS: connection PROTOCOL_ERROR
+        6.10 another frame within a header block: connection PROTOCOL_ERROR
+        4.2 a frame over the size limit: connection FRAME_SIZE_ERROR
+        4.3 an undecodable header block: connection PROTOCOL_ERROR
     "#]],
     )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heads_that_break_the_rules_end_their_stream() {
+async fn invalid_requests_get_protocol_errors() {
     let literal = |name: &str, value: &str| {
         let text = |text: &str| [&[text.len() as u8][..], text.as_bytes()].concat();
         [vec![0], text(name), text(value)].concat()
@@ -162,10 +164,10 @@ async fn heads_that_break_the_rules_end_their_stream() {
     let and = |more: &[u8]| frame(HEADERS, WHOLE, 1, &[&head(GET, "/metrics")[..], more].concat());
     let cases = [
         ("8.2.1 a name in upper case", and(&literal("X-Upper", "1"))),
-        ("8.2.2 a field of a connection", and(&literal("connection", "close"))),
+        ("8.2.2 a connection-specific field", and(&literal("connection", "close"))),
         ("8.2.2 a TE other than trailers", and(&literal("te", "gzip"))),
         (
-            "8.3 a pseudo-header behind a field",
+            "8.3 a pseudo-header after a regular field",
             and(&[literal("x", "1"), literal(":scheme", "http")].concat()),
         ),
         ("8.3 an unknown pseudo-header", and(&literal(":magic", "1"))),
@@ -190,9 +192,9 @@ async fn heads_that_break_the_rules_end_their_stream() {
         &cases,
         expect![[r#"
         8.2.1 a name in upper case: connection PROTOCOL_ERROR
-        8.2.2 a field of a connection: stream PROTOCOL_ERROR
+        8.2.2 a connection-specific field: stream PROTOCOL_ERROR
         8.2.2 a TE other than trailers: stream PROTOCOL_ERROR
-        8.3 a pseudo-header behind a field: stream PROTOCOL_ERROR
+        8.3 a pseudo-header after a regular field: stream PROTOCOL_ERROR
         8.3 an unknown pseudo-header: connection PROTOCOL_ERROR
         8.3 a pseudo-header of a response: stream PROTOCOL_ERROR
         8.3.1 a method twice: stream PROTOCOL_ERROR

@@ -1,4 +1,4 @@
-//! Routes: which service gets a request, and what happens to it on the way.
+//! Routes: matching, rewriting, traffic splits and per-route limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::json;
 
-use crate::backend::{Backend, Breaker};
+use crate::backend::{Backend, ClosingBackend};
 use crate::balancer::{Balancer, eventually};
-use crate::client::{self, Answer, Client};
+use crate::client::{self, Client, TestResponse};
 use crate::http2;
 use crate::registry::Registry;
 
-/// A registry, a backend for each `id service version`, and a balancer with these lines in its file.
+/// Starts a registry, a backend for each `"id service [version]"`, and a balancer with `settings` in its config file.
 pub async fn system(instances: &[&str], settings: &str) -> (Registry, Vec<Backend>, Balancer) {
     let registry = Registry::start().await;
     let mut backends = Vec::new();
@@ -26,17 +26,17 @@ pub async fn system(instances: &[&str], settings: &str) -> (Registry, Vec<Backen
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url());
     let lb = Balancer::spawn(&[], &config).await;
     for backend in &backends {
-        eventually("all are up", async || lb.endpoint(&backend.id, "state").await == "up").await;
+        eventually("the endpoint is up", async || lb.endpoint(&backend.id, "state").await == "up").await;
     }
     (registry, backends, lb)
 }
 
-async fn ask(lb: &Balancer, method: Method, target: &str, headers: &[(&str, &str)]) -> Answer {
-    client::send(lb.http, client::request(method, target, headers, "")).await.expect("an answer")
+async fn ask(lb: &Balancer, method: Method, target: &str, headers: &[(&str, &str)]) -> TestResponse {
+    client::send(lb.http, client::request(method, target, headers, "")).await.expect("a response")
 }
 
-/// Who answers, or with which status nobody does.
-async fn who(lb: &Balancer, method: Method, target: &str, headers: &[(&str, &str)]) -> String {
+/// Returns the ID of the backend that served the request, or the status code if it is not 200.
+async fn served_by(lb: &Balancer, method: Method, target: &str, headers: &[(&str, &str)]) -> String {
     let answer = ask(lb, method, target, headers).await;
     match answer.status {
         200 => answer.header("x-instance"),
@@ -45,7 +45,7 @@ async fn who(lb: &Balancer, method: Method, target: &str, headers: &[(&str, &str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_go_where_host_path_method_and_fields_lead() {
+async fn routes_match_on_host_path_method_headers_and_query() {
     let routes = r#"
 routes:
   - name: shop
@@ -81,14 +81,18 @@ routes:
         (&get, "/pages?page=12", &[("host", "other"), ("x-shelf", "s7x")], "404"),
         (&get, "/pages?page=x12", &[("host", "other"), ("x-shelf", "s7")], "404"),
     ] {
-        assert_eq!(who(&lb, method.clone(), target, headers).await, want, "{method} {target} {headers:?}");
+        assert_eq!(
+            served_by(&lb, method.clone(), target, headers).await,
+            want,
+            "{method} {target} {headers:?}"
+        );
     }
     let mut of_orders = BTreeMap::new();
     for _ in 0..10 {
-        *of_orders.entry(who(&lb, get.clone(), "/o/17", &[("host", "other")]).await).or_insert(0) += 1;
+        *of_orders.entry(served_by(&lb, get.clone(), "/o/17", &[("host", "other")]).await).or_insert(0) += 1;
     }
     assert_eq!(of_orders, BTreeMap::from([("o1".to_owned(), 5), ("o2".to_owned(), 5)]));
-    // A response is counted when all of it is sent; its client may be quicker.
+    // A response is counted after it has been sent, so the client can receive it first.
     for line in [
         r#"backend_id="none",method="GET",path="none",status="404",strategy="round_robin"} 5"#,
         r#"backend_id="o2",method="POST",path="new orders",status="200",strategy="least_request"} 1"#,
@@ -100,7 +104,7 @@ routes:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_spelling_of_a_path_slips_past_a_route() {
+async fn path_encoding_cannot_bypass_a_route() {
     let routes = "
 routes:
   - match: { path: / }
@@ -117,10 +121,7 @@ routes:
         let answer = raw(target).await;
         assert!(answer.contains("x-instance: a"), "{target}: {answer}");
         let sent = target.trim_start_matches("http://x");
-        assert!(
-            answer.contains(&format!(r#""target":"{sent}""#)),
-            "{target} is changed on the way: {answer}"
-        );
+        assert!(answer.contains(&format!(r#""target":"{sent}""#)), "{target} was modified: {answer}");
     }
     let before = backends.iter().map(Backend::requests).sum::<usize>();
     for target in [
@@ -147,7 +148,7 @@ routes:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn targets_and_fields_are_rewritten() {
+async fn targets_and_headers_are_rewritten() {
     let routes = r#"
 routes:
   - match: { path: /api/v1 }
@@ -184,7 +185,7 @@ routes:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn redirects_and_fixed_answers_need_no_backend() {
+async fn redirects_and_fixed_responses_need_no_backend() {
     let routes = r#"
 routes:
   - match: { path: /old }
@@ -198,7 +199,7 @@ routes:
     let (_registry, _backends, lb) = system(&[], routes).await;
     let mut kept = Client::connect(lb.http).await.unwrap();
     let answer = kept.get("/old/a%20b?c").await.unwrap();
-    let location = |a: &Answer| a.header("location");
+    let location = |a: &TestResponse| a.header("location");
     assert_eq!((answer.status, location(&answer).as_str()), (308, "http://shop.example/new/a%20b?c"));
     let request = client::request(Method::GET, "/x?y", &[("host", "secure.example:8080")], "");
     let answer = kept.send(request).await.unwrap();
@@ -210,9 +211,9 @@ routes:
     assert_eq!(kept.get("/robots.txt/x").await.unwrap().status, 404);
 }
 
-/// Longer than what is sent at once.
+/// The body is too large for a single write.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_fixed_answer_is_whole_in_both_protocols() {
+async fn large_fixed_response_is_complete_over_http1_and_http2() {
     let long = "0123456789".repeat(100_000);
     let routes = format!("routes:\n  - respond: {{ status: 200, body: \"{long}\" }}\n");
     let (_registry, _backends, lb) = system(&[], &routes).await;
@@ -226,7 +227,7 @@ async fn a_long_fixed_answer_is_whole_in_both_protocols() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_canary_takes_its_share_keeps_its_sessions_and_is_no_single_point() {
+async fn traffic_split_follows_weights_keeps_sessions_and_fails_over() {
     let routes = "
 routes:
   - match: { path: / }
@@ -243,19 +244,19 @@ routes:
     for _ in 0..500 {
         *counts.entry(kept.get("/").await.unwrap().header("x-instance")).or_insert(0) += 1;
     }
-    // 100 of 500 are expected; beyond these bounds they are once in a billion runs.
+    // The expected count is 100 of 500. It falls outside these bounds once in a billion runs.
     assert!((45..=165).contains(&counts["two"]), "{counts:?}");
     let mut homes = BTreeMap::new();
     for session in 0..40 {
         let cookie = format!("SESSIONID=s{session}");
-        let home = async || who(&lb, Method::GET, "/sticky", &[("cookie", &cookie)]).await;
+        let home = async || served_by(&lb, Method::GET, "/sticky", &[("cookie", &cookie)]).await;
         let first = home().await;
         assert_eq!(first, home().await, "a session stays with its version");
         *homes.entry(first).or_insert(0) += 1;
     }
     assert_eq!(homes.len(), 2, "{homes:?}");
     registry.deregister("two");
-    eventually("it is gone", async || lb.endpoint("two", "state").await.is_null()).await;
+    eventually("the endpoint is removed", async || lb.endpoint("two", "state").await.is_null()).await;
     for _ in 0..50 {
         assert_eq!(kept.get("/").await.unwrap().header("x-instance"), "one");
     }
@@ -267,7 +268,7 @@ routes:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_many_requests_are_told_when_to_come_back() {
+async fn rate_limit_returns_429_with_retry_after() {
     let routes = "
 routes:
   - match: { path: /key }
@@ -306,7 +307,7 @@ routes:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_routes_limits_and_attempts_are_its_own() {
+async fn timeouts_and_retries_are_per_route() {
     let routes = "
 routes:
   - match: { path: / }
@@ -336,58 +337,59 @@ routes:
     let half = b"POST /upload HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nsome";
     let answer = client::raw(lb.http, half).await;
     assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
-    // An endless stream ends, and its client sees that it is not whole.
-    eventually("it is cut off", async || {
+    // The total timeout aborts an endless stream, and the client sees the truncation.
+    eventually("the stream is aborted", async || {
         let since = Instant::now();
         let answer = client::get(lb.http, "/sse").await;
         assert!(since.elapsed() >= Duration::from_millis(450), "{:?}", since.elapsed());
-        // On a busy machine it may not even begin in time.
+        // On a loaded machine the timeout may expire before the response starts.
         answer.inspect(|late| assert_eq!(late.status, 504)).is_err()
     })
     .await;
 
-    let breakers = [Breaker::start().await, Breaker::start().await];
+    let breakers = [ClosingBackend::start().await, ClosingBackend::start().await];
     for (id, breaker) in ["x", "y"].iter().zip(&breakers) {
         registry.register_as(id, &breaker.url(), &json!({"service": "broken"}));
-        eventually("it is up", async || lb.endpoint(id, "state").await == "up").await;
+        eventually("the endpoint is up", async || lb.endpoint(id, "state").await == "up").await;
     }
-    let asked = || breakers.iter().map(Breaker::requests).sum::<usize>();
+    let asked = || breakers.iter().map(ClosingBackend::requests).sum::<usize>();
     assert_eq!((ask(&lb, Method::GET, "/once", &[]).await.status, asked()), (502, 1));
     assert_eq!((ask(&lb, Method::GET, "/unsent", &[]).await.status, asked()), (502, 2));
     assert_eq!((ask(&lb, Method::GET, "/again", &[]).await.status, asked()), (502, 4));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_pool_has_a_round_of_its_own_which_goes_on_when_it_changes() {
+async fn round_robin_position_is_per_pool_and_survives_changes() {
     let routes = "routes: [{ service: a, match: { path: /a } }, { service: b, match: { path: /b } }]";
     let (registry, _backends, lb) = system(&["a0 a", "a1 a", "b0 b", "b1 b"], routes).await;
     let mut served = Vec::new();
     for path in ["/a", "/b"].repeat(3) {
-        served.push(who(&lb, Method::GET, path, &[]).await);
+        served.push(served_by(&lb, Method::GET, path, &[]).await);
     }
     assert_eq!(served, ["a0", "b0", "a1", "b1", "a0", "b0"]);
     registry.register_as("a2", "ftp://nowhere", &json!({"service": "a"}));
-    eventually("it is known", async || lb.endpoint("a2", "state").await == "unusable").await;
-    assert_eq!(who(&lb, Method::GET, "/a", &[]).await, "a1");
+    eventually("the endpoint is listed as unusable", async || lb.endpoint("a2", "state").await == "unusable")
+        .await;
+    assert_eq!(served_by(&lb, Method::GET, "/a", &[]).await, "a1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_routes_no_path_leads_out_of_an_instances_own() {
+async fn without_routes_a_path_cannot_escape_the_base_path() {
     let (registry, _, lb) = system(&[], "").await;
     let backend = Backend::start("b");
     registry.register("b", &format!("{}/public", backend.url()));
-    lb.rotates(&["b"]).await;
+    lb.wait_for_rotation(&["b"]).await;
     for (target, want) in
         [("/a/../b", "b"), ("/../admin", "400"), ("/%2e%2e/admin", "400"), ("/..%2fadmin", "400")]
     {
-        assert_eq!(who(&lb, Method::GET, target, &[]).await, want, "{target}");
+        assert_eq!(served_by(&lb, Method::GET, target, &[]).await, want, "{target}");
     }
     let explained = client::get(lb.admin, "/v1/explain?path=/../admin").await.unwrap().json();
     assert_eq!(explained["why"], "a path that leads above its root");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn once_a_route_names_the_path_of_the_metrics_it_is_routed_like_any_other() {
+async fn explicit_metrics_route_overrides_the_built_in_endpoint() {
     let routes =
         "routes:\n- { match: { host: own }, service: web }\n- { match: { path: / }, service: web }\n";
     let (_registry, _backends, lb) = system(&["w web"], routes).await;
@@ -395,7 +397,7 @@ async fn once_a_route_names_the_path_of_the_metrics_it_is_routed_like_any_other(
 
     let routes = format!("{routes}- {{ match: {{ path: /metrics }}, respond: {{ status: 403 }} }}");
     let (_registry, _backends, lb) = system(&["w web"], &routes).await;
-    assert_eq!(who(&lb, Method::GET, "/metrics", &[]).await, "403");
-    assert_eq!(who(&lb, Method::GET, "/metrics", &[("host", "own")]).await, "w");
+    assert_eq!(served_by(&lb, Method::GET, "/metrics", &[]).await, "403");
+    assert_eq!(served_by(&lb, Method::GET, "/metrics", &[("host", "own")]).await, "w");
     assert!(lb.metrics().await.contains("balancer_pool_revision"));
 }

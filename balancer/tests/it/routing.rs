@@ -1,4 +1,4 @@
-//! Who gets a request.
+//! Basic load balancing: round robin, least connections, sticky sessions and catalog changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -11,11 +11,11 @@ use crate::balancer::{eventually, system};
 use crate::client::{self, Client};
 
 async fn instance(address: std::net::SocketAddr) -> String {
-    client::get(address, "/").await.expect("an answer").json()["instance"].as_str().unwrap_or("?").to_owned()
+    client::get(address, "/").await.expect("a response").json()["instance"].as_str().unwrap_or("?").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_rotate_over_all_backends_whichever_worker_takes_them() {
+async fn round_robin_is_even_across_workers() {
     let (_registry, _backends, lb) = system(3, &["--workers", "3"]).await;
     let mut counts = BTreeMap::new();
     for _ in 0..30 {
@@ -26,14 +26,14 @@ async fn requests_rotate_over_all_backends_whichever_worker_takes_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn least_connections_avoids_whoever_is_busy_and_counts_fall_again() {
+async fn least_connections_avoids_busy_backends() {
     let (_registry, backends, lb) = system(3, &["--strategy", "least_connections"]).await;
     let open = || backends.iter().map(|b| b.seen.open.load(Ordering::SeqCst)).collect::<Vec<_>>();
     let mut held = Vec::new();
     for n in 1..=6 {
         held.push(tokio::spawn(client::get(lb.http, "/held")));
-        // One after the other: workers that pick at the same moment know nothing of each other.
-        eventually("it is there", async || open().iter().sum::<usize>() == n).await;
+        // Send one at a time, because workers that pick simultaneously do not see each other's choice.
+        eventually("a backend receives the request", async || open().iter().sum::<usize>() == n).await;
     }
     assert_eq!(open(), [2, 2, 2]);
     backends.iter().for_each(Backend::release);
@@ -45,17 +45,18 @@ async fn least_connections_avoids_whoever_is_busy_and_counts_fall_again() {
     }
 }
 
-/// The original leaked a count for every client that left, and then avoided that backend for ever.
+/// The original balancer leaked a count for every client that disconnected, and then avoided that backend forever.
 #[tokio::test(flavor = "multi_thread")]
-async fn in_flight_falls_when_the_client_leaves() {
+async fn in_flight_count_drops_when_the_client_disconnects() {
     let (_registry, backends, lb) = system(1, &["--strategy", "least_connections"]).await;
     for path in ["/slow?ms=60000", "/sse"] {
         let leaving = tokio::spawn(client::get(lb.http, path));
-        eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+        eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
         leaving.abort();
-        eventually("it is not any more", async || lb.endpoint("b0", "in_flight").await == 0).await;
+        eventually("the request is no longer in flight", async || lb.endpoint("b0", "in_flight").await == 0)
+            .await;
         let open = &backends[0].seen.open;
-        eventually("the backend is told", async || open.load(Ordering::SeqCst) == 0).await;
+        eventually("the backend's request is cancelled", async || open.load(Ordering::SeqCst) == 0).await;
     }
     assert_eq!(lb.endpoint("b0", "state").await, "up");
     assert!(lb.metrics().await.contains("balancer_ejections_total 0"));
@@ -74,9 +75,9 @@ async fn a_session_stays_with_its_backend() {
     for _ in 0..10 {
         let answer = again().await.unwrap();
         assert_eq!(answer.json()["instance"], home.as_str());
-        assert_eq!(answer.header("set-cookie"), "", "a session is not renewed");
+        assert_eq!(answer.header("set-cookie"), "", "the session cookie should not be set again");
     }
-    // Its backend dies: the session goes on elsewhere, and stays there.
+    // When its backend dies, the session moves to another backend and stays there.
     backends.iter_mut().find(|b| b.id == home).unwrap().kill();
     let mut homes = BTreeSet::new();
     for _ in 0..5 {
@@ -86,10 +87,10 @@ async fn a_session_stays_with_its_backend() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_balancers_agree_on_a_session_and_leave_the_applications_cookie_alone() {
+async fn balancers_agree_on_sessions_and_preserve_the_application_cookie() {
     let (registry, backends, one) = system(3, &["--strategy", "sticky_sessions"]).await;
     let two = crate::balancer::Balancer::start(&registry, &["--strategy", "sticky_sessions"]).await;
-    two.rotates(&["b0", "b1", "b2"]).await;
+    two.wait_for_rotation(&["b0", "b1", "b2"]).await;
     let mut homes = BTreeSet::new();
     for i in 0..20 {
         let cookie = format!("theme=dark; SESSIONID=client-{i}");
@@ -99,38 +100,41 @@ async fn all_balancers_agree_on_a_session_and_leave_the_applications_cookie_alon
         assert_eq!(a, b);
         homes.insert(a.to_string());
     }
-    assert_eq!(homes.len(), backends.len(), "sessions spread");
+    assert_eq!(homes.len(), backends.len(), "sessions should spread over all backends");
     let own = client::get(one.http, "/own-session").await.unwrap();
     assert_eq!(own.header("set-cookie"), "SESSIONID=of-the-application; Path=/");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_backend_takes_traffic_within_a_second_and_a_gone_one_none() {
+async fn new_backend_gets_traffic_within_a_second_and_removed_one_gets_none() {
     let (registry, backends, lb) = system(1, &[]).await;
     let fresh = Backend::start("b1");
     let mut took = Duration::MAX;
-    // This machine may have been busy for a second, but hardly each time.
+    // Try several times, because a loaded machine can stall for a second.
     for _ in 0..5 {
         let since = Instant::now();
         registry.register("b1", &fresh.url());
-        eventually("it is asked", async || instance(lb.http).await == "b1").await;
+        eventually("the new backend serves a request", async || instance(lb.http).await == "b1").await;
         took = since.elapsed();
         if took < Duration::from_secs(1) {
             break;
         }
         registry.deregister("b1");
-        lb.rotates(&["b0"]).await;
+        lb.wait_for_rotation(&["b0"]).await;
     }
     assert!(took < Duration::from_secs(1), "{took:?}");
 
     for leave in ["DRAINING", "MAINTENANCE", "gone"] {
         registry.register("b1", &fresh.url());
-        lb.rotates(&["b0", "b1"]).await;
+        lb.wait_for_rotation(&["b0", "b1"]).await;
         match leave {
             "gone" => registry.deregister("b1"),
             status => registry.put("b1", &fresh.url(), status),
         }
-        eventually("it is out of rotation", async || lb.endpoint("b1", "in_rotation").await != true).await;
+        eventually("the endpoint is out of rotation", async || {
+            lb.endpoint("b1", "in_rotation").await != true
+        })
+        .await;
         let before = fresh.requests();
         for _ in 0..10 {
             assert_eq!(instance(lb.http).await, "b0");
@@ -140,31 +144,38 @@ async fn a_new_backend_takes_traffic_within_a_second_and_a_gone_one_none() {
     assert!(backends[0].requests() >= 20);
 }
 
-/// The original kept the first URL of an id for ever.
+/// The original balancer kept the first URL of an ID forever.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_that_moves_is_followed() {
+async fn changed_instance_url_is_used() {
     let (registry, _backends, lb) = system(1, &[]).await;
     let moved = Backend::start("moved");
     registry.register("b0", &format!("{}/base/", moved.url()));
-    eventually("requests go to the new place", async || instance(lb.http).await == "moved").await;
+    eventually("requests go to the new URL", async || instance(lb.http).await == "moved").await;
     let answer = client::get(lb.http, "/x?q=1").await.unwrap();
     assert_eq!(answer.json()["target"], "/base/x?q=1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unhealthy_backend_is_left_alone_until_it_recovers_and_the_last_is_kept() {
+async fn unhealthy_backend_leaves_rotation_unless_it_is_the_last() {
     let config = "healthCheckInterval: 100ms\n";
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("fast.yaml");
     std::fs::write(&file, config).unwrap();
     let (_registry, backends, lb) = system(2, &["--config", file.to_str().unwrap()]).await;
     backends[0].seen.sick.store(true, Ordering::SeqCst);
-    lb.rotates(&["b1"]).await;
+    lb.wait_for_rotation(&["b1"]).await;
     assert_eq!(lb.endpoint("b0", "why").await, "probe: /health answered 503");
     backends[1].seen.sick.store(true, Ordering::SeqCst);
-    eventually("both fail", async || lb.endpoint("b1", "state").await == "failing").await;
+    eventually("both endpoints fail their health checks", async || {
+        lb.endpoint("b1", "state").await == "failing"
+    })
+    .await;
     let mut kept = Client::connect(lb.http).await.unwrap();
-    assert_eq!(kept.get("/").await.unwrap().status, 200, "probes alone never empty the rotation");
+    assert_eq!(
+        kept.get("/").await.unwrap().status,
+        200,
+        "health checks alone should never empty the rotation"
+    );
     backends.iter().for_each(|b| b.seen.sick.store(false, Ordering::SeqCst));
-    lb.rotates(&["b0", "b1"]).await;
+    lb.wait_for_rotation(&["b0", "b1"]).await;
 }

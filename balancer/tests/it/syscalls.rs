@@ -1,4 +1,4 @@
-//! What a request costs in calls to the kernel, which no noise changes, and who does the work.
+//! System calls per request, a cost measure that is independent of machine load, and the io_uring fallback.
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::balancer::{Balancer, command_through, eventually};
+use crate::balancer::{Balancer, eventually, wrapped_command};
 use crate::registry::Registry;
 
 const REQUESTS: usize = 50_000;
 const CONNECTIONS: usize = 64;
 
-/// A read and a write on either side are four; the rest is waiting for many connections at once.
+/// One read and one write on each side make four calls. The rest is polling, shared by many connections.
 const CALLS_MAX: f64 = 4.2;
-/// The reads, that waiting, and as many calls again for all writes.
+/// With io_uring: two reads, the polling, and as many calls again as polling for the batched writes.
 const BATCHED_CALLS_MAX: f64 = 2.4;
 
-/// A backend that answers each head with 1 KiB.
+/// Starts a backend that returns 1 KiB for every request.
 async fn backend() -> (std::net::SocketAddr, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -39,34 +39,37 @@ async fn backend() -> (std::net::SocketAddr, tokio::task::JoinHandle<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_get_on_kept_connections_costs_two_calls_and_a_little() {
+async fn keep_alive_get_costs_about_two_syscalls() {
     let Some(Traced { each, table, .. }) = traced(REQUESTS, true, &[]).await else { return };
-    assert!((2.0..=BATCHED_CALLS_MAX).contains(&each), "{each:.2} of each\n{table}");
+    assert!((2.0..=BATCHED_CALLS_MAX).contains(&each), "{each:.2} system calls per request\n{table}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_io_uring_it_costs_four_and_a_little() {
+async fn keep_alive_get_costs_about_four_syscalls_without_io_uring() {
     let Some(Traced { lb, each, table }) = traced(REQUESTS, false, &[]).await else { return };
-    assert!((3.5..=CALLS_MAX).contains(&each) && !table.contains("io_uring"), "{each:.2} of each\n{table}");
+    assert!(
+        (3.5..=CALLS_MAX).contains(&each) && !table.contains("io_uring"),
+        "{each:.2} system calls per request\n{table}"
+    );
 
-    // Each has a listener of its own, among which the kernel spreads clients, and serves whom it let in by itself.
+    // Each worker serves the connections of its own listener, and the kernel spreads clients over the listeners.
     let ticks = lb.worker_ticks();
     let least = ticks.iter().sum::<u64>() / 10;
     assert!(ticks.len() == 2 && ticks.iter().all(|&own| own > least), "ticks of each worker: {ticks:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_when_io_uring_does() {
+async fn io_uring_failure_fails_no_request() {
     let fault = ["-e", "inject=io_uring_enter:error=ENOMEM:when=10"];
     let Some(Traced { lb, .. }) = traced(3_000, true, &fault).await else { return };
-    eventually("it says so", async || lb.log().contains("io_uring has failed")).await;
+    eventually("the io_uring failure is logged", async || lb.log().contains("io_uring has failed")).await;
     assert!(
         !lb.metrics().await.lines().any(|l| l.starts_with("balancer_retries_total") && !l.ends_with(" 0"))
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_io_uring_is_forbidden_it_does_without() {
+async fn balancer_works_when_io_uring_is_forbidden() {
     if !has_strace() {
         return;
     }
@@ -74,18 +77,18 @@ async fn where_io_uring_is_forbidden_it_does_without() {
     registry.register("b", &format!("http://{address}"));
     let dir = tempfile::tempdir().unwrap();
     let forbids = ["strace", "-D", "-f", "-o", "/dev/null", "-e", "inject=io_uring_setup:error=EPERM"];
-    let command = command_through(&forbids, dir.path());
+    let command = wrapped_command(&forbids, dir.path());
     let lb = Balancer::spawn_as(command, dir, &["--registry", &registry.url()], "").await;
-    lb.rotates(&["b"]).await;
+    lb.wait_for_rotation(&["b"]).await;
     load(lb.http, Arc::new(AtomicUsize::new(10))).await;
-    eventually("it says so", async || lb.log().contains("io_uring is not to be had")).await;
+    eventually("the fallback is logged", async || lb.log().contains("io_uring is not to be had")).await;
 }
 
-/// Returns `is_there`. In CI, `what` has to be.
+/// Returns `is_there`. Panics in CI if the prerequisite `what` is missing.
 fn has(what: &str, is_there: bool) -> bool {
     if !is_there {
         assert!(std::env::var_os("CI").is_none(), "{what} is missing");
-        eprintln!("not tried: {what} is missing");
+        eprintln!("skipped: {what} is missing");
     }
     is_there
 }
@@ -96,12 +99,13 @@ fn has_strace() -> bool {
 
 struct Traced {
     lb: Balancer,
-    /// Calls for a request.
+    /// System calls per request.
     each: f64,
     table: String,
 }
 
-/// So many `requests`, all answered, under an strace with `more` arguments.
+/// Sends `requests` requests while strace, with the extra arguments `more`, counts system calls. Returns `None` if a
+/// prerequisite is missing.
 async fn traced(requests: usize, io_uring: bool, more: &[&str]) -> Option<Traced> {
     let has_ring =
         <io_uring::IoUring>::builder().setup_single_issuer().setup_defer_taskrun().build(1).is_ok();
@@ -113,7 +117,7 @@ async fn traced(requests: usize, io_uring: bool, more: &[&str]) -> Option<Traced
     let off = if io_uring { "" } else { "ioUring: false" };
     let config = format!("host: 127.0.0.1\nport: 0\nworkers: 2\n{off}");
     let lb = Balancer::spawn(&["--registry", &registry.url()], &config).await;
-    lb.rotates(&["b"]).await;
+    lb.wait_for_rotation(&["b"]).await;
 
     let dir = tempfile::tempdir().unwrap();
     let table = dir.path().join("calls");
@@ -124,7 +128,7 @@ async fn traced(requests: usize, io_uring: bool, more: &[&str]) -> Option<Traced
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    eventually("it is traced", async || lb.is_traced()).await;
+    eventually("strace is attached", async || lb.is_traced()).await;
     let left = Arc::new(AtomicUsize::new(requests));
     let clients = (0..CONNECTIONS).map(|_| tokio::spawn(load(lb.http, left.clone())));
     for client in clients.collect::<Vec<_>>() {

@@ -1,4 +1,4 @@
-//! Traces: the header that endpoints get, and the spans that a collector gets.
+//! Tracing: context propagation to endpoints, span export and debug headers.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,12 +12,12 @@ use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 
-use crate::backend::{Backend, Breaker};
+use crate::backend::{Backend, ClosingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, request};
 use crate::registry::Registry;
 
-/// A protobuf message as it is on the wire, read without knowing what it means: values by field number.
+/// A protobuf message decoded without a schema: values by field number.
 #[derive(Clone, Debug, Default)]
 struct Message(BTreeMap<u64, Vec<Value>>);
 
@@ -65,7 +65,8 @@ impl Message {
         }
     }
 
-    /// Attributes in `field`: KeyValue has its key in 1 and its value in 2, which has text in 1 and integers in 3.
+    /// Returns the attributes in `field`. A KeyValue has its key in field 1 and its value in field 2. The value has a
+    /// string in field 1 or an integer in field 3.
     fn attributes(&self, field: u64) -> BTreeMap<String, String> {
         let pair = |pair: Message| {
             let value = &pair.all(2)[0];
@@ -98,10 +99,10 @@ fn varint(bytes: &mut &[u8]) -> u64 {
             return value;
         }
     }
-    panic!("a number without an end")
+    panic!("unterminated varint")
 }
 
-/// A span: by the numbers of `opentelemetry/proto/trace/v1/trace.proto`.
+/// A span, decoded with the field numbers of `opentelemetry/proto/trace/v1/trace.proto`.
 #[derive(Clone, Debug)]
 struct Span {
     trace: String,
@@ -144,7 +145,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// Takes `POST /v1/traces`, after refusing the first few with 503.
+/// An OTLP collector. It accepts `POST /v1/traces` after rejecting a given number of requests with 503.
 struct Collector {
     address: SocketAddr,
     spans: Arc<Mutex<Vec<Span>>>,
@@ -193,7 +194,7 @@ impl Collector {
         self.spans.lock().unwrap().clone()
     }
 
-    /// Waits for the span of a request for `path`, and the attempts in it.
+    /// Waits for the span of a request for `path`, and returns it with its attempt spans.
     async fn request(&self, path: &str) -> (Span, Vec<Span>) {
         let mut found = None;
         eventually(&format!("there is a span for {path}"), async || {
@@ -212,21 +213,21 @@ const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CALLER: &str = "00f067aa0ba902b7";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trace_that_comes_goes_on_and_the_collector_learns_of_it() {
-    // The first batch is refused for now, and sent again.
+async fn incoming_trace_is_propagated_and_exported() {
+    // The collector rejects the first batch, so the balancer must resend it.
     let collector = Collector::start(1).await;
     let (_registry, _backends, lb) = system_with(1, &collector.config(0.0)).await;
     let parent = format!("00-{TRACE}-{CALLER}-01");
     let headers = [("traceparent", parent.as_str()), ("tracestate", "a=1 , b=2")];
     let answer = client::send(lb.http, request(Method::GET, "/traced", &headers, "")).await.unwrap();
-    let told = answer.echoed("traceparent");
+    let received = answer.echoed("traceparent");
     let (span, attempts) = collector.request("/traced").await;
     assert_eq!((span.trace.as_str(), span.parent.as_str(), span.state.as_str()), (TRACE, CALLER, "a=1,b=2"));
     assert_eq!((span.name.as_str(), span.kind), ("GET /", 2));
     assert_eq!(span.status, None);
-    let fact = |name: &str| span.attributes.get(name).map(String::as_str).unwrap_or_default();
-    assert_eq!((fact("http.response.status_code"), fact("http.route")), ("200", "/"));
-    assert_eq!((fact("http.request.method"), fact("client.address")), ("GET", "127.0.0.1"));
+    let attribute = |name: &str| span.attributes.get(name).map(String::as_str).unwrap_or_default();
+    assert_eq!((attribute("http.response.status_code"), attribute("http.route")), ("200", "/"));
+    assert_eq!((attribute("http.request.method"), attribute("client.address")), ("GET", "127.0.0.1"));
     let [attempt] = &attempts[..] else { panic!("one attempt: {attempts:?}") };
     assert_eq!((attempt.trace.as_str(), attempt.kind), (TRACE, 3));
     assert_eq!(attempt.attributes["balancer.endpoint"], "b0");
@@ -235,24 +236,30 @@ async fn a_trace_that_comes_goes_on_and_the_collector_learns_of_it() {
         span.nanos.start <= attempt.nanos.start && attempt.nanos.start < attempt.nanos.end,
         "{span:?} {attempt:?}"
     );
-    assert_eq!(told, format!("00-{TRACE}-{}-01", attempt.id), "the endpoint is in the attempt");
+    assert_eq!(
+        received,
+        format!("00-{TRACE}-{}-01", attempt.id),
+        "the endpoint's parent should be the attempt span"
+    );
     assert_eq!(answer.echoed("tracestate"), "a=1,b=2");
-    // What the caller does not record is not recorded here.
+    // A trace that the caller did not sample is not sampled here.
     let parent = format!("00-{TRACE}-{CALLER}-00");
     let sent = request(Method::GET, "/unsampled", &[("traceparent", &parent)], "");
-    let told = client::send(lb.http, sent).await.unwrap().echoed("traceparent");
+    let received = client::send(lb.http, sent).await.unwrap().echoed("traceparent");
     assert!(
-        told.starts_with(&format!("00-{TRACE}-")) && told.ends_with("-00") && !told.contains(CALLER),
-        "{told}"
+        received.starts_with(&format!("00-{TRACE}-"))
+            && received.ends_with("-00")
+            && !received.contains(CALLER),
+        "{received}"
     );
-    // What breaks the rules is no parent: a trace begins here, and the state of the other is dropped.
+    // An invalid traceparent starts a new trace, and its tracestate is dropped.
     for bad in
         [format!("00-{TRACE}-{CALLER}"), parent.to_uppercase().replace("00F", "00G"), "00-0-0-00".to_owned()]
     {
         let headers = [("traceparent", bad.as_str()), ("tracestate", "a=1")];
         let answer = client::send(lb.http, request(Method::GET, "/bad", &headers, "")).await.unwrap();
-        let told = answer.echoed("traceparent");
-        assert!(told.len() == 55 && !told.contains(TRACE) && told.ends_with("-02"), "{told}");
+        let received = answer.echoed("traceparent");
+        assert!(received.len() == 55 && !received.contains(TRACE) && received.ends_with("-02"), "{received}");
         assert_eq!(answer.echoed("tracestate"), "");
     }
     assert_eq!(collector.spans().len(), 2, "{:?}", collector.spans());
@@ -260,14 +267,15 @@ async fn a_trace_that_comes_goes_on_and_the_collector_learns_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_attempt_is_a_step_of_its_own() {
+async fn each_attempt_has_its_own_span() {
     let collector = Collector::start(0).await;
-    let (registry, breaker, good) = (Registry::start().await, Breaker::start().await, Backend::start("good"));
+    let (registry, breaker, good) =
+        (Registry::start().await, ClosingBackend::start().await, Backend::start("good"));
     registry.register("broken", &breaker.url());
     registry.register("good", &good.url());
     let base = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n", registry.url());
     let mut lb = Balancer::spawn(&[], &(base + &collector.config(1.0))).await;
-    lb.rotates(&["broken", "good"]).await;
+    lb.wait_for_rotation(&["broken", "good"]).await;
     let mut n = 0;
     while breaker.requests() == 0 {
         assert_eq!(client::get(lb.http, &format!("/{n}")).await.unwrap().status, 200);
@@ -276,7 +284,7 @@ async fn each_attempt_is_a_step_of_its_own() {
     let (span, mut attempts) = collector.request(&format!("/{}", n - 1)).await;
     attempts.sort_by_key(|a| a.nanos.start);
     let [failed, made] = &attempts[..] else { panic!("two attempts: {attempts:?}") };
-    assert_eq!(span.parent, "", "it begins here");
+    assert_eq!(span.parent, "", "the request span should be a root span");
     assert_eq!(
         (failed.attributes["balancer.endpoint"].as_str(), failed.status.as_ref().unwrap().0),
         ("broken", 2)
@@ -284,7 +292,7 @@ async fn each_attempt_is_a_step_of_its_own() {
     assert_eq!((made.attributes["balancer.endpoint"].as_str(), &made.status), ("good", &None));
     assert_eq!(made.attributes["http.request.resend_count"], "1");
     assert!(failed.nanos.end <= made.nanos.start);
-    // Nothing is lost by a stop.
+    // Pending spans are flushed on shutdown.
     let last = request(Method::GET, "/last", &[("connection", "close")], "");
     assert_eq!(client::send(lb.http, last).await.unwrap().status, 200);
     lb.signal(nix::sys::signal::Signal::SIGTERM);
@@ -293,7 +301,7 @@ async fn each_attempt_is_a_step_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_tracing_the_header_passes_as_it_is() {
+async fn trace_headers_are_unchanged_when_tracing_is_off() {
     let (_registry, _backends, lb) = system(1, &[]).await;
     let headers = [("traceparent", "whatever"), ("tracestate", "A=b,,")];
     let answer = client::send(lb.http, request(Method::GET, "/", &headers, "")).await.unwrap();
@@ -305,15 +313,15 @@ async fn without_tracing_the_header_passes_as_it_is() {
     assert_eq!(none.echoed("traceparent"), "");
 }
 
-/// Requests are served as if there were no tracing, and what is lost is counted.
+/// Requests are served normally, and the dropped spans are counted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_is_away_costs_spans_only() {
+async fn unavailable_collector_only_loses_spans() {
     let collector = Collector::start(usize::MAX).await;
     let (_registry, _backends, lb) = system_with(1, &collector.config(1.0)).await;
     for _ in 0..10 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
-    eventually("they are counted as lost", async || {
+    eventually("the dropped spans are counted", async || {
         lb.metrics().await.contains("balancer_spans_dropped_total 20\n")
     })
     .await;
@@ -321,27 +329,27 @@ async fn a_collector_that_is_away_costs_spans_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_asks_is_told_the_way_of_its_request_where_that_is_allowed() {
+async fn debug_headers_are_sent_only_when_requested_and_enabled() {
     let (registry, _backends, lb) = system_with(1, "debugHeaders: true\n").await;
     let asked = |path: &str| request(Method::GET, path, &[("x-balancer-debug", "1")], "");
-    let told = client::send(lb.http, asked("/")).await.unwrap();
-    assert_eq!(told.header("x-balancer-route"), "/");
-    assert_eq!(told.header("x-balancer-endpoint"), "b0");
-    assert_eq!(told.header("x-balancer-attempts"), "1");
-    assert!(told.header("x-balancer-pool-age").parse::<f64>().is_ok(), "{:?}", told.headers);
-    let timing = told.header("server-timing");
+    let received = client::send(lb.http, asked("/")).await.unwrap();
+    assert_eq!(received.header("x-balancer-route"), "/");
+    assert_eq!(received.header("x-balancer-endpoint"), "b0");
+    assert_eq!(received.header("x-balancer-attempts"), "1");
+    assert!(received.header("x-balancer-pool-age").parse::<f64>().is_ok(), "{:?}", received.headers);
+    let timing = received.header("server-timing");
     let durations: Vec<f64> =
         timing.split("dur=").skip(1).map(|d| d.split(',').next().unwrap().parse().unwrap()).collect();
     assert!(durations.len() == 2 && durations[0] >= durations[1], "{timing}");
-    let untold = client::get(lb.http, "/").await.unwrap();
-    assert!(!untold.headers.keys().any(|k| k.as_str().starts_with("x-balancer") || k == "server-timing"));
+    let plain = client::get(lb.http, "/").await.unwrap();
+    assert!(!plain.headers.keys().any(|k| k.as_str().starts_with("x-balancer") || k == "server-timing"));
     registry.deregister("b0");
-    eventually("it is gone", async || lb.endpoint("b0", "id").await.is_null()).await;
+    eventually("the endpoint is removed", async || lb.endpoint("b0", "id").await.is_null()).await;
     let refused = client::send(lb.http, asked("/")).await.unwrap();
     assert_eq!((refused.status, refused.header("x-balancer-attempts").as_str()), (503, "0"));
 
     let (_registry, _backends, closed) = system_with(1, "serverTiming: true\n").await;
     let answer = client::send(closed.http, asked("/")).await.unwrap();
     assert!(answer.header("server-timing").starts_with("total;dur="), "{:?}", answer.headers);
-    assert_eq!(answer.header("x-balancer-endpoint"), "", "not allowed");
+    assert_eq!(answer.header("x-balancer-endpoint"), "", "debug headers are disabled");
 }

@@ -1,4 +1,4 @@
-//! What the balancer tells of each request: the access log.
+//! The access log.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -8,24 +8,24 @@ use http::Method;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::backend::{Backend, Breaker};
+use crate::backend::{Backend, ClosingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, request};
 use crate::http2;
-use crate::picking::is_waiting;
+use crate::load_balancing::wait_for_queued;
 use crate::registry::Registry;
 
-/// The lines of a log, each of which has to be JSON.
+/// Parses each complete line of a log as JSON.
 fn lines(path: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     whole.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e} in {line}"))).collect()
 }
 
-/// Waits for the line about `path`.
+/// Waits for the log entry of a request for `path`.
 async fn line(log: &Path, path: &str) -> Value {
     let mut found = Value::Null;
-    eventually(&format!("there is a line about {path}"), async || {
+    eventually(&format!("the access log has an entry for {path}"), async || {
         found = lines(log).into_iter().find(|l| l["path"] == path).unwrap_or_default();
         !found.is_null()
     })
@@ -34,7 +34,7 @@ async fn line(log: &Path, path: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_says_what_became_of_each_request() {
+async fn access_log_records_the_outcome_of_each_request() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("access.log");
     let (registry, backends, lb) = system_with(1, &format!("accessLog: {}\n", log.display())).await;
@@ -60,7 +60,7 @@ async fn the_access_log_says_what_became_of_each_request() {
     is("reason", Value::Null);
     let body = sent.split("\r\n\r\n").nth(1).unwrap();
     is("bytes_out", body.len().into());
-    assert!(!entry.to_string().contains("secret"), "a query is nobody's business: {entry}");
+    assert!(!entry.to_string().contains("secret"), "the query string must not be logged: {entry}");
     assert_eq!(entry["revision"].as_u64(), lb.endpoints().await["revision"].as_u64());
     let time = entry["time"].as_str().unwrap();
     let age = std::time::SystemTime::now().duration_since(humantime::parse_rfc3339(time).unwrap()).unwrap();
@@ -68,47 +68,50 @@ async fn the_access_log_says_what_became_of_each_request() {
     let ms = |name: &str| entry[name].as_f64().unwrap_or_else(|| panic!("{name} in {entry}"));
     assert!(ms("connect_ms") <= ms("first_byte_ms") && ms("first_byte_ms") <= ms("duration_ms"), "{entry}");
 
-    // Refused before it was a request.
+    // A request that fails to parse.
     assert!(client::raw(lb.http, b"GET / HTTP/1.1\r\nhost: a\r\nhost: b\r\n\r\n").await.contains(" 400 "));
-    eventually("it is told of", async || {
+    eventually("the request is logged", async || {
         lines(&log).iter().any(|l| l["reason"] == "malformed" && l["status"] == 400)
     })
     .await;
-    // Refused by the balancer; its text has a length, too.
+    // A valid request that the balancer rejects.
     let refused =
         client::raw(lb.http, b"CONNECT a:1 HTTP/1.1\r\nhost: a:1\r\nconnection: close\r\n\r\n").await;
     assert!(refused.contains(" 405 "), "{refused}");
-    eventually("it is told of", async || {
+    eventually("the request is logged", async || {
         lines(&log).iter().any(|l| l["reason"] == "method" && l["status"] == 405)
     })
     .await;
-    // Whose client leaves.
+    // A request whose client disconnects.
     let leaving = tokio::spawn(client::get(lb.http, "/slow?ms=60000"));
-    eventually("it is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     leaving.abort();
     let left = line(&log, "/slow").await;
     assert_eq!((&left["status"], &left["reason"]), (&499.into(), &"client_left".into()), "{left}");
-    // That nobody could take.
+    // A request with no available endpoint.
     registry.deregister("b0");
-    eventually("it is gone", async || lb.endpoint("b0", "id").await.is_null()).await;
+    eventually("the endpoint is removed", async || lb.endpoint("b0", "id").await.is_null()).await;
     assert_eq!(client::get(lb.http, "/nobody").await.unwrap().status, 503);
-    let nobody = line(&log, "/nobody").await;
-    assert_eq!((&nobody["reason"], &nobody["endpoint"]), (&"no_endpoint".into(), &Value::Null), "{nobody}");
+    let unserved = line(&log, "/nobody").await;
+    assert_eq!((&unserved["reason"], &unserved["endpoint"]), (&"no_endpoint".into(), &Value::Null), "{unserved}");
     drop(backends);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_says_who_left_the_queue() {
+async fn access_log_records_clients_that_disconnect_while_queued() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("access.log");
     let limits = "maxRequestsPerEndpoint: 1\nqueue: {size: 9, timeout: 1m}\n";
     let (_registry, backends, lb) = system_with(1, &format!("accessLog: {}\n{limits}", log.display())).await;
     let holds = tokio::spawn(client::get(lb.http, "/held"));
-    eventually("it holds the slot", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
+    eventually("the first request occupies the slot", async || {
+        backends[0].seen.open.load(Ordering::SeqCst) == 1
+    })
+    .await;
     let mut newer = http2::connect(lb.http).await;
     let first = tokio::spawn(client::get(lb.http, "/http1"));
     let second = tokio::spawn(async move { http2::get(&mut newer, "/http2").await });
-    is_waiting(&lb, 2).await;
+    wait_for_queued(&lb, 2).await;
     first.abort();
     second.abort();
     for path in ["/http1", "/http2"] {
@@ -120,18 +123,19 @@ async fn the_access_log_says_who_left_the_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_names_the_attempts_that_failed() {
+async fn access_log_lists_failed_attempts() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("access.log");
-    let (registry, breaker, good) = (Registry::start().await, Breaker::start().await, Backend::start("good"));
+    let (registry, breaker, good) =
+        (Registry::start().await, ClosingBackend::start().await, Backend::start("good"));
     registry.register("broken", &breaker.url());
     registry.register("good", &good.url());
     let lb = Balancer::start(&registry, &["--access-log", log.to_str().unwrap()]).await;
-    lb.rotates(&["broken", "good"]).await;
+    lb.wait_for_rotation(&["broken", "good"]).await;
     for i in 0..4 {
         assert_eq!(client::get(lb.http, &format!("/{i}")).await.unwrap().status, 200);
     }
-    eventually("all are told of", async || lines(&log).len() == 4).await;
+    eventually("all requests are logged", async || lines(&log).len() == 4).await;
     let all = lines(&log);
     assert!(all.iter().all(|l| l["endpoint"] == "good" && l["reason"].is_null()), "{all:?}");
     let retried: Vec<&Value> = all.iter().filter_map(|l| l["failed_attempts"].get(0)).collect();
@@ -142,19 +146,19 @@ async fn the_access_log_names_the_attempts_that_failed() {
         assert!(attempt["why"].as_str().is_some_and(|why| !why.is_empty()), "{attempt}");
         assert!(attempt["duration_ms"].is_number());
     }
-    // Not idempotent, so not tried again.
+    // POST is not idempotent, so it is not retried.
     let mut status = 0;
     while status != 502 {
         status = client::post(lb.http, "/post", "x").await.unwrap().status;
     }
-    eventually("it is told of", async || lines(&log).iter().any(|l| l["status"] == 502)).await;
+    eventually("the request is logged", async || lines(&log).iter().any(|l| l["status"] == 502)).await;
     let failed = lines(&log).into_iter().find(|l| l["status"] == 502).unwrap();
     assert_eq!(failed["reason"], "broke", "{failed}");
     assert_eq!(failed["failed_attempts"][0]["endpoint"], "broken", "{failed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_is_opened_again_on_sighup_and_whole_after_a_stop() {
+async fn access_log_is_reopened_on_sighup_and_flushed_on_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let (log, moved) = (dir.path().join("access.log"), dir.path().join("access.log.1"));
     let (_registry, _backends, mut lb) = system(1, &["--access-log", log.to_str().unwrap()]).await;
@@ -162,7 +166,7 @@ async fn the_access_log_is_opened_again_on_sighup_and_whole_after_a_stop() {
     line(&log, "/before").await;
     std::fs::rename(&log, &moved).unwrap();
     lb.signal(Signal::SIGHUP);
-    eventually("the file is there again", async || log.exists()).await;
+    eventually("the log file is recreated", async || log.exists()).await;
     let last = request(Method::GET, "/after", &[("connection", "close")], "");
     client::send(lb.http, last).await.unwrap();
     lb.signal(Signal::SIGTERM);
@@ -173,10 +177,10 @@ async fn the_access_log_is_opened_again_on_sighup_and_whole_after_a_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_goes_to_standard_output_on_request_and_nowhere_by_default() {
+async fn access_log_can_use_stdout_and_is_off_by_default() {
     let (_registry, _backends, lb) = system(1, &["--access-log", "stdout"]).await;
     client::get(lb.http, "/here").await.unwrap();
-    eventually("it is told of", async || !lb.output().is_empty()).await;
+    eventually("the request is logged", async || !lb.output().is_empty()).await;
     let entry: Value = serde_json::from_str(&lb.output()[0]).unwrap();
     assert_eq!(entry["path"], "/here");
     assert!(lb.metrics().await.contains("balancer_access_log_dropped_total 0"));
@@ -188,7 +192,7 @@ async fn the_access_log_goes_to_standard_output_on_request_and_nowhere_by_defaul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_access_log_counts_what_passed_after_an_upgrade() {
+async fn access_log_counts_bytes_after_an_upgrade() {
     use futures_util::{SinkExt, StreamExt};
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("access.log");
@@ -202,7 +206,7 @@ async fn the_access_log_counts_what_passed_after_an_upgrade() {
     drop(socket);
     let entry = line(&log, "/ws").await;
     assert_eq!(entry["status"], 101, "{entry}");
-    // The frame's head and, upwards, its mask.
+    // The counts include the WebSocket frame header and, from the client, the mask.
     let bytes = ["bytes_in", "bytes_out"].map(|name| entry[name].as_u64().unwrap());
     assert!(bytes[0] >= 1008 && bytes[1] >= 1004, "{entry}");
 }

@@ -1,26 +1,26 @@
-//! What two readers could read differently goes no further, in either direction.
+//! Request smuggling and response splitting. Ambiguous messages are not forwarded in either direction.
 
 use http::Method;
 
-use crate::backend::Tape;
+use crate::backend::RecordingBackend;
 use crate::balancer::{Balancer, eventually, system};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
 
-/// A balancer in front of one backend that answers every head with `answer`.
-async fn tape(answer: &'static [u8]) -> (Registry, Tape, Balancer) {
-    let (registry, tape) = (Registry::start().await, Tape::start(answer).await);
+/// Starts a balancer and one backend that returns `answer` for every request head.
+async fn tape(answer: &'static [u8]) -> (Registry, RecordingBackend, Balancer) {
+    let (registry, tape) = (Registry::start().await, RecordingBackend::start(answer).await);
     registry.register("tape", &tape.url());
     let lb = Balancer::start(&registry, &["--workers", "1"]).await;
-    lb.rotates(&["tape"]).await;
+    lb.wait_for_rotation(&["tape"]).await;
     (registry, tape, lb)
 }
 
-/// Each is a request that hides another one for whoever reads it otherwise than we do.
+/// Each case hides a second request from a parser that frames the message differently.
 #[tokio::test(flavor = "multi_thread")]
-async fn smuggled_requests_reach_nobody() {
+async fn smuggled_requests_never_reach_the_backend() {
     const SMUGGLED: &str = "GET /canary HTTP/1.1\r\nHost: a\r\n\r\n";
     let (_registry, tape, lb) = tape(OK).await;
     let chunked = format!("0\r\n\r\n{SMUGGLED}");
@@ -77,23 +77,29 @@ async fn smuggled_requests_reach_nobody() {
             answer.starts_with("HTTP/1.1 400 ") && answer.matches("\r\n\r\n").count() == 1,
             "{attack:?}: {answer:?}"
         );
-        assert!(!tape.text().contains("/canary"), "{attack:?} came through: {:?}", tape.text());
+        assert!(!tape.text().contains("/canary"), "{attack:?} reached the backend: {:?}", tape.text());
     }
-    assert_eq!(client::get(lb.http, "/").await.unwrap().text(), "hi", "service goes on");
+    assert_eq!(
+        client::get(lb.http, "/").await.unwrap().text(),
+        "hi",
+        "valid requests should still be served"
+    );
     let refused = format!("balancer_refused_total{{reason=\"malformed\"}} {}\n", attacks.len());
-    assert!(lb.metrics().await.contains(&refused), "each is counted");
+    assert!(lb.metrics().await.contains(&refused), "each rejection should be counted");
 }
 
-/// Its end never came; whoever got it next would take the next request for the rest of the body.
+/// The body is incomplete, so the backend would read the next request on that connection as the rest of it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_turns_out_malformed_spoils_its_connection_to_the_backend() {
+async fn malformed_body_closes_the_upstream_connection() {
     let (_registry, tape, lb) = tape(b"").await;
     let first = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n";
     for n in 1..4 {
         let mut stream = tokio::net::TcpStream::connect(lb.http).await.unwrap();
         tokio::io::AsyncWriteExt::write_all(&mut stream, first.as_bytes()).await.unwrap();
-        eventually("the good part is there", async || tape.text().matches("5\r\nhello\r\n").count() == n)
-            .await;
+        eventually("the backend receives the valid chunk", async || {
+            tape.text().matches("5\r\nhello\r\n").count() == n
+        })
+        .await;
         tokio::io::AsyncWriteExt::write_all(&mut stream, b"zz\r\nGET /canary").await.unwrap();
         let mut answer = String::new();
         tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut answer).await.unwrap();
@@ -103,7 +109,7 @@ async fn a_body_that_turns_out_malformed_spoils_its_connection_to_the_backend() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_that_could_be_read_in_two_ways_are_not_passed_on() {
+async fn ambiguous_responses_are_not_forwarded() {
     let flawed: [(&[u8], &str); 6] = [
         (
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
@@ -127,20 +133,20 @@ async fn responses_that_could_be_read_in_two_ways_are_not_passed_on() {
     }
 }
 
-/// The second would be taken for the response to the next request.
+/// The second response would be mistaken for the response to the next request.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_nobody_asked_for_reaches_nobody() {
+async fn unsolicited_response_is_not_forwarded() {
     const TWO: &[u8] =
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhiHTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nevil";
     let (_registry, tape, lb) = tape(TWO).await;
     for n in 1..5 {
         assert_eq!(client::get(lb.http, "/").await.unwrap().text(), "hi");
-        assert_eq!(tape.connections(), n, "none is used again");
+        assert_eq!(tape.connections(), n, "no upstream connection should be reused");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn chunks_are_ours_and_trailers_pass() {
+async fn chunks_are_reencoded_and_trailers_forwarded() {
     const ANSWER: &[u8] =
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0002;x=y\r\nhi\r\n0;z\r\nX-Sum: theirs\r\n\r\n";
     let (_registry, tape, lb) = tape(ANSWER).await;
@@ -177,13 +183,13 @@ async fn early_hints_do_not_wait_for_their_response() {
     let (mut stream, mut hints) = (tokio::net::TcpStream::connect(lb.http).await.unwrap(), [0; HINTS.len()]);
     tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
     let both = tokio::io::AsyncReadExt::read_exact(&mut stream, &mut hints);
-    tokio::time::timeout(client::PATIENCE, both).await.expect("both come").unwrap();
+    tokio::time::timeout(client::TIMEOUT, both).await.expect("both interim responses should arrive").unwrap();
     assert_eq!(hints, HINTS);
 }
 
-/// A response that is not whole must not look whole.
+/// A truncated response must not look complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_that_breaks_off_is_seen_to() {
+async fn truncated_response_is_an_error_for_the_client() {
     let (_registry, _tape, lb) =
         tape(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\nConnection: close\r\n\r\nhi").await;
     assert!(client::get(lb.http, "/").await.is_err());
@@ -192,9 +198,9 @@ async fn a_response_that_breaks_off_is_seen_to() {
     assert!(client::get(lb.http, "/").await.is_err());
 }
 
-/// Whoever comes before or after on any of the connections.
+/// Many clients share the upstream connections concurrently.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_response_is_its_own_requests() {
+async fn every_response_matches_its_request() {
     let (_registry, _backends, lb) = system(3, &["--workers", "2"]).await;
     let clients = (0..16).map(|client| {
         let address = lb.http;
@@ -214,9 +220,9 @@ async fn every_response_is_its_own_requests() {
     }
 }
 
-/// Nobody sends many, and a client that does not read them would have them pile up.
+/// Real backends send few, and they would accumulate in memory if the client did not read them.
 #[tokio::test(flavor = "multi_thread")]
-async fn interim_responses_without_end_are_a_backends_fault() {
+async fn too_many_interim_responses_are_a_bad_gateway() {
     static MANY: std::sync::LazyLock<Vec<u8>> =
         std::sync::LazyLock::new(|| b"HTTP/1.1 103 Early Hints\r\n\r\n".repeat(100));
     let (_registry, _tape, lb) = tape(&MANY).await;
@@ -225,9 +231,9 @@ async fn interim_responses_without_end_are_a_backends_fault() {
     assert!(answer.ends_with("Bad gateway: backend tape sent more than 16 interim responses"), "{answer}");
 }
 
-/// Its response waits behind what it does not read; meanwhile others are served by the same worker.
+/// The client's response is queued behind unread data while the same worker serves other clients.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_read_gets_its_own_response_in_the_end() {
+async fn blocked_client_eventually_gets_its_own_response() {
     static SLOW: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
         let hint = format!("HTTP/1.1 103 Early Hints\r\nLink: {}\r\n\r\n", "x".repeat(60_000));
         [hint.repeat(15).as_bytes(), b"HTTP/1.1 200 OK\r\nX-Mine: yes\r\n", OK_REST].concat()
@@ -237,19 +243,22 @@ async fn a_client_that_does_not_read_gets_its_own_response_in_the_end() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let mut waiting = socket.connect(lb.http).await.unwrap();
-    // More than the kernel takes for a client that does not read.
+    // More data than the kernel buffers for a client that does not read.
     const REQUESTS: usize = 12;
     let request = "GET /waiting HTTP/1.1\r\nHost: a\r\n\r\n".repeat(REQUESTS - 1)
         + "GET /waiting HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     tokio::io::AsyncWriteExt::write_all(&mut waiting, request.as_bytes()).await.unwrap();
-    eventually("it has reached the backend", async || tape.text().contains("/waiting")).await;
+    eventually("the backend receives the request", async || tape.text().contains("/waiting")).await;
     for _ in 0..20 {
         let other = "GET /other HTTP/1.0\r\nX-Marker: of-another\r\nCookie: of-another\r\n\r\n";
         assert!(client::raw(lb.http, other.as_bytes()).await.starts_with("HTTP/1.0 200 OK\r\n"));
     }
     let mut answer = String::new();
     tokio::io::AsyncReadExt::read_to_string(&mut waiting, &mut answer).await.unwrap();
-    assert!(!answer.contains("of-another") && !answer.contains("HTTP/1.0"), "the head of another's");
+    assert!(
+        !answer.contains("of-another") && !answer.contains("HTTP/1.0"),
+        "received another client's headers"
+    );
     assert_eq!(answer.matches("HTTP/1.1 200 OK\r\nX-Mine: yes\r\n").count(), REQUESTS);
     assert!(answer.ends_with("\r\n\r\nhi"));
 }

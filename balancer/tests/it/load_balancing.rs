@@ -1,4 +1,4 @@
-//! Who gets a request when more than health decides: hashing, signed sessions, latency, zones, limits.
+//! Endpoint selection: hashing, signed sessions, latency, zones, concurrency limits and health check types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -7,30 +7,30 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::json;
 
-use crate::backend::{Backend, Tape};
+use crate::backend::{Backend, RecordingBackend};
 use crate::balancer::{Balancer, eventually, system_with};
-use crate::client::{self, Answer};
+use crate::client::{self, TestResponse};
 use crate::registry::Registry;
 
 const SECRET: &str = "stickySecret: of-all-our-balancers\n";
 
-async fn get(lb: &Balancer, path: &str, headers: &[(&str, &str)]) -> Answer {
-    client::send(lb.http, client::request(Method::GET, path, headers, "")).await.expect("an answer")
+async fn get(lb: &Balancer, path: &str, headers: &[(&str, &str)]) -> TestResponse {
+    client::send(lb.http, client::request(Method::GET, path, headers, "")).await.expect("a response")
 }
 
-/// Another balancer for the same registry, with `ids` in rotation.
-async fn another(registry: &Registry, settings: &str, ids: &[&str]) -> Balancer {
+/// Starts a balancer for `registry` and waits until `ids` are in rotation.
+async fn start_balancer(registry: &Registry, settings: &str, ids: &[&str]) -> Balancer {
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url());
     let lb = Balancer::spawn(&[], &config).await;
-    lb.rotates(ids).await;
+    lb.wait_for_rotation(ids).await;
     lb
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_header_leads_every_balancer_to_the_same_backend() {
+async fn header_hash_picks_the_same_backend_on_every_balancer() {
     let settings = "strategy: consistent_hash\nhashOn: header:X-Cart\n";
     let (registry, mut backends, one) = system_with(3, settings).await;
-    let two = another(&registry, settings, &["b0", "b1", "b2"]).await;
+    let two = start_balancer(&registry, settings, &["b0", "b1", "b2"]).await;
     let mut homes = BTreeMap::new();
     for i in 0..30 {
         let cart = format!("cart-{i}");
@@ -38,19 +38,19 @@ async fn the_same_header_leads_every_balancer_to_the_same_backend() {
         assert_eq!(a.header("x-instance"), b.header("x-instance"));
         homes.insert(cart, a.header("x-instance"));
     }
-    assert_eq!(homes.values().collect::<BTreeSet<_>>().len(), 3, "carts spread");
+    assert_eq!(homes.values().collect::<BTreeSet<_>>().len(), 3, "carts should spread over all backends");
     assert_eq!(get(&one, "/", &[]).await.status, 200, "a request without a cart is served, too");
     backends[1].kill();
-    one.rotates(&["b0", "b2"]).await;
+    one.wait_for_rotation(&["b0", "b2"]).await;
     for (cart, home) in homes {
         let now = get(&one, "/", &[("x-cart", &cart)]).await.header("x-instance");
         assert!(now == home || home == "b1", "{cart} moved from {home} to {now}");
     }
 }
 
-/// Each route has its own.
+/// Each route has its own hash key.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_address_and_a_cookie_are_keys_as_well() {
+async fn client_address_and_cookie_can_be_hash_keys() {
     let settings = "\
 strategy: consistent_hash
 routes:
@@ -73,16 +73,16 @@ routes:
         let mut client = client::Client::connect_from([127, 0, 0, last], lb.http).await.unwrap();
         homes.insert(client.get("/").await.unwrap().header("x-instance"));
     }
-    assert_eq!(homes.len(), 3, "of thirty addresses");
+    assert_eq!(homes.len(), 3, "30 client addresses should spread over all backends");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_has_as_much_as_its_weight_says() {
+async fn traffic_is_proportional_to_weight() {
     let registry = Registry::start().await;
     let (heavy, light) = (Backend::start("heavy"), Backend::start("light"));
     registry.register_as("heavy", &heavy.url(), &json!({"weight": 300}));
     registry.register_as("light", &light.url(), &json!({"weight": 100}));
-    let lb = another(&registry, "", &["heavy", "light"]).await;
+    let lb = start_balancer(&registry, "", &["heavy", "light"]).await;
     assert_eq!(lb.endpoint("heavy", "share").await, 0.75);
     for _ in 0..8 {
         assert_eq!(get(&lb, "/", &[]).await.status, 200);
@@ -91,14 +91,17 @@ async fn an_instance_has_as_much_as_its_weight_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signed_session_holds_at_every_balancer_and_is_given_anew_only_when_its_backend_is_gone() {
+async fn signed_session_works_on_every_balancer_and_is_reissued_after_deregistration() {
     let settings = &format!("strategy: sticky_sessions\n{SECRET}");
     let (registry, mut backends, one) = system_with(3, settings).await;
-    let two = another(&registry, settings, &["b0", "b1", "b2"]).await;
+    let two = start_balancer(&registry, settings, &["b0", "b1", "b2"]).await;
     let first = get(&one, "/own-session", &[]).await;
     let cookies: Vec<&str> =
         first.headers.get_all("set-cookie").iter().map(|v| v.to_str().unwrap()).collect();
-    assert_eq!(cookies[0], "SESSIONID=of-the-application; Path=/", "an application's own is left alone");
+    assert_eq!(
+        cookies[0], "SESSIONID=of-the-application; Path=/",
+        "the application's cookie should be preserved"
+    );
     let attributes = cookies[1].split_once("; ").map(|(_, a)| a);
     assert_eq!(attributes, Some("Path=/; Max-Age=86400; HttpOnly; SameSite=Lax"));
     let pair = cookies[1].split(';').next().unwrap().to_owned();
@@ -114,20 +117,20 @@ async fn a_signed_session_holds_at_every_balancer_and_is_given_anew_only_when_it
     assert_ne!(
         get(&one, "/", &[("cookie", &forged)]).await.header("set-cookie"),
         "",
-        "it is as good as none"
+        "a forged cookie should be replaced"
     );
 
-    // Its backend is down, and may come back: the session goes elsewhere for now.
+    // The session's backend is down but may return, so the session moves temporarily.
     let others: Vec<&str> = ["b0", "b1", "b2"].into_iter().filter(|id| *id != home).collect();
     backends.iter_mut().find(|b| b.id == home).unwrap().kill();
-    one.rotates(&others).await;
-    two.rotates(&others).await;
+    one.wait_for_rotation(&others).await;
+    two.wait_for_rotation(&others).await;
     let (a, b) = (get(&one, "/", &[("cookie", &cookie)]).await, get(&two, "/", &[("cookie", &cookie)]).await);
     assert_eq!(a.header("x-instance"), b.header("x-instance"));
     assert_eq!((a.header("set-cookie"), b.header("set-cookie")), (String::new(), String::new()));
-    // It is gone for good.
+    // The backend is deregistered, so the session gets a new cookie.
     registry.deregister(&home);
-    eventually("it is forgotten", async || one.endpoint(&home, "state").await.is_null()).await;
+    eventually("the endpoint is removed", async || one.endpoint(&home, "state").await.is_null()).await;
     let moved = get(&one, "/", &[("cookie", &cookie)]).await;
     let fresh = moved.header("set-cookie").split(';').next().unwrap().to_owned();
     assert!(fresh.starts_with("LBSESSION=1.") && fresh != pair, "{fresh}");
@@ -138,9 +141,9 @@ async fn a_signed_session_holds_at_every_balancer_and_is_given_anew_only_when_it
     );
 }
 
-/// Sessions of different services on one host; those of the same service are one.
+/// Routes to the same service share a session. Different services on one host have separate sessions.
 #[tokio::test(flavor = "multi_thread")]
-async fn routes_to_different_services_leave_each_others_sessions_alone() {
+async fn sessions_are_per_service() {
     let registry = Registry::start().await;
     let backends: Vec<Backend> =
         ["cart-1", "cart-2", "cart-3", "shop-1", "shop-2", "shop-3"].map(Backend::start).into();
@@ -152,7 +155,8 @@ async fn routes_to_different_services_leave_each_others_sessions_alone() {
     let routes = [route("/cart", "cart"), route("/basket", "cart"), route("/", "shop")].concat();
     let settings = &format!("strategy: sticky_sessions\n{SECRET}routes:\n{routes}");
     let ids: Vec<&str> = backends.iter().map(|b| b.id.as_str()).collect();
-    let (one, two) = (another(&registry, settings, &ids).await, another(&registry, settings, &ids).await);
+    let (one, two) =
+        (start_balancer(&registry, settings, &ids).await, start_balancer(&registry, settings, &ids).await);
     let (mut cookies, mut homes) = (Vec::new(), Vec::new());
     for path in ["/cart", "/"] {
         let first = get(&one, path, &[("cookie", &cookies.join("; "))]).await;
@@ -170,35 +174,38 @@ async fn routes_to_different_services_leave_each_others_sessions_alone() {
     }
 }
 
-/// What an endpoint says that cannot serve: in HTTP, and in gRPC, which HTTP takes for a success.
+/// "Unavailable" responses in HTTP and in gRPC. The gRPC one has HTTP status 200.
 const UNAVAILABLE: [&[u8]; 2] = [
     b"HTTP/1.1 503 No\r\ncontent-length: 0\r\n\r\n",
     b"HTTP/1.1 200 OK\r\ncontent-type: application/grpc\r\ngrpc-status: 14\r\ncontent-length: 0\r\n\r\n",
 ];
-/// What it says if it does not want to: also to a client that asks for too much, which must eject nobody.
+/// gRPC RESOURCE_EXHAUSTED. A client that exceeds its quota also gets it, so it must not eject the endpoint.
 const EXHAUSTED: &[u8] =
     b"HTTP/1.1 200 OK\r\ncontent-type: application/grpc+proto\r\ngrpc-status: 8\r\ncontent-length: 0\r\n\r\n";
 
-/// Two backends in rotation, of which `bad` gives this answer to whatever it is asked.
-async fn half_failing(settings: &str, answer: &'static [u8]) -> (Registry, Backend, Tape, Balancer) {
+/// Starts two backends. `bad` returns `answer` for every request.
+async fn half_failing(
+    settings: &str,
+    answer: &'static [u8],
+) -> (Registry, Backend, RecordingBackend, Balancer) {
     let registry = Registry::start().await;
-    let (good, bad) = (Backend::start("good"), Tape::start(answer).await);
+    let (good, bad) = (Backend::start("good"), RecordingBackend::start(answer).await);
     registry.register("good", &good.url());
     registry.register("bad", &bad.url());
-    let lb = another(&registry, settings, &["bad", "good"]).await;
+    let lb = start_balancer(&registry, settings, &["bad", "good"]).await;
     (registry, good, bad, lb)
 }
 
-/// Nothing answers as quickly as an error.
+/// Errors are usually the fastest responses.
 #[tokio::test(flavor = "multi_thread")]
-async fn peak_ewma_does_not_favour_whoever_fails_fast() {
+async fn peak_ewma_does_not_favour_a_backend_that_fails_fast() {
     for answer in UNAVAILABLE.into_iter().chain([EXHAUSTED]) {
         let (_registry, _good, bad, lb) = half_failing("strategy: peak_ewma\n", answer).await;
         for _ in 0..100 {
             get(&lb, "/slow?ms=3", &[]).await;
         }
         let failed = bad.text().matches("GET /slow").count();
-        assert!(failed < 25, "{failed} of 100 went where all fail");
+        assert!(failed < 25, "{failed} of 100 requests went to the failing backend");
         for id in ["good", "bad"] {
             let latency = lb.endpoint(id, "latency_ms").await;
             assert!(
@@ -209,26 +216,30 @@ async fn peak_ewma_does_not_favour_whoever_fails_fast() {
     }
 }
 
-/// Else one that stalls would stay one that nobody knows, and be tried whenever it has nothing to do.
+/// Otherwise a stalled endpoint would never get a latency estimate, and would be picked whenever it is idle.
 #[tokio::test(flavor = "multi_thread")]
-async fn peak_ewma_learns_from_clients_that_give_up() {
+async fn peak_ewma_records_the_latency_of_cancelled_requests() {
     let (_registry, _backends, lb) = system_with(1, "strategy: peak_ewma\n").await;
     let gives_up = tokio::spawn(client::get(lb.http, "/never"));
-    eventually("it is asked", async || lb.endpoint("b0", "in_flight").await == 1).await;
+    eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     assert!(lb.endpoint("b0", "latency_ms").await.is_null());
     gives_up.abort();
-    eventually("it is known to be slow", async || lb.endpoint("b0", "latency_ms").await.is_number()).await;
+    eventually("the endpoint has a latency estimate", async || {
+        lb.endpoint("b0", "latency_ms").await.is_number()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_own_zone_comes_first_and_the_others_stand_by() {
+async fn local_zone_is_preferred_and_others_are_fallbacks() {
     let registry = Registry::start().await;
     let (mut here, there) = (Backend::start("here"), Backend::start("there"));
     registry.register_as("here", &here.url(), &json!({"zone": "a"}));
     registry.register_as("there", &there.url(), &json!({"zone": "b"}));
-    let lb = another(&registry, "zone: a\n", &["here"]).await;
-    eventually("the other one is known to be up", async || lb.endpoint("there", "state").await == "up").await;
-    lb.rotates(&["here"]).await;
+    let lb = start_balancer(&registry, "zone: a\n", &["here"]).await;
+    eventually("the endpoint in the other zone is up", async || lb.endpoint("there", "state").await == "up")
+        .await;
+    lb.wait_for_rotation(&["here"]).await;
     for _ in 0..10 {
         assert_eq!(get(&lb, "/", &[]).await.header("x-instance"), "here");
     }
@@ -241,21 +252,21 @@ async fn the_own_zone_comes_first_and_the_others_stand_by() {
         assert_eq!(get(&lb, "/", &[]).await.header("x-instance"), "there");
     }
     here.revive();
-    lb.rotates(&["here"]).await;
+    lb.wait_for_rotation(&["here"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_starts_slowly_where_that_is_asked_for() {
+async fn slow_start_reduces_the_weight_of_a_new_endpoint() {
     let (registry, _backends, lb) = system_with(1, "slowStart: 1h\n").await;
     let fresh = Backend::start("b1");
     registry.register("b1", &fresh.url());
-    lb.rotates(&["b0", "b1"]).await;
+    lb.wait_for_rotation(&["b0", "b1"]).await;
     assert_eq!(lb.endpoint("b1", "weight_in_effect").await, 10.0);
     assert_eq!(lb.endpoint("b1", "weight").await, 100);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gateway_errors_eject_where_they_count_and_nowhere_else() {
+async fn gateway_errors_eject_only_when_enabled() {
     const COUNTED: &str = "outlierDetection: {gatewayErrors: true}\n";
     let [http, grpc] = UNAVAILABLE;
     let cases = [
@@ -272,7 +283,7 @@ async fn gateway_errors_eject_where_they_count_and_nowhere_else() {
         }
         match ejects {
             true => {
-                eventually("it is ejected", async || {
+                eventually("the endpoint is ejected", async || {
                     get(&lb, "/", &[]).await;
                     lb.endpoint("bad", "state").await == "ejected"
                 })
@@ -283,61 +294,67 @@ async fn gateway_errors_eject_where_they_count_and_nowhere_else() {
     }
 }
 
-/// Waits until exactly `n` requests wait for a slot.
-pub async fn is_waiting(lb: &Balancer, n: usize) {
-    eventually(&format!("{n} wait"), async || {
+/// Waits until exactly `n` requests are queued.
+pub async fn wait_for_queued(lb: &Balancer, n: usize) {
+    eventually(&format!("{n} requests are queued"), async || {
         lb.metrics().await.contains(&format!("\nbalancer_requests_waiting {n}\n"))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_waits_for_a_slot_and_one_too_many_is_refused() {
+async fn request_waits_for_a_slot_and_queue_overflow_is_rejected() {
     let settings = "maxRequestsPerEndpoint: 1\nqueue: {size: 2, timeout: 1m}\n";
     let (_registry, backends, lb) = system_with(1, settings).await;
     let address = lb.http;
     let holds = tokio::spawn(client::get(address, "/slow?ms=60000"));
-    eventually("it holds the slot", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
+    eventually("the first request occupies the slot", async || {
+        backends[0].seen.open.load(Ordering::SeqCst) == 1
+    })
+    .await;
     let leaves = tokio::spawn(client::get(address, "/"));
-    is_waiting(&lb, 1).await;
+    wait_for_queued(&lb, 1).await;
     let waits = tokio::spawn(client::post(address, "/", "a body"));
-    is_waiting(&lb, 2).await;
+    wait_for_queued(&lb, 2).await;
 
     let refused = client::get(address, "/").await.unwrap();
     assert_eq!((refused.status, refused.header("retry-after")), (503, "1".into()));
     assert_eq!(refused.text(), "Every backend has as many requests as it may have");
     leaves.abort();
-    is_waiting(&lb, 1).await;
-    assert_eq!(backends[0].requests(), 1, "nobody else was let through");
+    wait_for_queued(&lb, 1).await;
+    assert_eq!(backends[0].requests(), 1, "queued requests should not reach the backend");
     assert_eq!(lb.endpoint("b0", "in_flight").await, 1);
 
     holds.abort();
     let answer = waits.await.unwrap().unwrap();
     assert_eq!((answer.status, answer.json()["body_bytes"].clone()), (200, json!(6)));
-    is_waiting(&lb, 0).await;
+    wait_for_queued(&lb, 0).await;
     eventually("nothing is in flight", async || lb.endpoint("b0", "in_flight").await == 0).await;
     assert_eq!(client::get(address, "/").await.unwrap().status, 200);
     assert!(lb.metrics().await.contains("balancer_refused_total{reason=\"full\"} 1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wait_ends_in_time_and_without_a_queue_there_is_none() {
+async fn request_is_rejected_after_the_queue_timeout_or_without_a_queue() {
     for (queue, patience) in [("queue: {size: 9, timeout: 400ms}\n", 400), ("", 0)] {
         let (_registry, backends, lb) = system_with(1, &format!("maxRequestsPerEndpoint: 1\n{queue}")).await;
         let holds = tokio::spawn(client::get(lb.http, "/slow?ms=60000"));
-        eventually("it holds the slot", async || backends[0].seen.open.load(Ordering::SeqCst) == 1).await;
+        eventually("the first request occupies the slot", async || {
+            backends[0].seen.open.load(Ordering::SeqCst) == 1
+        })
+        .await;
         let since = Instant::now();
         let refused = client::get(lb.http, "/").await.unwrap();
         assert_eq!((refused.status, refused.header("retry-after")), (503, "1".into()));
         assert!(since.elapsed() >= Duration::from_millis(patience));
-        is_waiting(&lb, 0).await;
+        wait_for_queued(&lb, 0).await;
         holds.abort();
     }
 }
 
-/// Over several workers, each with its own clients, whoever asks first.
+/// The limit is shared by several workers, each with its own clients.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backend_never_has_more_than_it_may_and_everybody_gets_through() {
+async fn endpoint_limit_is_never_exceeded_and_all_requests_succeed() {
     let settings = "workers: 3\nmaxRequestsPerEndpoint: 2\nqueue: {size: 100, timeout: 1m}\n";
     let (_registry, backends, lb) = system_with(2, settings).await;
     let (address, each) = (lb.http, 10);
@@ -362,20 +379,21 @@ async fn a_backend_never_has_more_than_it_may_and_everybody_gets_through() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_says_how_it_is_probed() {
+async fn instance_metadata_selects_the_health_check_type() {
     let registry = Registry::start().await;
-    // Accepts, and never says a word.
+    // Accepts connections but never responds.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", mute.local_addr().unwrap());
     registry.register_as("by-tcp", &url, &json!({"metadata": {"health-check": "tcp"}}));
     registry.register("by-http", &url);
-    let lb = another(&registry, "healthCheckTimeout: 100ms\n", &["by-tcp"]).await;
-    eventually("it is probed by HTTP", async || lb.endpoint("by-http", "state").await == "failing").await;
+    let lb = start_balancer(&registry, "healthCheckTimeout: 100ms\n", &["by-tcp"]).await;
+    eventually("the HTTP health check fails", async || lb.endpoint("by-http", "state").await == "failing")
+        .await;
     assert_eq!(lb.endpoint("by-http", "why").await, "probe: no answer within 100ms");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_file_says_how_all_others_are_probed_and_what_is_healthy() {
+async fn config_sets_the_default_health_check_type_and_healthy_statuses() {
     let registry = Registry::start().await;
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     registry.register("mute", &format!("http://{}", mute.local_addr().unwrap()));
@@ -386,7 +404,7 @@ async fn the_file_says_how_all_others_are_probed_and_what_is_healthy() {
         registry.register_as(&backend.id, &backend.url(), &by_http);
     }
     let settings = "healthCheckType: tcp\nhealthCheckTimeout: 10s\nhealthyStatuses: [503]\n";
-    let lb = another(&registry, settings, &["mute", "sick"]).await;
+    let lb = start_balancer(&registry, settings, &["mute", "sick"]).await;
     eventually("200 is not healthy", async || lb.endpoint("well", "state").await == "failing").await;
     assert_eq!(lb.endpoint("well", "why").await, "probe: /health answered 200");
 }
