@@ -1,4 +1,4 @@
-//! The registry's own API: the same messages over gRPC and REST, fencing, watches, errors that help.
+//! The v1 API over gRPC and REST: registration, fencing, watches and error details.
 
 use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
@@ -24,12 +24,12 @@ fn instance(id: &str, service: &str) -> pb::Instance {
     pb::Instance { id: id.to_owned(), service: service.to_owned(), url, ttl_ms: 60_000, ..Default::default() }
 }
 
-/// Registers, and returns once `node` itself has applied it.
+/// Registers an instance and waits until `node` itself has applied the change.
 async fn put(node: &str, id: &str, service: &str) -> Value {
     let body = json!({ "service": service, "url": "http://127.0.0.1:1", "ttlMs": 60000 }).to_string();
     let reply = call("PUT", &format!("{node}/v1/instances/{id}"), &body).await;
     assert_eq!(reply.status, 201, "{}", reply.json());
-    // A follower answers for the leader, perhaps before it has applied the change itself.
+    // A follower relays the leader's response, possibly before applying the change itself.
     let revision = number(&reply.json()["instance"]["modRev"]);
     let applied =
         call("GET", &format!("{node}/v1/services?consistency=stale&min_revision={revision}"), "").await;
@@ -41,11 +41,11 @@ fn number(value: &Value) -> u64 {
     value
         .as_str()
         .and_then(|text| text.parse().ok())
-        .unwrap_or_else(|| panic!("{value} is no 64-bit integer"))
+        .unwrap_or_else(|| panic!("{value} is not a 64-bit integer"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_contract_on_both_ports_in_both_protocols() {
+async fn grpc_and_rest_behave_alike_on_both_ports() {
     let mut cluster = Cluster::start(3, &[]).await;
     let follower = cluster.follower().await;
     let leader = cluster.leader().await;
@@ -58,7 +58,7 @@ async fn one_contract_on_both_ports_in_both_protocols() {
         watch_over_rest(&node.rest).await;
     }
     silent_instances_expire(&cluster.nodes[follower].rest).await;
-    a_follower_tells_who_leads(&mut cluster).await;
+    follower_reports_the_leader(&mut cluster).await;
     assert_eq!(
         call_as("GET", &format!("{}/v1/services", cluster.nodes[0].grpc), "*/*", true).await.status,
         200
@@ -66,7 +66,8 @@ async fn one_contract_on_both_ports_in_both_protocols() {
 }
 
 async fn over_grpc(node: &str) {
-    let mut client = RegistryClient::connect(node.to_owned()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.to_owned()).await.expect("the node should accept the connection");
     let register = |expected_revision, seq| pb::RegisterRequest {
         instance: Some(instance("g-1", "g")),
         expected_revision,
@@ -83,10 +84,11 @@ async fn over_grpc(node: &str) {
         Some(("tester", "to see"))
     );
 
-    // The same call again has the same answer; another one has its precondition checked.
-    let again = client.register(register(Some(0), 1)).await.expect("a repetition").into_inner();
+    // A repeated call returns the same result. A new call has its precondition checked.
+    let again =
+        client.register(register(Some(0), 1)).await.expect("a repeated call should succeed").into_inner();
     assert_eq!(again.instance.as_ref(), Some(&first));
-    let refused = client.register(register(Some(0), 2)).await.expect_err("it is registered");
+    let refused = client.register(register(Some(0), 2)).await.expect_err("the instance already exists");
     let details = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), details.reason.as_str()), (Code::Aborted, "PRECONDITION"));
     assert_eq!(
@@ -99,14 +101,15 @@ async fn over_grpc(node: &str) {
     let second = second.instance.expect("the record");
     assert!(second.reg_rev > first.reg_rev);
 
-    // The predecessor is fenced off.
+    // The previous registration is fenced off.
     let beats = [first.reg_rev, second.reg_rev, 0].map(|reg_rev| pb::Beat { id: "g-1".to_owned(), reg_rev });
     let beats =
         client.heartbeat(pb::HeartbeatRequest { beats: beats.to_vec() }).await.expect("beats").into_inner();
     use pb::BeatResult::{LeaseLost, Renewed};
     assert_eq!(beats.results, [LeaseLost, Renewed, Renewed].map(i32::from));
     let deregister = |reg_rev| pb::DeregisterRequest { id: "g-1".to_owned(), reg_rev, ..Default::default() };
-    let refused = client.deregister(deregister(first.reg_rev)).await.expect_err("it was replaced");
+    let refused =
+        client.deregister(deregister(first.reg_rev)).await.expect_err("the registration was superseded");
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert_eq!(refused.get_details_error_info().expect("an ErrorInfo").reason, "SUPERSEDED");
 
@@ -114,7 +117,10 @@ async fn over_grpc(node: &str) {
     let set = pb::SetStatusRequest { id: "g-1".to_owned(), status: draining.into(), ..Default::default() };
     let set = client.set_status(set).await.expect("set").into_inner().instance.expect("the record");
     assert_eq!((set.status(), set.reg_rev), (draining, second.reg_rev));
-    let get = client.get(pb::GetRequest { id: "g-1".to_owned(), ..Default::default() }).await.expect("there");
+    let get = client
+        .get(pb::GetRequest { id: "g-1".to_owned(), ..Default::default() })
+        .await
+        .expect("the instance should exist");
     assert_eq!(get.into_inner().instance, Some(set.clone()));
     let services =
         client.list_services(pb::ListServicesRequest::default()).await.expect("services").into_inner();
@@ -150,7 +156,7 @@ async fn over_rest(node: &str) {
     assert_eq!(refused.json()["code"], json!("PRECONDITION"));
     let other = json!({ "id": "another", "service": "r", "url": "http://127.0.0.1:1" }).to_string();
     assert_eq!(call("PUT", &url, &other).await.status, 400);
-    // A condition of another call is not passed over: what it was to rule out would happen.
+    // A precondition that the call does not support is rejected. Ignoring it would allow what it should prevent.
     let (services, beat) = (format!("{node}/v1/services"), format!("{url}/heartbeat"));
     let conditions = [
         ("POST", &beat, "expected_revision"),
@@ -175,8 +181,12 @@ async fn over_rest(node: &str) {
     let set = call("PUT", &format!("{url}/status?by=you&why=restart"), &draining).await;
     assert_eq!((set.status, &set.json()["instance"]["status"]), (200, &json!("DRAINING")));
     let changed = set.json()["instance"]["changed"].clone();
-    assert_eq!((&changed["by"], &changed["why"]), (&json!("me"), &json!("restart")), "the body comes first");
-    // 0 is as they are, as everywhere.
+    assert_eq!(
+        (&changed["by"], &changed["why"]),
+        (&json!("me"), &json!("restart")),
+        "the body should take precedence over the query"
+    );
+    // `at=0` means the current revision.
     let list =
         call("GET", &format!("{node}/v1/services/r?consistency=stale&min_revision={second}&at=0"), "").await;
     assert_eq!(list.json()["instances"].as_array().map(Vec::len), Some(1));
@@ -204,16 +214,16 @@ impl Stream {
             ..Default::default()
         };
         let kind = Some(pb::watch_request::Kind::Open(open));
-        sender.send(pb::WatchRequest { kind }).await.expect("there is room");
+        sender.send(pb::WatchRequest { kind }).await.expect("the channel should be open");
         let stream = client.watch(ReceiverStream::new(requests)).await.expect("a watch").into_inner();
         Stream(stream, sender)
     }
 
-    /// The next message that is more than progress, with its revision.
+    /// Returns the next message that is not a progress notification, with its revision.
     async fn next(&mut self) -> (u64, Kind) {
         loop {
-            let message = timeout(PATIENCE, self.0.message()).await.expect("in time").expect("no error");
-            let message = message.expect("the stream goes on");
+            let message = timeout(PATIENCE, self.0.message()).await.expect("timed out").expect("no error");
+            let message = message.expect("the stream should stay open");
             let revision = message.header.expect("a header").revision;
             match message.kind.expect("a kind") {
                 Kind::Progress(_) => continue,
@@ -236,7 +246,8 @@ impl Stream {
 }
 
 async fn watch_over_grpc(node: &str) {
-    let mut client = RegistryClient::connect(node.to_owned()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.to_owned()).await.expect("the node should accept the connection");
     let registered = put(node, "w-1", "w").await;
     let cluster_id = registered["header"]["clusterId"].as_str().expect("an id").to_owned();
     let first = number(&registered["instance"]["modRev"]);
@@ -247,7 +258,7 @@ async fn watch_over_grpc(node: &str) {
     assert!(revision >= first && reset.first && !reset.more);
     assert_eq!(reset.instances.iter().map(|instance| instance.id.as_str()).collect::<Vec<_>>(), ["w-1"]);
 
-    // Other services pass by unseen; what is ours comes in order, whole and once; a move is a delete here.
+    // Events of other services are filtered out. An instance that moves to another service appears as a delete.
     put(node, "x-1", "x").await;
     let moved = number(&put(node, "w-1", "x").await["instance"]["modRev"]);
     assert_eq!(watch.events().await, [(moved, "w-1".to_owned(), pb::event::Kind::Delete)]);
@@ -255,27 +266,31 @@ async fn watch_over_grpc(node: &str) {
     let ack = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Ack(ack)) };
     watch.1.send(ack).await.expect("acknowledgements are read");
 
-    // Resumed from the first revision: exactly what follows.
+    // A watch that resumes from the first revision gets exactly the later events.
     let mut resumed = Stream::open(&mut client, "w", Some((&cluster_id, first))).await;
     assert_eq!(resumed.events().await, [(moved, "w-1".to_owned(), pb::event::Kind::Delete)]);
     let mut foreign = Stream::open(&mut client, "w", Some(("another cluster", first))).await;
     assert!(matches!(foreign.next().await, (_, Kind::Reset(reset)) if reset.instances.is_empty()));
 
-    // Idle, it still says every second that it lives.
+    // An idle watch gets a progress notification every second.
     let begun = Instant::now();
     let mut progress = 0;
     while progress < 2 {
-        let message = timeout(PATIENCE, watch.0.message()).await.expect("in time").expect("no error");
+        let message = timeout(PATIENCE, watch.0.message()).await.expect("timed out").expect("no error");
         progress += usize::from(matches!(message.and_then(|message| message.kind), Some(Kind::Progress(_))));
     }
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?} for two signs of life", begun.elapsed());
+    assert!(
+        begun.elapsed() < Duration::from_secs(5),
+        "two progress notifications took {:?}",
+        begun.elapsed()
+    );
 
     let (sender, requests) = mpsc::channel(1);
     let ack = pb::watch_request::Kind::Ack(pb::WatchAck::default());
-    sender.send(pb::WatchRequest { kind: Some(ack) }).await.expect("there is room");
+    sender.send(pb::WatchRequest { kind: Some(ack) }).await.expect("the channel should be open");
     let refused = match client.watch(ReceiverStream::new(requests)).await {
         Err(status) => status,
-        Ok(stream) => stream.into_inner().message().await.expect_err("an acknowledgement opens nothing"),
+        Ok(stream) => stream.into_inner().message().await.expect_err("a watch must not start with an ack"),
     };
     assert_eq!(refused.code(), Code::InvalidArgument);
     call("DELETE", &format!("{node}/v1/instances/x-1"), "").await;
@@ -296,13 +311,13 @@ async fn watch_over_rest(node: &str) {
     assert!(progress["updates"][0]["progress"].is_object(), "{progress}");
     assert!(number(&progress["updates"][0]["header"]["revision"]) >= since);
 
-    // A poll that waits is answered as soon as something happens.
+    // A long poll returns as soon as there is an event.
     let waiting = tokio::spawn({
         let url = format!("{url}&since={since}&wait=4s");
         async move { call("GET", &url, "").await.json() }
     });
     let gone = call("DELETE", &format!("{node}/v1/instances/l-1?why=test"), "").await.json();
-    let update = waiting.await.expect("it answers")["updates"][0].clone();
+    let update = waiting.await.expect("the poll should return")["updates"][0].clone();
     let event = &update["events"]["events"][0];
     assert_eq!((&event["kind"], &event["instance"]["id"]), (&json!("DELETE"), &json!("l-1")));
     assert_eq!(event["cause"]["why"], json!("test"));
@@ -320,7 +335,7 @@ async fn server_sent_events(node: &str, url: &str) {
     let header = &first.data["header"];
     let id = format!("{}:{}", header["clusterId"].as_str().expect("an id"), number(&header["revision"]));
     assert_eq!(first.id.as_deref(), Some(id.as_str()));
-    // Reconnected as a browser does: by the same URL, which is older than what it holds.
+    // Reconnect as a browser does: the URL's `since` is older than Last-Event-ID.
     let changed = number(&put(node, "l-2", "l").await["instance"]["modRev"]);
     let next = Events::open_after(&format!("{url}&since=0"), Some(&id)).await.next().await;
     let events = next.data["events"]["events"].as_array().unwrap_or_else(|| panic!("{next:?}"));
@@ -328,12 +343,12 @@ async fn server_sent_events(node: &str, url: &str) {
     call("DELETE", &format!("{node}/v1/instances/l-2"), "").await;
 }
 
-// ---- the rest ----
+// ---- errors, expiry and status ----
 
-/// Asked again where the lead has moved meanwhile: on a busy machine it may at any time.
-async fn a_follower_tells_who_leads(cluster: &mut Cluster) {
+/// Repeats the checks if the leader changes while they run, which can happen on a loaded machine.
+async fn follower_reports_the_leader(cluster: &mut Cluster) {
     for _ in 0..10 {
-        let before = lead(cluster).await;
+        let before = leader_and_term(cluster).await;
         let [follower, leader] = [before.0 + 1, before.0].map(|node| &cluster.nodes[node % 3]);
         let (grpc, rest, leader) = (follower.grpc.clone(), follower.rest.clone(), leader.rest.clone());
         let checks = tokio::spawn(async move {
@@ -341,15 +356,15 @@ async fn a_follower_tells_who_leads(cluster: &mut Cluster) {
             status_and_members(&grpc, &rest).await;
         });
         let Err(failed) = checks.await else { return };
-        if lead(cluster).await == before {
+        if leader_and_term(cluster).await == before {
             resume_unwind(failed.into_panic());
         }
     }
-    panic!("no leader keeps the lead");
+    panic!("the leader changed during every attempt");
 }
 
-/// Who leads, and in which term.
-async fn lead(cluster: &mut Cluster) -> (usize, u64) {
+/// Returns the leader's index and term.
+async fn leader_and_term(cluster: &mut Cluster) -> (usize, u64) {
     let leader = cluster.leader().await;
     let status = call("GET", &format!("{}/v1/status", cluster.nodes[leader].rest), "").await.json();
     (leader, number(&status["header"]["term"]))
@@ -367,7 +382,8 @@ async fn errors_name_the_leader(follower: &str, leader: &str) {
     assert_eq!((patch.status, &patch.json()["code"]), (405, &json!("NO_SUCH_METHOD")));
 }
 
-/// Gone within its TTL and a second, or what a busy machine adds; never while it beats.
+/// An instance without heartbeats expires within its TTL plus one second, or later under load. One with heartbeats
+/// stays.
 async fn silent_instances_expire(node: &str) {
     const TTL: Duration = Duration::from_secs(4);
     let begun = Instant::now();
@@ -378,7 +394,7 @@ async fn silent_instances_expire(node: &str) {
     }
     while call("GET", &format!("{node}/v1/instances/silent"), "").await.status != 404 {
         assert_eq!(call("POST", &format!("{node}/v1/instances/beating/heartbeat"), "").await.status, 200);
-        assert!(begun.elapsed() < PATIENCE, "it never expired");
+        assert!(begun.elapsed() < PATIENCE, "the instance did not expire");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(begun.elapsed() >= TTL, "expired after {:?}", begun.elapsed());
@@ -387,7 +403,8 @@ async fn silent_instances_expire(node: &str) {
 }
 
 async fn status_and_members(grpc: &str, rest: &str) {
-    let mut admin = AdminClient::connect(grpc.to_owned()).await.expect("it listens");
+    let mut admin =
+        AdminClient::connect(grpc.to_owned()).await.expect("the node should accept the connection");
     let status = admin.status(pb::StatusRequest {}).await.expect("a status").into_inner();
     assert!(status.ready && status.role() == pb::member::Role::Follower, "{status:?}");
     let members = admin.members(pb::MembersRequest {}).await.expect("members").into_inner().members;

@@ -1,8 +1,7 @@
-//! One fault in any file of a node's directory: the node is exactly what it was, or it is in quarantine, or it
-//! refuses with an error that names the directory, what is wrong, and what to do. Never a silent loss.
+//! Injects one fault into any file of a data directory. The store must recover its exact state, enter quarantine, or
+//! fail with an error that names the directory, the problem and the remedy. It must never lose data silently.
 //!
-//! `CORRUPTION_CASES` sets how many cases are tried, `CORRUPTION_SEED` where they begin; a case that fails prints
-//! its seed.
+//! `CORRUPTION_CASES` sets the number of cases and `CORRUPTION_SEED` the first seed. A failing case prints its seed.
 
 use registry_storage::NoMetrics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,38 +22,38 @@ use tempfile::TempDir;
 use super::node::{Cluster, PATIENCE, turn};
 use super::wire::call;
 
-/// Cases under plain `cargo test`; CI asks for more.
+/// Default number of cases. CI runs more.
 const CASES: u64 = 300;
-/// Of so many cases one goes through a real process as well, which costs a start: every store is opened by the same
-/// code there, and only what becomes of its answer is new.
+/// One case in this many is also run with a real process. That is slow, and it adds only the handling of the result,
+/// because the same code opens the store.
 const PROCESS_ONE_IN: u64 = 25;
-/// And so many at least: enough that both of its answers are seen.
+/// Minimum number of process cases, enough to see both outcomes.
 const PROCESS_CASES_MIN: u64 = 24;
 
 fn from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}, a number is needed")),
+        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
         Err(_) => default,
     }
 }
 
 // ---- faults ----
 
-/// What happens to a file.
+/// A fault to inject into a file.
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     Flip {
         at: u64,
         bit: u8,
     },
-    /// 4 KiB, aligned as a disk has them.
+    /// Zeroes one aligned 4 KiB page.
     Zero {
         at: u64,
     },
     Truncate {
         len: u64,
     },
-    /// The end of the last write never arrived: the length is there, the bytes are not.
+    /// A torn write: the file has its full length, but the last bytes written are zeros.
     Torn {
         from: u64,
     },
@@ -67,7 +66,7 @@ const PAGE: u64 = 4_096;
 const FAULTS: [&str; 5] = ["flip", "zero", "truncate", "torn", "missing"];
 
 impl Fault {
-    /// Those that a file of this length can meet.
+    /// Returns the faults that apply to a file of length `len`.
     fn possible(len: u64) -> &'static [&'static str] {
         if len == 0 { &FAULTS[4..] } else { &FAULTS }
     }
@@ -83,15 +82,15 @@ impl Fault {
     }
 
     fn draw(file: &Path, rng: &mut Rng) -> Fault {
-        let possible = Fault::possible(fs::metadata(file).expect("it was listed").len());
+        let possible = Fault::possible(fs::metadata(file).expect("the listed file should exist").len());
         Fault::at(possible[rng.usize(..possible.len())], file, rng)
     }
 
-    /// The fault of this name somewhere in the file, which can meet it.
+    /// Returns the fault `name` at a random position in the file. The fault must apply to the file.
     fn at(name: &str, file: &Path, rng: &mut Rng) -> Fault {
-        let bytes = fs::read(file).expect("it was listed");
+        let bytes = fs::read(file).expect("the listed file should exist");
         let len = bytes.len() as u64;
-        // Half of them where something is written: a young database is mostly holes.
+        // Aim half of the faults at the written part, because a new database is mostly holes.
         let written = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last as u64 + 1);
         let span = if rng.bool() { written } else { len.max(1) };
         let at = rng.u64(..span);
@@ -104,7 +103,7 @@ impl Fault {
         }
     }
 
-    fn strike(self, path: &Path) -> io::Result<()> {
+    fn inject(self, path: &Path) -> io::Result<()> {
         if matches!(self, Fault::Missing) {
             return fs::remove_file(path);
         }
@@ -125,7 +124,7 @@ impl Fault {
     }
 }
 
-/// Every file below `dir`, whatever it is for, in order; paths relative to it.
+/// Returns the sorted relative paths of all files below `dir`.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![dir.to_path_buf()];
@@ -134,7 +133,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
             let path = entry.expect("readable").path();
             match path.is_dir() {
                 true => folders.push(path),
-                false => found.push(path.strip_prefix(dir).expect("below it").to_path_buf()),
+                false => found.push(path.strip_prefix(dir).expect("the path is below dir").to_path_buf()),
             }
         }
     }
@@ -142,7 +141,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// What kind of file it is: its path without the number in its name.
+/// Returns the kind of a file: its path with the sequence number replaced by `N`.
 fn kind(file: &Path) -> String {
     let name = file.display().to_string();
     let numbered = ["snap.", "journal/"].into_iter().find_map(|kind| Some((name.split_once(kind)?.0, kind)));
@@ -152,65 +151,67 @@ fn kind(file: &Path) -> String {
 fn copy(from: &Path, to: &Path) {
     for file in files(from) {
         let target = to.join(&file);
-        fs::create_dir_all(target.parent().expect("it has one")).expect("writable");
+        fs::create_dir_all(target.parent().expect("a parent directory")).expect("writable");
         fs::copy(from.join(&file), target).expect("copied");
     }
-    // Empty folders count too: sled makes one for blobs.
+    // sled also creates a directory for blobs, which may be empty.
     let _ = fs::create_dir_all(to.join("sled/blobs"));
 }
 
 // ---- stores ----
 
-/// Everything that was acknowledged.
+/// The acknowledged state of a store.
 #[derive(Debug, Clone, Default)]
-struct Kept {
+struct Expected {
     begin: u64,
     entries: Vec<Bytes>,
     vote: Option<Vec<u8>>,
     identity: Option<Vec<u8>>,
     purged: Option<Purged>,
     snapshot: Option<Snapshot>,
-    /// Marks that were written on the way; an older one is as good.
+    /// Every commit index that was written. Recovering an older one is acceptable.
     committed: Vec<Vec<u8>>,
-    /// Where the log has ended; a quarantined node must reach it again.
+    /// The highest acknowledged end of the log. A quarantined node must catch up to it.
     floor: u64,
     quarantined: bool,
 }
 
-/// A store that is driven by hand, so that it is closed when it says so.
-struct Driven {
+/// A store on a runtime that the test drives, so that `close` returns only after the store is closed.
+struct TestStore {
     store: Store,
     runtime: tokio::runtime::Runtime,
     work: tokio::task::JoinHandle<()>,
 }
 
-impl Driven {
-    fn open(dir: &Path) -> Result<(Driven, Recovered), Error> {
+impl TestStore {
+    fn open(dir: &Path) -> Result<(TestStore, Recovered), Error> {
         let io = |source| Error::Io { dir: dir.into(), source };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(io)?;
         let medium = Directory::open(dir).map_err(io)?;
-        // Whoever waits is told of a failure as well.
-        let told = |_: &io::Error| ();
+        // The failed operation also returns the error, so the callback can ignore it.
+        let on_error = |_: &io::Error| ();
         let (store, found, work) =
-            Store::in_task(medium, dir, &covers_the_purged, Arc::new(NoMetrics), told, || Duration::ZERO)?;
+            Store::in_task(medium, dir, &snapshot_covers_purged_log, Arc::new(NoMetrics), on_error, || {
+                Duration::ZERO
+            })?;
         let work = runtime.spawn(work);
-        Ok((Driven { store, runtime, work }, found))
+        Ok((TestStore { store, runtime, work }, found))
     }
 
     fn close(self) {
         drop(self.store);
-        self.runtime.block_on(self.work).expect("the storage ends with its handles");
+        self.runtime.block_on(self.work).expect("the storage task ends when its handles are dropped");
     }
 
     fn run<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         self.runtime.block_on(work)
     }
 
-    fn append(&self, kept: &mut Kept, entries: Vec<Bytes>) -> io::Result<()> {
+    fn append(&self, expected: &mut Expected, entries: Vec<Bytes>) -> io::Result<()> {
         let (reply, answer) = tokio::sync::oneshot::channel();
-        let first = kept.begin + kept.entries.len() as u64;
-        kept.entries.extend(entries.iter().cloned());
-        kept.floor = kept.floor.max(kept.begin + kept.entries.len() as u64);
+        let first = expected.begin + expected.entries.len() as u64;
+        expected.entries.extend(entries.iter().cloned());
+        expected.floor = expected.floor.max(expected.begin + expected.entries.len() as u64);
         self.run(async {
             self.store.append(first, entries, Box::new(move |result| drop(reply.send(result)))).await?;
             answer.await.map_err(io::Error::other)?
@@ -218,8 +219,8 @@ impl Driven {
     }
 }
 
-/// What consensus asks of its store: what is purged is in the snapshot.
-fn covers_the_purged(found: &Recovered) -> Result<(), String> {
+/// The invariant that Raft requires: the snapshot covers every purged entry.
+fn snapshot_covers_purged_log(found: &Recovered) -> Result<(), String> {
     let reach = found.snapshot.as_ref().map_or(0, |snapshot| snapshot.index + 1);
     match &found.purged {
         Some(purged) if reach <= purged.index => {
@@ -234,14 +235,14 @@ fn entries(count: usize, bytes: usize, rng: &mut Rng) -> Vec<Bytes> {
     (0..count).map(|_| entry(rng)).collect()
 }
 
-/// A store as some life has left it.
+/// An undamaged store and its expected state.
 struct Base {
     name: &'static str,
     dir: TempDir,
-    kept: Kept,
+    expected: Expected,
 }
 
-/// Stores of several kinds, each with a vote and an identity; with other voters, but for the one that is named.
+/// Creates stores with different histories. Each has a vote and an identity, and all but "alone" have other voters.
 fn bases() -> Vec<Base> {
     let names = [
         "log",
@@ -259,36 +260,37 @@ fn bases() -> Vec<Base> {
 fn base(name: &'static str) -> Base {
     let dir = scratch();
     let mut rng = Rng::with_seed(7);
-    let mut kept = Kept::default();
-    let (mut store, _) = Driven::open(dir.path()).expect("an empty directory");
-    let put =
-        |store: &Driven, slot, value: &[u8]| store.run(store.store.put(slot, value.to_vec())).expect("kept");
+    let mut expected = Expected::default();
+    let (mut store, _) = TestStore::open(dir.path()).expect("an empty directory");
+    let put = |store: &TestStore, slot, value: &[u8]| {
+        store.run(store.store.put(slot, value.to_vec())).expect("the write should succeed")
+    };
     put(&store, Slot::Identity, b"cluster, node 3");
-    kept.identity = Some(b"cluster, node 3".to_vec());
+    expected.identity = Some(b"cluster, node 3".to_vec());
     store.run(store.store.alone(name == "alone")).expect("queued");
-    let mut fill = |store: &Driven, kept: &mut Kept, appends: usize, bytes: usize| {
+    let mut fill = |store: &TestStore, expected: &mut Expected, appends: usize, bytes: usize| {
         for _ in 0..appends {
             let entries = entries(rng.usize(1..8), bytes, &mut rng);
-            store.append(kept, entries).expect("appended");
-            let mark = (kept.begin + kept.entries.len() as u64 - 1).to_be_bytes().to_vec();
-            kept.committed.push(mark.clone());
+            store.append(expected, entries).expect("appended");
+            let mark = (expected.begin + expected.entries.len() as u64 - 1).to_be_bytes().to_vec();
+            expected.committed.push(mark.clone());
             store.store.note_committed(mark);
         }
     };
     if name != "fresh" {
         let (appends, bytes) = if name == "two segments" { (300, 20_000) } else { (20, 900) };
-        fill(&store, &mut kept, appends, bytes);
+        fill(&store, &mut expected, appends, bytes);
     }
     put(&store, Slot::Vote, b"term 2");
     put(&store, Slot::Vote, b"term 3");
-    kept.vote = Some(b"term 3".to_vec());
-    let end = kept.begin + kept.entries.len() as u64;
+    expected.vote = Some(b"term 3".to_vec());
+    let end = expected.begin + expected.entries.len() as u64;
     match name {
         "truncated" => {
-            kept.entries.truncate(kept.entries.len() - 17);
+            expected.entries.truncate(expected.entries.len() - 17);
             store.run(store.store.truncate_from(end - 17)).expect("truncated");
-            kept.floor = end - 17;
-            fill(&store, &mut kept, 3, 200);
+            expected.floor = end - 17;
+            fill(&store, &mut expected, 3, 200);
         }
         "snapshot and purge" | "installed" => {
             let index = if name == "installed" { end + 40 } else { end - 5 };
@@ -297,90 +299,90 @@ fn base(name: &'static str) -> Base {
             store.run(store.store.save_snapshot(snapshot.clone())).expect("saved");
             let purged = Purged { index, mark: b"up to here".to_vec() };
             store.run(store.store.purge(purged.clone())).expect("purged");
-            let gone = kept.entries.len().min((index + 1 - kept.begin) as usize);
-            kept.entries.drain(..gone);
-            (kept.begin, kept.snapshot, kept.purged) = (index + 1, Some(snapshot), Some(purged));
-            kept.floor = kept.floor.max(index + 1);
-            fill(&store, &mut kept, 5, 300);
+            let gone = expected.entries.len().min((index + 1 - expected.begin) as usize);
+            expected.entries.drain(..gone);
+            (expected.begin, expected.snapshot, expected.purged) = (index + 1, Some(snapshot), Some(purged));
+            expected.floor = expected.floor.max(index + 1);
+            fill(&store, &mut expected, 5, 300);
         }
         "in quarantine" => {
             store.run(store.store.condemn("a test says so")).expect("durable");
             store.close();
             let found;
-            (store, found) = open_patiently(dir.path()).expect("set aside");
-            assert_eq!(found.quarantine.map(|quarantine| quarantine.floor), Some(kept.floor));
-            (kept.entries, kept.committed, kept.quarantined) = (Vec::new(), Vec::new(), true);
-            fill(&store, &mut kept, 4, 300);
-            kept.floor = end;
+            (store, found) = open_when_unlocked(dir.path()).expect("set aside");
+            assert_eq!(found.quarantine.map(|quarantine| quarantine.floor), Some(expected.floor));
+            (expected.entries, expected.committed, expected.quarantined) = (Vec::new(), Vec::new(), true);
+            fill(&store, &mut expected, 4, 300);
+            expected.floor = end;
         }
         _ => {}
     }
-    // The last mark is written with a barrier that somebody waits for.
+    // This write waits for an fsync, which also makes the last commit index durable.
     put(&store, Slot::Identity, b"cluster, node 3");
     store.close();
     if !matches!(name, "log" | "fresh") {
-        // sled writes more files when it opens what is there.
-        open_patiently(dir.path()).expect("sound").0.close();
+        // sled writes additional files when it reopens a database.
+        open_when_unlocked(dir.path()).expect("sound").0.close();
     }
-    Base { name, dir, kept }
+    Base { name, dir, expected }
 }
 
-/// In memory where that is possible: what a file system does is not the question here.
+/// Returns a temporary directory, in memory if possible, because file system behaviour is not under test.
 fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     let builder = tempfile::Builder::new();
     if memory.is_dir() { builder.tempdir_in(memory) } else { builder.tempdir() }.expect("a directory")
 }
 
-// ---- judging ----
+// ---- checking ----
 
-/// What became of a damaged store.
+/// The outcome of opening a damaged store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
-    /// It is what it was.
+    /// The state is unchanged.
     Exact,
-    /// It knows itself and its vote, and takes no part until it is repaired.
+    /// The store has its identity and vote, and is quarantined until repaired.
     Quarantined,
-    /// A person is told what to do.
+    /// Opening fails with an error that states the remedy.
     Refused,
-    /// Anything else: what is wrong with it.
+    /// Any other outcome, with a description.
     Bad(String),
 }
 
-fn judge(dir: &Path, kept: &Kept) -> Verdict {
-    let (store, found) = match open_patiently(dir) {
+fn check_store(dir: &Path, expected: &Expected) -> Verdict {
+    let (store, found) = match open_when_unlocked(dir) {
         Ok(opened) => opened,
         Err(error) => return refused(dir, &error),
     };
-    if found.quarantine.is_some() && !kept.quarantined {
-        let verdict = quarantined(dir, kept, &found);
+    if found.quarantine.is_some() && !expected.quarantined {
+        let verdict = quarantined(dir, expected, &found);
         store.close();
         return verdict;
     }
-    if let Err(lost) = exact(&store, kept, &found) {
-        // One that was in quarantine may have been damaged again: it begins anew, and remembers.
+    if let Err(lost) = exact(&store, expected, &found) {
+        // A quarantined store that is damaged again starts empty, but must keep its identity, vote and floor.
         let verdict =
-            if found.quarantine.is_some() { quarantined(dir, kept, &found) } else { Verdict::Bad(lost) };
+            if found.quarantine.is_some() { quarantined(dir, expected, &found) } else { Verdict::Bad(lost) };
         store.close();
         return verdict;
     }
-    // It takes new entries, and is exact again after another opening.
-    let mut kept = kept.clone();
-    let written = store.append(&mut kept, vec![Bytes::from_static(b"one more")]);
+    // The store must accept a new entry and recover it after reopening.
+    let mut expected = expected.clone();
+    let written = store.append(&mut expected, vec![Bytes::from_static(b"one more")]);
     store.close();
     if let Err(error) = written {
-        // The process would have ended: the next opening judges.
-        kept.entries.pop();
-        return match open_patiently(dir) {
+        // A process would exit on this error, so check the result of the next open.
+        expected.entries.pop();
+        return match open_when_unlocked(dir) {
             Ok((store, found)) => {
-                let longer = found.log.end == kept.begin + kept.entries.len() as u64 + 1;
+                let longer = found.log.end == expected.begin + expected.entries.len() as u64 + 1;
                 if longer {
-                    kept.entries.push(Bytes::from_static(b"one more"));
+                    expected.entries.push(Bytes::from_static(b"one more"));
                 }
-                let same = exact(&store, &kept, &found);
+                let same = exact(&store, &expected, &found);
                 let verdict = match (same, found.quarantine.is_some()) {
                     (Ok(()), _) => Verdict::Exact,
-                    (Err(_), true) => quarantined(dir, &kept, &found),
+                    (Err(_), true) => quarantined(dir, &expected, &found),
                     (Err(lost), false) => Verdict::Bad(format!("after {error}: {lost}")),
                 };
                 store.close();
@@ -389,12 +391,12 @@ fn judge(dir: &Path, kept: &Kept) -> Verdict {
             Err(error) => refused(dir, &error),
         };
     }
-    match open_patiently(dir) {
+    match open_when_unlocked(dir) {
         Ok((store, found)) => {
-            let verdict = match (exact(&store, &kept, &found), found.quarantine.is_some()) {
+            let verdict = match (exact(&store, &expected, &found), found.quarantine.is_some()) {
                 (Ok(()), _) => Verdict::Exact,
-                (Err(_), true) => quarantined(dir, &kept, &found),
-                (Err(lost), false) => Verdict::Bad(format!("at the second opening: {lost}")),
+                (Err(_), true) => quarantined(dir, &expected, &found),
+                (Err(lost), false) => Verdict::Bad(format!("after reopening: {lost}")),
             };
             store.close();
             verdict
@@ -403,12 +405,12 @@ fn judge(dir: &Path, kept: &Kept) -> Verdict {
     }
 }
 
-/// A store's lock may be held for a moment after it is closed: by sled's threads, or by a process that another test is
-/// starting, which has a copy of every open file until it is the other program.
-fn open_patiently(dir: &Path) -> Result<(Driven, Recovered), Error> {
+/// Retries while the store is locked. The lock can outlive `close` briefly: sled's threads hold it, and so does a child
+/// process that another test is spawning, until it calls exec.
+fn open_when_unlocked(dir: &Path) -> Result<(TestStore, Recovered), Error> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        match Driven::open(dir) {
+        match TestStore::open(dir) {
             Err(Error::Io { source, .. }) if is_locked(&source) && Instant::now() < deadline => {
                 std::thread::yield_now()
             }
@@ -423,46 +425,46 @@ fn is_locked(error: &io::Error) -> bool {
         || error.to_string().contains("could not acquire lock")
 }
 
-fn exact(store: &Driven, kept: &Kept, found: &Recovered) -> Result<(), String> {
-    let log = kept.begin..kept.begin + kept.entries.len() as u64;
+fn exact(store: &TestStore, expected: &Expected, found: &Recovered) -> Result<(), String> {
+    let log = expected.begin..expected.begin + expected.entries.len() as u64;
     if found.log != log {
         return Err(format!("the log is {:?}, not {log:?}", found.log));
     }
-    if (&found.vote, &found.identity) != (&kept.vote, &kept.identity) {
+    if (&found.vote, &found.identity) != (&expected.vote, &expected.identity) {
         return Err(format!("vote {:?}, identity {:?}", found.vote, found.identity));
     }
-    if found.purged != kept.purged {
+    if found.purged != expected.purged {
         return Err(format!("purged {:?}", found.purged));
     }
-    if found.snapshot != kept.snapshot {
+    if found.snapshot != expected.snapshot {
         return Err(format!(
             "the snapshot is {:?}",
             found.snapshot.as_ref().map(|s| (s.index, s.chunks.len()))
         ));
     }
-    if found.committed.as_ref().is_some_and(|mark| !kept.committed.contains(mark)) {
-        return Err(format!("a commit mark that nobody wrote: {:?}", found.committed));
+    if found.committed.as_ref().is_some_and(|mark| !expected.committed.contains(mark)) {
+        return Err(format!("recovered a commit index that was never written: {:?}", found.committed));
     }
     match store.run(store.store.read(log)) {
-        Ok(read) if read == kept.entries => Ok(()),
-        Ok(_) => Err("the entries are not those that were written".into()),
-        Err(error) => Err(format!("an entry that was opened cannot be read: {error}")),
+        Ok(read) if read == expected.entries => Ok(()),
+        Ok(_) => Err("the entries differ from those written".into()),
+        Err(error) => Err(format!("cannot read a recovered entry: {error}")),
     }
 }
 
-/// It must know who it is, how it voted and how far it must get, and have kept what was damaged.
-fn quarantined(dir: &Path, kept: &Kept, found: &Recovered) -> Verdict {
+/// Checks that a quarantined store has its identity, vote and floor, and has set the damaged files aside.
+fn quarantined(dir: &Path, expected: &Expected, found: &Recovered) -> Verdict {
     let Some(quarantine) = &found.quarantine else { return Verdict::Bad("no quarantine".into()) };
     let aside = fs::read_dir(dir).is_ok_and(|mut entries| {
         entries.any(|entry| entry.is_ok_and(|e| e.file_name().to_string_lossy().starts_with("sled.damaged-")))
     });
-    let knows_itself = (&found.vote, &found.identity) == (&kept.vote, &kept.identity);
-    if knows_itself && aside && quarantine.floor >= kept.floor && !quarantine.why.is_empty() {
+    let has_identity_and_vote = (&found.vote, &found.identity) == (&expected.vote, &expected.identity);
+    if has_identity_and_vote && aside && quarantine.floor >= expected.floor && !quarantine.why.is_empty() {
         return Verdict::Quarantined;
     }
     Verdict::Bad(format!(
         "in quarantine with vote {:?}, identity {:?}, set aside {aside}, {quarantine:?}, and the floor was {}",
-        found.vote, found.identity, kept.floor
+        found.vote, found.identity, expected.floor
     ))
 }
 
@@ -475,11 +477,11 @@ fn refused(dir: &Path, error: &Error) -> Verdict {
         {
             Verdict::Refused
         }
-        other => Verdict::Bad(format!("an error that does not help: {other}: {other:?}")),
+        other => Verdict::Bad(format!("the error lacks the directory or the remedy: {other}: {other:?}")),
     }
 }
 
-/// What a case was, for people.
+/// The result of one case, for the report.
 struct Case {
     seed: u64,
     base: &'static str,
@@ -488,15 +490,15 @@ struct Case {
     verdict: Verdict,
 }
 
-/// What can happen to a kind of file.
-type What = (String, &'static str);
+/// A file kind and a fault name.
+type FaultTarget = (String, &'static str);
 
-/// Everything that can happen, and where: the number of the store and the file.
-fn possible(bases: &[Base]) -> BTreeMap<What, Vec<(usize, PathBuf)>> {
-    let mut places: BTreeMap<What, Vec<(usize, PathBuf)>> = BTreeMap::new();
+/// Maps each combination of file kind and fault to the stores and files that it applies to.
+fn possible(bases: &[Base]) -> BTreeMap<FaultTarget, Vec<(usize, PathBuf)>> {
+    let mut places: BTreeMap<FaultTarget, Vec<(usize, PathBuf)>> = BTreeMap::new();
     for (number, base) in bases.iter().enumerate() {
         for file in files(base.dir.path()) {
-            let len = fs::metadata(base.dir.path().join(&file)).expect("it was listed").len();
+            let len = fs::metadata(base.dir.path().join(&file)).expect("the listed file should exist").len();
             for fault in Fault::possible(len) {
                 places.entry((kind(&file), fault)).or_default().push((number, file.clone()));
             }
@@ -505,12 +507,12 @@ fn possible(bases: &[Base]) -> BTreeMap<What, Vec<(usize, PathBuf)>> {
     places
 }
 
-/// Every second case is the next of all that can happen; between them the journal, which is most of what there is.
-fn run_case(seed: u64, bases: &[Base], places: &BTreeMap<What, Vec<(usize, PathBuf)>>) -> Case {
+/// Even seeds cycle through all combinations. Odd seeds damage the journal, which holds most of the data.
+fn run_case(seed: u64, bases: &[Base], places: &BTreeMap<FaultTarget, Vec<(usize, PathBuf)>>) -> Case {
     let mut rng = Rng::with_seed(seed);
     let nth = (seed / 2) as usize % places.len();
     let what = match seed % 2 {
-        0 => places.keys().nth(nth).expect("below their number").clone(),
+        0 => places.keys().nth(nth).expect("the index is in range").clone(),
         _ => ("sled/journal/N".to_owned(), FAULTS[rng.usize(..FAULTS.len())]),
     };
     let (base, file) = &places[&what][rng.usize(..places[&what].len())];
@@ -519,8 +521,8 @@ fn run_case(seed: u64, bases: &[Base], places: &BTreeMap<What, Vec<(usize, PathB
     copy(base.dir.path(), dir.path());
     let file = dir.path().join(file);
     let fault = Fault::at(fault, &file, &mut rng);
-    fault.strike(&file).expect("the fault fits the file");
-    let judged = catch_unwind(AssertUnwindSafe(|| judge(dir.path(), &base.kept)));
+    fault.inject(&file).expect("the fault should apply to the file");
+    let judged = catch_unwind(AssertUnwindSafe(|| check_store(dir.path(), &base.expected)));
     let verdict = judged.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map_or("a panic", String::as_str).to_owned();
         Verdict::Bad(format!("panicked: {text}"))
@@ -528,7 +530,7 @@ fn run_case(seed: u64, bases: &[Base], places: &BTreeMap<What, Vec<(usize, PathB
     Case { seed, base: base.name, kind, fault, verdict }
 }
 
-/// sled says much of what it finds, by panicking; only what reaches the user counts.
+/// Suppresses the output of sled's panics, which it uses to report corruption. Only the returned error matters.
 fn quiet_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -540,36 +542,37 @@ fn quiet_panics() {
     }));
 }
 
-/// All cases, on a thread of their own, so that one that hangs is noticed.
-fn sweep(seeds: std::ops::Range<u64>, bases: Vec<Base>) -> (Vec<Case>, Vec<What>) {
-    let (tell, told) = mpsc::channel();
+/// Runs the cases on a separate thread, so that a hang can be detected.
+fn sweep(seeds: std::ops::Range<u64>, bases: Vec<Base>) -> (Vec<Case>, Vec<FaultTarget>) {
+    let (sender, receiver) = mpsc::channel();
     let places = possible(&bases);
     let wanted = places.keys().cloned().collect();
     let count = seeds.end - seeds.start;
     let all = seeds.clone();
-    let work = move || all.map(|seed| run_case(seed, &bases, &places)).all(|case| tell.send(case).is_ok());
+    let work = move || all.map(|seed| run_case(seed, &bases, &places)).all(|case| sender.send(case).is_ok());
     let worker = std::thread::Builder::new().name("corruption".into()).spawn(work).expect("a thread");
     let mut cases = Vec::new();
     while (cases.len() as u64) < count {
-        match told.recv_timeout(4 * PATIENCE) {
+        match receiver.recv_timeout(4 * PATIENCE) {
             Ok(case) => cases.push(case),
             Err(why) => panic!("CORRUPTION_SEED={}: no verdict: {why}", seeds.start + cases.len() as u64),
         }
     }
-    // It takes the stores' directories away, which are memory.
-    worker.join().expect("every case is judged");
+    // Joining the thread deletes the stores' directories, which occupy memory.
+    worker.join().expect("the worker should not panic");
     (cases, wanted)
 }
 
-/// Every fault in every file of every kind of store.
+/// Covers every fault in every kind of file, across all kinds of store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fault_in_any_file_is_never_silent() {
+async fn corruption_in_any_file_is_never_silent() {
     let _turn = turn().await;
     quiet_panics();
     let first = from_env("CORRUPTION_SEED", 1);
     let count = from_env("CORRUPTION_CASES", CASES);
-    let (cases, wanted) =
-        tokio::task::spawn_blocking(move || sweep(first..first + count, bases())).await.expect("it ends");
+    let (cases, wanted) = tokio::task::spawn_blocking(move || sweep(first..first + count, bases()))
+        .await
+        .expect("the sweep should not panic");
     let mut tally: BTreeMap<(String, String), usize> = BTreeMap::new();
     for case in &cases {
         let verdict =
@@ -588,22 +591,23 @@ async fn a_fault_in_any_file_is_never_silent() {
             case.seed, case.base, case.kind, case.fault, case.verdict
         )
     });
-    assert!(bad.is_empty(), "{} bad of\n{report}{}", bad.len(), lines.collect::<Vec<_>>().join("\n"));
+    assert!(bad.is_empty(), "{} cases failed:\n{report}{}", bad.len(), lines.collect::<Vec<_>>().join("\n"));
     if count >= CASES {
         let seen = |verdict: &Verdict| cases.iter().any(|case| case.verdict == *verdict);
         let all = seen(&Verdict::Exact) && seen(&Verdict::Quarantined) && seen(&Verdict::Refused);
-        assert!(all, "the faults are too few to tell: {report}");
-        let tried: BTreeSet<What> = cases.iter().map(|case| (case.kind.clone(), case.fault.name())).collect();
-        let missed: Vec<&What> = wanted.iter().filter(|what| !tried.contains(what)).collect();
-        assert!(missed.is_empty(), "of {} that can happen these did not: {missed:?}", wanted.len());
+        assert!(all, "too few cases to see every verdict: {report}");
+        let tried: BTreeSet<FaultTarget> =
+            cases.iter().map(|case| (case.kind.clone(), case.fault.name())).collect();
+        let missed: Vec<&FaultTarget> = wanted.iter().filter(|what| !tried.contains(what)).collect();
+        assert!(missed.is_empty(), "of {} combinations, these were not tried: {missed:?}", wanted.len());
     }
 }
 
 // ---- whole processes ----
 
-/// The same through a process: it serves exactly what was registered, or ends with code 78 and the remedy.
+/// The process serves exactly the registered instances, or exits with code 78 and logs the remedy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_on_a_damaged_directory_serves_all_or_says_why_not() {
+async fn node_with_a_damaged_directory_serves_everything_or_exits_78() {
     let mut cluster = Cluster::start(1, &["--snapshot-every", "20", "--log-keep", "5"]).await;
     let rest = cluster.nodes[0].rest.clone();
     let mut registered = Vec::new();
@@ -624,7 +628,7 @@ async fn a_process_on_a_damaged_directory_serves_all_or_says_why_not() {
     let mut outcomes: BTreeMap<&str, usize> = BTreeMap::new();
     let count = (from_env("CORRUPTION_CASES", CASES) / PROCESS_ONE_IN).max(PROCESS_CASES_MIN);
     for seed in first..first + count {
-        fs::remove_dir_all(&home).expect("it is there");
+        fs::remove_dir_all(&home).expect("the data directory should exist");
         copy(whole.path(), &home);
         let mut rng = Rng::with_seed(seed);
         let files = files(&home);
@@ -633,7 +637,7 @@ async fn a_process_on_a_damaged_directory_serves_all_or_says_why_not() {
             false => home.join(&files[rng.usize(..files.len())]),
         };
         let fault = Fault::draw(&file, &mut rng);
-        fault.strike(&file).expect("the fault fits the file");
+        fault.inject(&file).expect("the fault should apply to the file");
         let what = format!("CORRUPTION_SEED={seed} ({}, {fault:?})", file.display());
         let logged = cluster.nodes[0].log().len();
         cluster.nodes[0].spawn();
@@ -652,7 +656,7 @@ async fn a_process_on_a_damaged_directory_serves_all_or_says_why_not() {
         cluster.nodes[0].kill();
     }
     println!("{outcomes:?}");
-    assert_eq!(outcomes.len(), 2, "the faults are too few to tell: {outcomes:?}");
+    assert_eq!(outcomes.len(), 2, "too few cases to see both outcomes: {outcomes:?}");
 }
 
 async fn listed(rest: &str) -> Vec<(String, String)> {

@@ -1,5 +1,5 @@
-//! Damaged disks, with real processes: a node that lost something says so, takes no part, is repaired by its peers
-//! and comes back as itself; one that nobody can repair refuses to start.
+//! Recovery from a damaged data directory. The node logs the damage, enters quarantine, is repaired by its peers and
+//! rejoins under the same ID. A node without peers refuses to start.
 
 use std::{
     fs,
@@ -27,20 +27,20 @@ async fn count(node: &str) -> usize {
     list.json()["instances"].as_array().map_or(0, Vec::len)
 }
 
-/// Where the log lies.
+/// The first segment of the Raft log.
 const JOURNAL: &str = "sled/journal/00000001";
 
-/// Every page of the file is gone; sled takes its own for a new one and says nothing.
+/// Overwrites a file with zeros. sled treats a zeroed database as a new one and reports no error.
 fn zero(dir: &Path, file: &str) {
     let path = dir.join(file);
     let length = fs::metadata(&path).expect("a database").len();
     fs::write(&path, vec![0; length as usize]).expect("writable");
 }
 
-/// A damaged follower is repaired from the leader's log, or from its snapshot where the log is purged, and votes
-/// again: the leader's end is survived only with its vote.
+/// A damaged follower is repaired from the leader's log, or from its snapshot if the log was purged. It must then vote
+/// again, because the test kills another node and a quorum needs its vote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_node_is_repaired_by_its_peers_and_votes_again() {
+async fn damaged_node_is_repaired_by_its_peers_and_votes_again() {
     for (file, flags) in [(JOURNAL, &[][..]), ("sled/db", &["--snapshot-every", "20", "--log-keep", "5"])] {
         let mut cluster = Cluster::start(3, flags).await;
         let leader = cluster.leader().await;
@@ -51,10 +51,10 @@ async fn a_damaged_node_is_repaired_by_its_peers_and_votes_again() {
         cluster.nodes[victim].spawn();
         cluster.nodes[victim].wait_ready().await;
         let log = cluster.nodes[victim].log();
-        // By the first `jepsen-tests` knows such a node (`TELLING` in its evidence.rs).
-        let told =
+        // `jepsen-tests` recognizes a damaged node by the first of these messages.
+        let messages =
             ["the database is damaged and was set aside", "this node is in quarantine", "takes part again"];
-        for words in told {
+        for words in messages {
             assert!(log.contains(words), "{words}: {log}");
         }
         assert!(cluster.nodes[victim].dir().join("sled.damaged-1/db").exists());
@@ -69,33 +69,33 @@ async fn a_damaged_node_is_repaired_by_its_peers_and_votes_again() {
     }
 }
 
-/// Damage to one node must not become a loss for all: alone, or with one node that is whole, the damaged one leads
-/// nobody and helps nobody to lead. It serves nothing meanwhile and says why.
+/// Damage to one node must not lose data for the cluster. The damaged node neither leads nor votes, even when one
+/// intact node is running. It rejects requests with the reason.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_minority_never_decides() {
+async fn damaged_node_does_not_help_elect_a_leader() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
-    let (victim, whole) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (victim, intact) = ((leader + 1) % 3, (leader + 2) % 3);
     register(&cluster.nodes[leader].rest, 0..20).await;
-    // A node that is whole and yet behind: with the victim's vote it could win, without what was acknowledged.
-    cluster.nodes[whole].kill();
+    // Make the intact node lag. With the damaged node's vote it could win an election and lose acknowledged writes.
+    cluster.nodes[intact].kill();
     register(&cluster.nodes[leader].rest, 20..40).await;
     cluster.nodes[victim].kill();
     cluster.nodes[leader].kill();
-    fs::remove_dir_all(cluster.nodes[victim].dir().join("sled")).expect("there");
+    fs::remove_dir_all(cluster.nodes[victim].dir().join("sled")).expect("the store should exist");
     cluster.nodes[victim].spawn();
-    cluster.nodes[whole].spawn();
+    cluster.nodes[intact].spawn();
 
     let base = cluster.nodes[victim].rest.clone();
     let deadline = Instant::now() + PATIENCE;
-    let said = loop {
+    let readiness = loop {
         if let Ok(reply) = try_call("GET", &format!("{base}/readyz"), "").await {
             break reply;
         }
         assert!(Instant::now() < deadline, "{}", cluster.nodes[victim].log());
         sleep(Duration::from_millis(20)).await;
     };
-    assert_eq!(said.status, 503);
+    assert_eq!(readiness.status, 503);
     let refused = call("GET", &format!("{base}/v1/services/web?consistency=stale"), "").await;
     let refused = (refused.status, refused.json());
     assert!(refused.0 == 503 && refused.1["detail"].to_string().contains("in quarantine"), "{refused:?}");
@@ -107,12 +107,12 @@ async fn a_damaged_minority_never_decides() {
     let metrics = String::from_utf8_lossy(&metrics.body);
     assert!(metrics.contains("registry_quarantined 1"), "{metrics}");
 
-    // Many election time-outs (600 ms at most) long, nobody leads.
+    // No leader is elected during several election timeouts, which are at most 600 ms each.
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
-        for node in [victim, whole] {
+        for node in [victim, intact] {
             if let Ok(reply) = try_call("GET", &format!("{}/v1/status", cluster.nodes[node].rest), "").await {
-                // The one that was killed may still be remembered as the leader; nobody takes its place.
+                // A node may still report the killed leader, but no other.
                 let status = reply.json();
                 let named = &status["header"]["leader"]["id"];
                 assert!(
@@ -133,7 +133,7 @@ async fn a_damaged_minority_never_decides() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_node_that_nobody_can_repair_refuses_to_start() {
+async fn damaged_node_without_peers_refuses_to_start() {
     let mut cluster = Cluster::start(1, &[]).await;
     register(&cluster.nodes[0].rest, 0..5).await;
     cluster.nodes[0].kill();

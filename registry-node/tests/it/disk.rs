@@ -1,4 +1,4 @@
-//! Disks that fill up and disks that fail, real ones: a small ext4 on a loop device.
+//! Full and failing disks, using a small ext4 file system on a loop device.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,35 +21,35 @@ use super::node::{Cluster, Node, PATIENCE};
 use super::wire::{call, try_call};
 
 const MIB: u64 = 1 << 20;
-/// Directories of this test; a run that was killed leaves mounts, and the next run takes them away.
+/// Prefix of these tests' temporary directories. It lets a run unmount what a killed run left behind.
 const PREFIX: &str = "registry-disk-";
-/// Enough writes of 12 KiB to fill what a test leaves free, several times.
+/// Enough 12 KiB writes to fill a test's free space several times.
 const WRITES_MAX: usize = 4_000;
 
-/// A small ext4 of its own; gone with the value.
+/// A small ext4 file system that is unmounted on drop.
 struct Disk {
     mount: PathBuf,
-    /// The directories mounted below, outermost last.
+    /// Mount points, in the order in which to unmount them.
     mounted: Vec<PathBuf>,
     _dir: TempDir,
 }
 
 impl Disk {
-    /// None, with a word, where it cannot be made; in CI that is a failure.
+    /// Prints a notice and returns `None` without root. In CI it panics instead.
     fn new(mib: u64) -> Option<Self> {
         Self::make(mib, None)
     }
 
-    /// The same on a backing store of `backing_mib`: when that is used up, writes fail with EIO.
+    /// Like [`Disk::new`], on a backing store of `backing_mib`. Writes fail with EIO once that is full.
     fn thin(mib: u64, backing_mib: u64) -> Option<Self> {
         Self::make(mib, Some(backing_mib))
     }
 
     fn make(mib: u64, backing_mib: Option<u64>) -> Option<Self> {
-        sweep();
+        unmount_leftovers();
         if !Uid::effective().is_root() {
-            assert!(std::env::var_os("CI").is_none(), "a disk of one's own needs root");
-            eprintln!("not run: a disk of one's own needs root");
+            assert!(std::env::var_os("CI").is_none(), "mounting a loop device needs root");
+            eprintln!("skipped: mounting a loop device needs root");
             return None;
         }
         let dir = tempfile::Builder::new().prefix(&format!("{PREFIX}{}-", std::process::id())).tempdir();
@@ -79,7 +79,7 @@ impl Disk {
         self.mounted.insert(0, self.mount.clone());
     }
 
-    /// Gives the backing store more room and mounts the file system anew, as it is on its device.
+    /// Enlarges the backing store and remounts the file system, so that only data on the device remains.
     fn repair(&mut self, backing_mib: u64) {
         tool("umount", &[path(&self.mounted.remove(0))]);
         let backing = self.mount.with_file_name("backing");
@@ -88,25 +88,29 @@ impl Disk {
     }
 
     fn free(&self) -> u64 {
-        let disk = statvfs(&self.mount).expect("it is mounted");
+        let disk = statvfs(&self.mount).expect("the disk should be mounted");
         disk.blocks_available() * disk.fragment_size()
     }
 
-    /// Lets a file grow until `free` bytes are left, or until the disk takes no more.
+    /// Grows a filler file until `free` bytes are left or the disk is full.
     fn fill(&self, free: u64) {
-        let mut file = File::options().create(true).append(true).open(self.filler()).expect("it opens");
+        let mut file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.filler())
+            .expect("the filler file should open");
         let mut block = vec![1; MIB as usize];
         while self.free() > free && !block.is_empty() {
             block.truncate((self.free() - free).min(MIB) as usize);
             if file.write_all(&block).is_err() {
                 block.truncate(block.len() / 2);
             }
-            let _ = file.sync_all(); // what is still on its way does not count as used yet
+            let _ = file.sync_all(); // unflushed data does not count as used yet
         }
     }
 
     fn empty(&self) {
-        fs::remove_file(self.filler()).expect("it was filled");
+        fs::remove_file(self.filler()).expect("the filler file should exist");
     }
 
     fn filler(&self) -> PathBuf {
@@ -141,8 +145,8 @@ fn unmount(mount: &Path) {
     }
 }
 
-/// Takes away what runs that were killed have left: their process is gone.
-fn sweep() {
+/// Unmounts the file systems of test processes that no longer exist.
+fn unmount_leftovers() {
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     for mount in mounts.lines().rev().filter_map(|line| line.split(' ').nth(1)) {
         let owner =
@@ -160,10 +164,10 @@ fn tool(name: &str, args: &[&str]) {
 }
 
 fn path(path: &Path) -> &str {
-    path.to_str().expect("our own names are text")
+    path.to_str().expect("test paths are UTF-8")
 }
 
-/// Registers an instance of some 12 KiB that does not expire while a test runs; the answer's status, if there is one.
+/// Registers an instance of about 12 KiB that outlives the test. Returns the HTTP status, or `None` without a response.
 async fn register(node: &Node, id: usize) -> Option<u16> {
     let body = json!({
         "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000, "metadata": { "fill": "x".repeat(12_000) },
@@ -179,11 +183,11 @@ async fn listed(node: &Node) -> BTreeSet<String> {
     let instances = list["instances"].as_array().cloned().unwrap_or_default();
     let whole =
         |one: &serde_json::Value| one["metadata"]["fill"].as_str().is_some_and(|fill| fill.len() == 12_000);
-    assert!(instances.iter().all(whole), "a record is not what was registered");
+    assert!(instances.iter().all(whole), "a record differs from what was registered");
     instances.iter().map(|one| one["id"].as_str().expect("an id").to_owned()).collect()
 }
 
-/// Registers until something else than success comes; what was acknowledged, and what came.
+/// Registers instances until one fails, and returns its status. Adds the successful ones to `acknowledged`.
 async fn register_until_refused(node: &Node, acknowledged: &mut BTreeSet<String>) -> Option<u16> {
     for _ in 0..WRITES_MAX {
         let id = acknowledged.len();
@@ -195,19 +199,20 @@ async fn register_until_refused(node: &Node, acknowledged: &mut BTreeSet<String>
     panic!("{WRITES_MAX} writes did not fill the disk");
 }
 
-/// Registers as soon as the disk has room again.
-async fn register_once_there_is_room(node: &Node, id: usize) {
+/// Retries a registration until the disk has free space again.
+async fn register_when_space_is_free(node: &Node, id: usize) {
     let deadline = Instant::now() + PATIENCE;
     while register(node, id).await != Some(201) {
-        assert!(Instant::now() < deadline, "there must be room, and writes are refused: {}", node.log());
+        assert!(Instant::now() < deadline, "writes are still refused after space was freed: {}", node.log());
         sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Below the mark writes are refused with a clear error, and reads and heartbeats go on; a node starts on a disk
-/// without a free byte, several times; once there is room writes go on. Nothing acknowledged is lost on the way.
+/// Below the free space threshold, writes fail with a clear error while reads and heartbeats continue. The node
+/// restarts repeatedly on a completely full disk, and accepts writes once space is freed. No acknowledged write is
+/// lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_writes_and_loses_nothing() {
+async fn full_disk_refuses_writes_and_loses_nothing() {
     let Some(disk) = Disk::new(144) else { return };
     let flags = ["--disk-free-min-mib", "32", "--ballast-mib", "16"];
     let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
@@ -228,7 +233,9 @@ async fn a_full_disk_refuses_writes_and_loses_nothing() {
         assert!(detail.contains(word), "{word:?} is not in {detail:?}");
     }
     assert_eq!(refused.header("retry-after"), "1");
-    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone()).await.expect("it listens");
+    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone())
+        .await
+        .expect("the node should accept the connection");
     let instance = pb::Instance {
         id: "more".into(),
         service: "web".into(),
@@ -253,12 +260,12 @@ async fn a_full_disk_refuses_writes_and_loses_nothing() {
         cluster.nodes[0].kill();
         cluster.nodes[0].spawn();
         cluster.wait_ready().await;
-        assert!(!disk.ballast().exists(), "start {start} needed the ballast");
+        assert!(!disk.ballast().exists(), "start {start} should have deleted the ballast");
         assert_eq!(listed(&cluster.nodes[0]).await, acknowledged, "start {start}");
         assert_eq!(register(&cluster.nodes[0], usize::MAX).await, Some(507), "start {start}");
     }
     disk.empty();
-    register_once_there_is_room(&cluster.nodes[0], acknowledged.len()).await;
+    register_when_space_is_free(&cluster.nodes[0], acknowledged.len()).await;
     acknowledged.insert(format!("i{}", acknowledged.len()));
     disk.wait_for_ballast(16 * MIB).await;
     assert_eq!(listed(&cluster.nodes[0]).await, acknowledged);
@@ -268,15 +275,15 @@ async fn a_full_disk_refuses_writes_and_loses_nothing() {
     );
 }
 
-/// A log that has filled the disk makes room by itself, long before a snapshot is due by the number of its entries.
+/// When the log fills the disk, the node compacts it long before the entry count would trigger a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_fills_the_disk_makes_room() {
+async fn log_is_compacted_when_it_fills_the_disk() {
     let Some(disk) = Disk::new(144) else { return };
     let flags = ["--disk-free-min-mib", "32", "--ballast-mib", "16", "--log-keep", "10"];
     let cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
     disk.wait_for_ballast(16 * MIB).await;
     disk.fill(54 * MIB);
-    // Always the same instance: the catalog stays small.
+    // Always write the same instance, so that the catalog stays small.
     let (mut writes, mut status) = (0, Some(201));
     while status == Some(201) {
         writes += 1;
@@ -284,18 +291,17 @@ async fn a_log_that_fills_the_disk_makes_room() {
         status = register(&cluster.nodes[0], 0).await;
     }
     assert_eq!(status, Some(507), "{}", cluster.nodes[0].log());
-    register_once_there_is_room(&cluster.nodes[0], 0).await;
+    register_when_space_is_free(&cluster.nodes[0], 0).await;
 }
 
-/// A follower that has no room lets what its leader has agreed to wait: the others go on without it, and it catches up
-/// once there is room.
+/// A follower with a full disk stops appending entries. The other nodes continue, and it catches up once it has space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_follower_waits_and_catches_up() {
-    // The most that can be said, and half of it counts for a follower: to this node a disk with less is full.
-    const MORE_THAN_THERE_IS: &str = "--disk-free-min-mib=1048576";
+async fn follower_with_a_full_disk_waits_and_catches_up() {
+    // The maximum value. A follower uses half of it as its threshold, so the test's disk counts as full.
+    const HUGE_THRESHOLD: &str = "--disk-free-min-mib=1048576";
     let mut cluster = Cluster::start(3, &[]).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
-    cluster.nodes[follower].restart_with(&[MORE_THAN_THERE_IS]).await;
+    cluster.nodes[follower].restart_with(&[HUGE_THRESHOLD]).await;
     let mut acknowledged = BTreeSet::new();
     for id in 0..20 {
         assert_eq!(register(&cluster.nodes[leader], id).await, Some(201), "{}", cluster.nodes[leader].log());
@@ -306,17 +312,17 @@ async fn a_full_follower_waits_and_catches_up() {
         let list = call("GET", &stale, "").await.json();
         list["instances"].as_array().map_or(0, Vec::len)
     };
-    assert_eq!(held().await, 0, "it took entries without room");
+    assert_eq!(held().await, 0, "the follower appended entries on a full disk");
     let metrics = call("GET", &format!("{}/metrics", cluster.nodes[follower].rest), "").await;
     assert!(String::from_utf8_lossy(&metrics.body).contains("\nregistry_disk_full 1\n"));
     cluster.nodes[follower].restart_with(&["--disk-free-min-mib=64"]).await;
     assert_eq!(listed(&cluster.nodes[follower]).await, acknowledged);
 }
 
-/// Without the mark the disk itself says no: the node ends, never having acknowledged what is not there, and starts
-/// again with the ballast's room.
+/// Without a threshold, writes fail with ENOSPC. The node exits without acknowledging an unwritten entry, and deletes
+/// the ballast to restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_without_room_ends_the_node() {
+async fn node_exits_when_a_write_runs_out_of_space() {
     let Some(disk) = Disk::new(80) else { return };
     let flags = ["--disk-free-min-mib", "0", "--ballast-mib", "16"];
     let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
@@ -330,20 +336,20 @@ async fn a_write_without_room_ends_the_node() {
     disk.fill(0);
     cluster.nodes[0].spawn();
     cluster.wait_ready().await;
-    assert!(!disk.ballast().exists(), "the start needed the ballast");
+    assert!(!disk.ballast().exists(), "the restart should have deleted the ballast");
     let found = listed(&cluster.nodes[0]).await;
     assert!(
         found.is_superset(&acknowledged),
         "lost: {:?}",
         acknowledged.difference(&found).collect::<Vec<_>>()
     );
-    // The one that was on its way may have arrived; nothing else can be there.
+    // The write that was in flight may be durable too, but no other.
     assert!(found.len() <= acknowledged.len() + 1, "{} of {}", found.len(), acknowledged.len());
 }
 
-/// A disk that fails ends the node at the first error; what it had acknowledged is on the device.
+/// The node exits at the first I/O error, and every acknowledged write is on the device.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failing_disk_ends_the_node() {
+async fn node_exits_on_a_disk_io_error() {
     let Some(mut disk) = Disk::thin(256, 24) else { return };
     let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &["--ballast-mib", "0"]).await;
     let mut acknowledged = BTreeSet::new();
@@ -351,7 +357,7 @@ async fn a_failing_disk_ends_the_node() {
     assert!(answer.is_none_or(|status| status >= 500), "{answer:?}");
     assert_eq!(cluster.nodes[0].exit_code().await, Some(74), "{}", cluster.nodes[0].log());
     assert!(cluster.nodes[0].log().contains("the store cannot be written"), "{}", cluster.nodes[0].log());
-    assert!(!acknowledged.is_empty(), "it failed before the first write");
+    assert!(!acknowledged.is_empty(), "the disk failed before the first write");
     disk.repair(200);
     cluster.nodes[0].spawn();
     cluster.wait_ready().await;

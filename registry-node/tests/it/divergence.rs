@@ -1,4 +1,4 @@
-//! A node whose catalog is not what the log says: nothing in its files is damaged, and still it must not serve.
+//! Catalog divergence. A node whose catalog differs from the log must not serve, even though its files are intact.
 
 use registry_storage::NoMetrics;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use tokio::time::sleep;
 use super::node::{Cluster, Node, PATIENCE};
 use super::wire::{call, try_call};
 
-/// Marks one instance as draining in the newest snapshot of the store in `dir`, with every checksum right.
+/// Marks one instance as draining in the latest snapshot in `dir`, keeping all checksums valid.
 async fn alter(dir: &std::path::Path) {
     let (store, found) =
-        Store::open(dir, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}")).expect("it is sound");
-    let snapshot = found.snapshot.expect("the node has taken one");
-    let mut catalog = Catalog::from_chunks(&snapshot.chunks).expect("it is sound");
+        Store::open(dir, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}")).expect("the store should open");
+    let snapshot = found.snapshot.expect("the node should have a snapshot");
+    let mut catalog = Catalog::from_chunks(&snapshot.chunks).expect("the snapshot should decode");
     let id = InstanceId::new("i0").expect("valid");
     let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
     catalog.apply(1, &Proposal { command, cause: Arc::default(), origin: None });
     let chunks = catalog.to_chunks().into_iter().map(Bytes::from).collect();
-    store.save_snapshot(Snapshot { chunks, ..snapshot }).await.expect("it can be written");
+    store.save_snapshot(Snapshot { chunks, ..snapshot }).await.expect("the snapshot should be saved");
     drop(store);
-    // The storage thread ends a moment after its last handle.
-    let database = std::fs::File::open(dir.join("lock")).expect("it is there");
+    // The storage thread exits shortly after its last handle is dropped.
+    let database = std::fs::File::open(dir.join("lock")).expect("the lock file should exist");
     let deadline = Instant::now() + PATIENCE;
     while database.try_lock().is_err() {
         assert!(Instant::now() < deadline, "the store is still in use");
@@ -40,14 +40,14 @@ async fn register(node: &Node, id: &str) {
     assert_eq!(reply.status, 201, "{}", reply.json());
 }
 
-/// Three nodes that hold 60 instances, and a follower among them that has taken a snapshot: it can be altered.
+/// Starts three nodes with 60 instances. Also returns the index of a follower that has taken a snapshot.
 async fn with_a_snapshot() -> (Cluster, usize) {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "20", "--log-keep", "5"]).await;
-    let odd = cluster.follower().await;
+    let diverged = cluster.follower().await;
     for number in 0..60 {
-        register(&cluster.nodes[(odd + 1) % 3], &format!("i{number}")).await;
+        register(&cluster.nodes[(diverged + 1) % 3], &format!("i{number}")).await;
     }
-    let node = cluster.nodes[odd].rest.clone();
+    let node = cluster.nodes[diverged].rest.clone();
     let deadline = Instant::now() + PATIENCE;
     loop {
         let status = call("GET", &format!("{node}/v1/status"), "").await.json();
@@ -57,10 +57,10 @@ async fn with_a_snapshot() -> (Cluster, usize) {
         assert!(Instant::now() < deadline, "no snapshot: {status}");
         sleep(Duration::from_millis(20)).await;
     }
-    (cluster, odd)
+    (cluster, diverged)
 }
 
-/// What a node raises the alarm for, once it does.
+/// Waits until the node raises an alarm, and returns its text.
 async fn alarm(node: &Node) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -75,14 +75,14 @@ async fn alarm(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_a_majority_contradicts_takes_no_part_and_says_why() {
-    let (mut cluster, odd) = with_a_snapshot().await;
-    let (base, node) = (cluster.nodes[(odd + 1) % 3].rest.clone(), cluster.nodes[odd].rest.clone());
-    cluster.nodes[odd].kill();
-    alter(&cluster.nodes[odd].dir()).await;
-    cluster.nodes[odd].spawn();
+async fn node_that_diverges_from_the_majority_is_quarantined() {
+    let (mut cluster, diverged) = with_a_snapshot().await;
+    let (base, node) = (cluster.nodes[(diverged + 1) % 3].rest.clone(), cluster.nodes[diverged].rest.clone());
+    cluster.nodes[diverged].kill();
+    alter(&cluster.nodes[diverged].dir()).await;
+    cluster.nodes[diverged].spawn();
 
-    let alarm = alarm(&cluster.nodes[odd]).await;
+    let alarm = alarm(&cluster.nodes[diverged]).await;
     assert!(alarm.contains("majority of the voters") && alarm.contains("after log index"), "{alarm}");
     let ready = call("GET", &format!("{node}/readyz"), "").await;
     let why = String::from_utf8_lossy(&ready.body).into_owned();
@@ -93,41 +93,41 @@ async fn a_node_that_a_majority_contradicts_takes_no_part_and_says_why() {
     }
     let metrics = call("GET", &format!("{node}/metrics"), "").await;
     assert!(String::from_utf8_lossy(&metrics.body).contains("\nregistry_alarm 1\n"));
-    let log = cluster.nodes[odd].log();
-    // By the second `jepsen-tests` knows such a node (`TELLING` in its evidence.rs).
+    let log = cluster.nodes[diverged].log();
+    // `jepsen-tests` recognizes a diverged node by the second of these messages.
     for words in ["takes itself out of service", "a majority of the voters holds another catalog"] {
         assert!(log.contains(words), "{words}: {log}");
     }
 
-    // The others hold the truth and go on.
-    register(&cluster.nodes[(odd + 1) % 3], "later").await;
+    // The other nodes have the correct catalog and keep serving.
+    register(&cluster.nodes[(diverged + 1) % 3], "later").await;
     let kept = call("GET", &format!("{base}/v1/instances/i0"), "").await.json();
     assert_eq!(kept["instance"]["status"], "UP", "{kept}");
 
-    // Started again, it is repaired by them and holds what they hold.
-    cluster.nodes[odd].kill();
-    cluster.nodes[odd].spawn();
-    cluster.nodes[odd].wait_ready().await;
+    // After a restart, the node is repaired from its peers.
+    cluster.nodes[diverged].kill();
+    cluster.nodes[diverged].spawn();
+    cluster.nodes[diverged].wait_ready().await;
     let repaired = call("GET", &format!("{node}/v1/instances/i0?consistency=stale"), "").await.json();
     assert_eq!(repaired["instance"]["status"], "UP", "{repaired}");
     let status = call("GET", &format!("{node}/v1/status"), "").await.json();
     assert!(status["alarm"].as_str().is_none_or(str::is_empty), "{status}");
 }
 
-/// One against one while the third is away: nobody can know who is right, and to stop would take away what is left.
+/// Two nodes disagree while the third is down. Neither can be proven wrong, and stopping one would lose the quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_no_majority_agrees_all_raise_the_alarm_and_none_stops() {
-    let (mut cluster, odd) = with_a_snapshot().await;
-    cluster.nodes[(odd + 1) % 3].kill();
-    cluster.nodes[odd].kill();
-    alter(&cluster.nodes[odd].dir()).await;
-    cluster.nodes[odd].spawn();
+async fn divergence_without_a_majority_raises_alarms_and_stops_no_node() {
+    let (mut cluster, diverged) = with_a_snapshot().await;
+    cluster.nodes[(diverged + 1) % 3].kill();
+    cluster.nodes[diverged].kill();
+    alter(&cluster.nodes[diverged].dir()).await;
+    cluster.nodes[diverged].spawn();
     cluster.wait_ready().await;
 
-    let both = [odd, (odd + 2) % 3].map(|index| &cluster.nodes[index]);
+    let both = [diverged, (diverged + 2) % 3].map(|index| &cluster.nodes[index]);
     for node in both {
         let alarm = alarm(node).await;
-        // By these words `jepsen-tests` knows such a node (`TELLING` in its evidence.rs).
+        // `jepsen-tests` recognizes such a node by this message.
         let words = "nodes disagree about the catalog";
         assert!(alarm.contains(words) && alarm.contains("after log index"), "{alarm}");
         assert!(node.log().contains(words), "{}", node.log());

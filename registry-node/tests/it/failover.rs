@@ -1,4 +1,4 @@
-//! What an unmodified client of the original sees while nodes die and come back: a slow answer at worst.
+//! Failover as an unmodified legacy client sees it: at worst, a slow response.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::node::{Cluster, PATIENCE};
-use super::wire::{call, call_patiently, try_call};
+use super::wire::{call, call_with_long_timeout, try_call};
 
 fn body(id: &str) -> String {
     json!({ "id": id, "serviceName": "web", "url": "http://127.0.0.1:1", "healthPath": "/health" })
@@ -24,16 +24,16 @@ async fn listed(node: &str) -> Vec<String> {
         .collect()
 }
 
-/// One URL, a time-out of 5 s, no fail-over: through a surviving node, no call fails and nothing is lost.
+/// The client has one URL, a 5 s timeout and no failover. Through a surviving node, no call fails and no data is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_with_one_url_survives_the_leader() {
+async fn client_with_one_url_survives_leader_failure() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let survivor = cluster.nodes[(leader + 1) % 3].rest.clone();
     let base = format!("{survivor}/api/v1/services");
     assert_eq!(call("POST", &format!("{base}/register"), &body("first")).await.status, 201);
     cluster.nodes[leader].kill();
-    // Each of these begins without a leader.
+    // These calls start while there is no leader.
     assert_eq!(call("POST", &format!("{base}/register"), &body("second")).await.status, 201);
     assert_eq!(call("POST", &format!("{base}/heartbeat/first"), "").await.status, 200);
     assert_eq!(listed(&survivor).await, ["first", "second"]);
@@ -49,9 +49,9 @@ async fn a_client_with_one_url_survives_the_leader() {
     assert_eq!(listed(&cluster.nodes[leader].rest).await, ["second"]);
 }
 
-/// 503, never 200 with less than there is: without a quorum, while starting, after all nodes lost power at once.
+/// A node returns 503, never an incomplete list: without a quorum, during startup, and after all nodes were killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_cannot_know_says_so() {
+async fn node_returns_503_instead_of_an_incomplete_list() {
     let mut cluster = Cluster::start(3, &[]).await;
     let base = |index: usize, cluster: &Cluster| format!("{}/api/v1/services", cluster.nodes[index].rest);
     for id in ["a", "b", "c"] {
@@ -60,7 +60,7 @@ async fn a_node_that_cannot_know_says_so() {
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
     for path in [base(0, &cluster), format!("{}/web/healthy", base(0, &cluster))] {
-        let refused = call_patiently("GET", &path, "").await;
+        let refused = call_with_long_timeout("GET", &path, "").await;
         assert_eq!((refused.status, refused.header("retry-after")), (503, "1"), "{}", refused.json());
         assert_eq!(refused.json()["retryable"], json!(true));
     }
@@ -73,9 +73,9 @@ async fn a_node_that_cannot_know_says_so() {
     let deadline = Instant::now() + PATIENCE;
     let mut served = [false; 3];
     while served != [true; 3] {
-        assert!(Instant::now() < deadline, "not all serve again: {served:?}");
+        assert!(Instant::now() < deadline, "not all nodes recovered: {served:?}");
         for (index, base) in watched.iter().enumerate() {
-            // Not listening yet is as good as 503.
+            // A refused connection is as acceptable as a 503.
             let Ok(reply) = try_call("GET", base, "").await else { continue };
             match reply.status {
                 200 => assert_eq!(reply.json().as_array().map(Vec::len), Some(3), "node {}", index + 1),
@@ -86,7 +86,8 @@ async fn a_node_that_cannot_know_says_so() {
     }
 }
 
-/// The original's SDK beats every 10 s, give or take; the lease of 30 s has room for that. Without beats it ends.
+/// The legacy SDK sends heartbeats about every 10 s, which the 30 s lease tolerates. Without heartbeats the lease
+/// expires.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_with_jitter_keep_an_instance_listed_throughout() {
     let cluster = Cluster::start(1, &[]).await;
@@ -118,38 +119,38 @@ async fn heartbeats_with_jitter_keep_an_instance_listed_throughout() {
     }
 }
 
-/// A leader whose questions arrive and whose answers are lost keeps its followers content while it can commit
-/// nothing. It must give way, and follow once it hears again.
+/// A leader that can send but gets no responses suppresses elections, yet cannot commit. It must step down, and rejoin
+/// as a follower once the network heals.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_hears_nobody_gives_way() {
+async fn leader_that_receives_no_responses_steps_down() {
     let (mut cluster, links) = Cluster::start_linked(3).await;
-    let deaf = cluster.leader().await;
-    let follower = (deaf + 1) % 3;
+    let isolated = cluster.leader().await;
+    let follower = (isolated + 1) % 3;
     let base = format!("{}/api/v1/services", cluster.nodes[follower].rest);
     assert_eq!(call("POST", &format!("{base}/register"), &body("before")).await.status, 201);
-    links.iter().filter(|link| link.from == deaf).for_each(|link| link.mute(true));
+    links.iter().filter(|link| link.from == isolated).for_each(|link| link.mute(true));
     let deadline = Instant::now() + PATIENCE;
     loop {
         let reply = try_call("POST", &format!("{base}/register"), &body("after")).await;
         if reply.as_ref().is_ok_and(|reply| matches!(reply.status, 200 | 201)) {
             break;
         }
-        assert!(Instant::now() < deadline, "nobody took over: {reply:?}");
+        assert!(Instant::now() < deadline, "no new leader was elected: {reply:?}");
         sleep(Duration::from_millis(50)).await;
     }
     let status = call("GET", &format!("{}/v1/status", cluster.nodes[follower].rest), "").await.json();
-    assert_ne!(status["header"]["leader"]["rest"], cluster.nodes[deaf].rest.as_str(), "{status}");
+    assert_ne!(status["header"]["leader"]["rest"], cluster.nodes[isolated].rest.as_str(), "{status}");
     links.iter().for_each(|link| link.mute(false));
     cluster.wait_ready().await;
-    let mut ids = listed(&cluster.nodes[deaf].rest).await;
+    let mut ids = listed(&cluster.nodes[isolated].rest).await;
     ids.sort();
     assert_eq!(ids, ["after", "before"]);
 }
 
-/// SIGTERM: the lead is somebody else's before the leader ends. It gives up on an heir that takes longer than a second,
-/// as one may on a busy machine: that is no fault every other time.
+/// On SIGTERM, the leader transfers leadership before it exits. It abandons a transfer after one second, which can
+/// happen on a loaded machine, so the test requires only half of the transfers to succeed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_told_to_stop_hands_over() {
+async fn leader_transfers_leadership_on_sigterm() {
     let (mut handed_over, mut given_up) = (0, 0);
     while handed_over < 3 {
         match hands_over().await {
@@ -160,21 +161,21 @@ async fn a_leader_that_is_told_to_stop_hands_over() {
     }
 }
 
-/// Whether a leader that was told to stop did so, by its log. No election could end as soon: those who follow hold one
-/// only after a long silence.
+/// Stops the leader and returns whether its log shows a successful transfer. The followers have long election timeouts,
+/// so an election cannot be mistaken for a transfer.
 async fn hands_over() -> bool {
     const ELECTION_MIN: Duration = Duration::from_secs(12);
     let mut cluster = Cluster::start(3, &[]).await;
     let first = cluster.leader().await;
-    // Only now: a cluster that is founded may have to elect more than once.
+    // Raise the timeouts only now, because bootstrapping may need several elections.
     for follower in [(first + 1) % 3, (first + 2) % 3] {
-        let patient = ["--election-min-ms=12000", "--election-max-ms=18000"];
-        cluster.nodes[follower].restart_with(&patient).await;
+        let slow_elections = ["--election-min-ms=12000", "--election-max-ms=18000"];
+        cluster.nodes[follower].restart_with(&slow_elections).await;
     }
     let leader = cluster.leader().await;
     let base = format!("{}/api/v1/services", cluster.nodes[(leader + 1) % 3].rest);
     assert_eq!(call("POST", &format!("{base}/register"), &body("first")).await.status, 201);
-    let told = Instant::now();
+    let stopped_at = Instant::now();
     assert_eq!(cluster.nodes[leader].stop().await, Some(0));
     let log = cluster.nodes[leader].log();
     assert!(log.contains("stopping"), "{log}");
@@ -182,7 +183,11 @@ async fn hands_over() -> bool {
         return false;
     }
     assert_eq!(call("POST", &format!("{base}/register"), &body("second")).await.status, 201);
-    assert!(told.elapsed() < ELECTION_MIN, "it took {:?}: as long as an election", told.elapsed());
+    assert!(
+        stopped_at.elapsed() < ELECTION_MIN,
+        "failover took {:?}, as long as an election",
+        stopped_at.elapsed()
+    );
     let status = call("GET", &format!("{}/v1/status", cluster.nodes[(leader + 1) % 3].rest), "").await.json();
     let now = status["header"]["leader"]["rest"].as_str().expect("a leader").to_owned();
     assert_ne!(now, cluster.nodes[leader].rest, "{status}");

@@ -1,5 +1,5 @@
-//! Every bound that a client can meet: it is told which, at once, nobody else is hurt, and it is served again once it
-//! has let go.
+//! Client-facing limits. A client that exceeds one immediately gets an error that names it, other clients are
+//! unaffected, and the client is served again once it is below the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use proto::registry::v1 as pb;
 use proto::registry::v1::pipeline_request::Call;
-use proto::registry::v1::pipeline_response::Result as Answer;
+use proto::registry::v1::pipeline_response::Result as CallResult;
 use proto::registry::v1::registry_client::RegistryClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -34,14 +34,16 @@ type Watch = (Streaming<pb::WatchResponse>, mpsc::Sender<pb::WatchRequest>);
 async fn watch(client: &mut RegistryClient<Channel>) -> Result<Watch, Status> {
     let (sender, requests) = mpsc::channel(1);
     let open = pb::watch_request::Kind::Open(pb::WatchOpen::default());
-    sender.send(pb::WatchRequest { kind: Some(open) }).await.expect("there is room");
+    sender.send(pb::WatchRequest { kind: Some(open) }).await.expect("the channel should be open");
     let mut stream = client.watch(ReceiverStream::new(requests)).await?.into_inner();
     stream.message().await?;
     Ok((stream, sender))
 }
 
 async fn connect(cluster: &Cluster) -> RegistryClient<Channel> {
-    RegistryClient::connect(cluster.nodes[0].grpc.clone()).await.expect("it listens")
+    RegistryClient::connect(cluster.nodes[0].grpc.clone())
+        .await
+        .expect("the node should accept the connection")
 }
 
 fn register(id: &str, url: String) -> pb::RegisterRequest {
@@ -50,7 +52,7 @@ fn register(id: &str, url: String) -> pb::RegisterRequest {
     pb::RegisterRequest { instance: Some(instance), ..Default::default() }
 }
 
-/// Waits until `done`, for as long as anything may take.
+/// Polls until `done` holds. Panics with the message `what` on timeout.
 async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
     let deadline = Instant::now() + PATIENCE;
     while !done().await {
@@ -60,7 +62,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_are_told_which_limit_they_meet() {
+async fn errors_name_the_exceeded_limit() {
     let flags = [
         "--watchers-per-client-max=2",
         "--calls-in-flight-max=8",
@@ -72,32 +74,32 @@ async fn clients_are_told_which_limit_they_meet() {
     let cluster = Cluster::start(1, &flags).await;
     watchers_of_one_client(&cluster).await;
     streams_of_one_connection(&cluster).await;
-    the_sdk_takes_another_connection(&cluster).await;
+    sdk_opens_another_connection(&cluster).await;
     calls_in_flight(&cluster).await;
     sizes(&cluster).await;
-    a_body_that_does_not_come(&cluster).await;
+    body_timeout(&cluster).await;
 }
 
 async fn watchers_of_one_client(cluster: &Cluster) {
     let mut client = connect(cluster).await;
     let held = [watch(&mut client).await.expect("the first"), watch(&mut client).await.expect("the second")];
     let mut another = connect(cluster).await;
-    let refused = watch(&mut another).await.expect_err("one too many");
+    let refused = watch(&mut another).await.expect_err("the limit is exceeded");
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
     assert!(refused.message().contains("each address may have 2"), "{refused}");
     let poll = call("GET", &format!("{}/v1/watch?service=limits", cluster.nodes[0].rest), "").await;
     assert_eq!((poll.status, poll.json()["code"].as_str()), (429, Some("OVERLOADED")));
     drop(held);
-    until("a place that was given back is not free", || {
+    until("a released slot did not become free", || {
         let mut client = another.clone();
         async move { watch(&mut client).await.is_ok() }
     })
     .await;
 }
 
-/// More pipelines of one client than a connection may carry.
-async fn the_sdk_takes_another_connection(cluster: &Cluster) {
+/// The SDK opens more pipelines than one connection allows.
+async fn sdk_opens_another_connection(cluster: &Cluster) {
     let client = flux::Client::builder([cluster.nodes[0].grpc.clone()]).call_timeout(PATIENCE).build();
     let client = client.expect("an endpoint");
     let mut open = Vec::new();
@@ -110,8 +112,7 @@ async fn the_sdk_takes_another_connection(cluster: &Cluster) {
     }
 }
 
-/// Beyond the watches and pipelines of one connection a further one is refused; short calls and other connections
-/// are not.
+/// A stream over the per-connection limit is rejected. Unary calls and other connections are still served.
 async fn streams_of_one_connection(cluster: &Cluster) {
     let client = connect(cluster).await;
     let services = async |mut client: RegistryClient<Channel>| {
@@ -120,19 +121,21 @@ async fn streams_of_one_connection(cluster: &Cluster) {
     let pipeline = async |mut client: RegistryClient<Channel>| {
         let (sender, requests) = mpsc::channel::<pb::PipelineRequest>(1);
         let opened = timeout(PATIENCE, client.pipeline(ReceiverStream::new(requests))).await;
-        opened.expect("nobody is left to wait").map(|answers| (answers, sender))
+        opened
+            .expect("the stream should be accepted or rejected without waiting")
+            .map(|answers| (answers, sender))
     };
     let before = refusals(&cluster.nodes[0].rest, "streams").await;
     let mut lines = Vec::new();
     for _ in 0..3 {
-        services(client.clone()).await.expect("in time");
-        lines.push(pipeline(client.clone()).await.expect("there is a stream left"));
+        services(client.clone()).await.expect("timed out");
+        lines.push(pipeline(client.clone()).await.expect("the stream is within the limit"));
     }
-    let told = [
-        pipeline(client.clone()).await.map(drop).expect_err("one too many"),
-        watch(&mut client.clone()).await.map(drop).expect_err("one too many"),
+    let errors = [
+        pipeline(client.clone()).await.map(drop).expect_err("the limit is exceeded"),
+        watch(&mut client.clone()).await.map(drop).expect_err("the limit is exceeded"),
     ];
-    for refused in told {
+    for refused in errors {
         let info = refused.get_details_error_info().expect("an ErrorInfo");
         assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
         assert_eq!(info.metadata["retryable"], "true");
@@ -142,26 +145,26 @@ async fn streams_of_one_connection(cluster: &Cluster) {
     assert_eq!(refusals(&cluster.nodes[0].rest, "streams").await, before + 2);
     let log = cluster.nodes[0].log();
     assert_eq!(log.matches("--streams-per-connection-max").count(), 1, "{log}");
-    services(client.clone()).await.expect("a short call is served beside them");
+    services(client.clone()).await.expect("a unary call should still be served");
     pipeline(connect(cluster).await).await.expect("another connection is served");
     lines.pop();
-    until("a stream that was given back is not free", || {
+    until("closing a stream did not free its slot", || {
         let client = client.clone();
         async move { pipeline(client).await.is_ok() }
     })
     .await;
 }
 
-/// How many clients this node has refused for a limit.
+/// Returns how many times the node has rejected a client because of `limit`.
 async fn refusals(rest: &str, limit: &str) -> u64 {
     metric(rest, &format!("registry_limit_refusals_total{{limit=\"{limit}\"}}")).await
 }
 
-/// What a node says of itself under this name.
+/// Returns the value of a metric series.
 async fn metric(rest: &str, name: &str) -> u64 {
     let metrics = String::from_utf8(call("GET", &format!("{rest}/metrics"), "").await.body.to_vec());
     let line = format!("{name} ");
-    let counted = metrics.expect("text").lines().find_map(|said| said.strip_prefix(&line)?.parse().ok());
+    let counted = metrics.expect("text").lines().find_map(|series| series.strip_prefix(&line)?.parse().ok());
     counted.unwrap_or_else(|| panic!("no {line}"))
 }
 
@@ -173,21 +176,22 @@ async fn calls_in_flight(cluster: &Cluster) {
     let requests = tokio_stream::iter(requests.collect::<Vec<_>>());
     let mut answers = connect(cluster).await.pipeline(requests).await.expect("a stream").into_inner();
     let mut count = 0;
-    while let Some(answer) = timeout(PATIENCE, answers.message()).await.expect("in time").expect("it goes on")
+    while let Some(answer) =
+        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open")
     {
-        assert!(matches!(answer.result, Some(Answer::Register(_))), "{answer:?}");
+        assert!(matches!(answer.result, Some(CallResult::Register(_))), "{answer:?}");
         count += 1;
     }
-    assert_eq!(count, 200, "what is beyond the limit waits and is not lost");
+    assert_eq!(count, 200, "calls over the limit should wait, not be dropped");
 }
 
-/// What nobody can answer is not read from beyond the limit: the client's own window fills, and it waits.
+/// At the limit the node stops reading, so flow control blocks the client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pipeline_is_not_read_beyond_its_calls_in_flight() {
+async fn pipeline_is_not_read_beyond_the_in_flight_limit() {
     const CALLS: u64 = 300;
     let mut cluster = Cluster::start(3, &["--calls-in-flight-max=8"]).await;
     let mut client = connect(&cluster).await;
-    // Without a quorum no call is answered before it has waited for one.
+    // Without a quorum, every call stays in flight until it times out.
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
     let taken = Arc::new(AtomicU64::new(0));
@@ -199,9 +203,10 @@ async fn a_pipeline_is_not_read_beyond_its_calls_in_flight() {
     });
     let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
     let mut answers = client.pipeline(requests).await.expect("a stream").into_inner();
-    let first = timeout(PATIENCE, answers.message()).await.expect("in time").expect("it goes on");
-    assert!(matches!(first.expect("an answer").result, Some(Answer::Error(_))));
-    // A window of 1 MiB holds 87 of them; those that were read are as many as have been answered, and 8.
+    let first =
+        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open");
+    assert!(matches!(first.expect("a response").result, Some(CallResult::Error(_))));
+    // The 1 MiB window holds 87 calls. The node has also read the answered calls and 8 more.
     let taken = taken.load(Ordering::SeqCst);
     assert!((8..CALLS / 2).contains(&taken), "{taken} of {CALLS} calls were sent");
 }
@@ -218,29 +223,31 @@ async fn sizes(cluster: &Cluster) {
     assert!(refused.message().contains("the limit is: 32768 bytes"), "{refused}");
     let put = call("PUT", &format!("{}/v1/instances/huge", cluster.nodes[0].rest), &"x".repeat(40_000)).await;
     assert_eq!((put.status, put.json()["code"].as_str()), (413, Some("TOO_LARGE")));
-    // A pipeline answers what came before, and ends with the reason.
+    // A pipeline answers the calls before an oversized one, then ends with the error.
     let small = Call::Register(register("small", "http://127.0.0.1:1".to_owned()));
     let requests = [small, Call::Register(huge)].into_iter().zip(0..);
     let requests = requests.map(|(call, seq)| pb::PipelineRequest { seq, call: Some(call) });
     let requests = tokio_stream::iter(requests.collect::<Vec<_>>());
     let mut answers = client.pipeline(requests).await.expect("a stream").into_inner();
     let first = answers.message().await.expect("answered").expect("answered");
-    assert!(first.seq == 0 && matches!(first.result, Some(Answer::Register(_))), "{first:?}");
-    let end = answers.message().await.expect_err("it cannot be read");
+    assert!(first.seq == 0 && matches!(first.result, Some(CallResult::Register(_))), "{first:?}");
+    let end = answers.message().await.expect_err("the oversized message should end the stream");
     assert_eq!(end.code(), Code::OutOfRange, "{end}");
 }
 
-async fn a_body_that_does_not_come(cluster: &Cluster) {
+async fn body_timeout(cluster: &Cluster) {
     let http = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
     let paths = ["registry.v1.Registry/Register", "serviceregistry.ServiceRegistry/RegisterService"];
-    // Both at once: each takes its time.
+    // Run both concurrently, because each waits for the body timeout.
     let refused = paths.map(async |path| {
         let request = Request::builder().method("POST").uri(format!("{}/{path}", cluster.nodes[0].grpc));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
         let never = StreamBody::new(tokio_stream::pending::<Result<Frame<Bytes>, std::io::Error>>());
         let answer = http.request(request.body(never).expect("valid"));
-        let answer =
-            timeout(PATIENCE, answer).await.expect("it is not waited for for ever").expect("an answer");
+        let answer = timeout(PATIENCE, answer)
+            .await
+            .expect("the node should time the request out")
+            .expect("a response");
         let header = |name| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         assert_eq!(header("grpc-status"), "3", "{answer:?}");
         assert!(header("grpc-message").contains("did%20not%20come"), "{answer:?}");
@@ -249,19 +256,19 @@ async fn a_body_that_does_not_come(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_serves_so_many_and_the_next_when_one_has_left() {
+async fn node_limits_reject_clients_until_a_slot_is_free() {
     let cluster = Cluster::start(1, &["--connections-max=4", "--watchers-max=3"]).await;
     connections_of_a_port(&cluster).await;
     watchers_of_a_node(&cluster).await;
 }
 
-/// A connection too many is told so by its first call, and ends; the other port has places of its own.
+/// A connection over the limit gets an error for its first call and is closed. Each port has its own limit.
 async fn connections_of_a_port(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let address = node.rest.trim_start_matches("http://").to_owned();
     let deadline = Instant::now() + PATIENCE;
     let mut held = loop {
-        if let Some(held) = held_by(&address).await {
+        if let Some(held) = fill_connection_slots(&address).await {
             break held;
         }
         assert!(Instant::now() < deadline, "the port is not idle");
@@ -275,37 +282,42 @@ async fn connections_of_a_port(cluster: &Cluster) {
         detail.contains("this port of this node serves 4") && detail.contains("another node"),
         "{detail}"
     );
-    // A node with many clients is no dead one.
-    for (path, says) in [("/livez", "ok"), ("/readyz", "ok"), ("/metrics", "registry_")] {
+    // Health checks and metrics are still served at the limit.
+    for (path, expected) in [("/livez", "ok"), ("/readyz", "ok"), ("/metrics", "registry_")] {
         let answer = call("GET", &format!("{}{path}", node.rest), "").await;
         assert_eq!((answer.status, answer.header("connection")), (200, "close"), "{path}");
-        assert!(String::from_utf8_lossy(&answer.body).contains(says), "{path}");
+        assert!(String::from_utf8_lossy(&answer.body).contains(expected), "{path}");
     }
-    let mut client = RegistryClient::connect(node.rest.clone()).await.expect("it listens");
-    let refused = client.list_services(pb::ListServicesRequest::default()).await.expect_err("one too many");
+    let mut client =
+        RegistryClient::connect(node.rest.clone()).await.expect("the node should accept the connection");
+    let refused =
+        client.list_services(pb::ListServicesRequest::default()).await.expect_err("the limit is exceeded");
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
-    // One that asks nothing is let go, too.
-    let mut silent = TcpStream::connect(&address).await.expect("it listens");
-    let end = timeout(PATIENCE, silent.read(&mut [0])).await.expect("it is not held");
+    // An excess connection that sends nothing is closed too.
+    let mut silent = TcpStream::connect(&address).await.expect("the node should accept the connection");
+    let end = timeout(PATIENCE, silent.read(&mut [0])).await.expect("the node should close the connection");
     assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     let (counted, log) = (refusals(&node.grpc, "connections").await, node.log());
     assert!(counted >= 3, "{counted}");
     assert!(log.contains("--connections-max"), "{log}");
-    assert!((log.matches("--connections-max").count() as u64) < counted, "a line for each: {log}");
+    assert!(
+        (log.matches("--connections-max").count() as u64) < counted,
+        "refusals should not all be logged: {log}"
+    );
     drop(held.pop());
-    until("a place that was given back is not free", async || {
+    until("a released slot did not become free", async || {
         call("GET", &format!("{}/v1/services", node.rest), "").await.status == 200
     })
     .await;
 }
 
-/// Four connections that have been served and stay; none if another one is still there.
-async fn held_by(address: &str) -> Option<Vec<TcpStream>> {
+/// Opens four connections and checks that each is served. Returns `None` if an earlier connection still holds a slot.
+async fn fill_connection_slots(address: &str) -> Option<Vec<TcpStream>> {
     let mut held = Vec::new();
     for _ in 0..4 {
-        let (mut one, mut status) = (ask(address).await, [0; 12]);
-        timeout(PATIENCE, one.read_exact(&mut status)).await.expect("in time").expect("an answer");
+        let (mut one, mut status) = (send_request(address).await, [0; 12]);
+        timeout(PATIENCE, one.read_exact(&mut status)).await.expect("timed out").expect("a response");
         if &status != b"HTTP/1.1 200" {
             return None;
         }
@@ -314,14 +326,17 @@ async fn held_by(address: &str) -> Option<Vec<TcpStream>> {
     Some(held)
 }
 
-/// A connection that has asked something and stays.
-async fn ask(address: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    stream.write_all(b"GET /v1/services HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("it is open");
+/// Sends a request on a new connection and returns the connection.
+async fn send_request(address: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.expect("the node should accept the connection");
+    stream
+        .write_all(b"GET /v1/services HTTP/1.1\r\nhost: x\r\n\r\n")
+        .await
+        .expect("the connection should be open");
     stream
 }
 
-/// Whatever protocol and connection they come by.
+/// The limit applies across all protocols and connections.
 async fn watchers_of_a_node(cluster: &Cluster) {
     let (mut client, mut another) = (connect(cluster).await, connect(cluster).await);
     let mut held = vec![
@@ -329,7 +344,7 @@ async fn watchers_of_a_node(cluster: &Cluster) {
         watch(&mut client).await.expect("the second"),
         watch(&mut another).await.expect("the third"),
     ];
-    let refused = watch(&mut another).await.expect_err("one too many");
+    let refused = watch(&mut another).await.expect_err("the limit is exceeded");
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
     assert_eq!(info.metadata["retryable"], "true");
@@ -339,17 +354,16 @@ async fn watchers_of_a_node(cluster: &Cluster) {
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("OVERLOADED")));
     assert!(refused.json()["detail"].to_string().contains("this node serves 3"), "{}", refused.json());
     drop(held.pop());
-    until("a place that was given back is not free", async || call("GET", &poll, "").await.status == 200)
-        .await;
+    until("a released slot did not become free", async || call("GET", &poll, "").await.status == 200).await;
 }
 
-/// Thousands that follow something for a moment, over either protocol, leave no watcher and no open file behind.
+/// Thousands of short-lived gRPC and REST watches leak no watchers or file descriptors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watches_that_come_and_go_leave_nothing_behind() {
+async fn short_lived_watches_leak_nothing() {
     const ROUNDS: usize = 20;
     const BY_GRPC: usize = 80;
     const BY_REST: usize = 40;
-    // What the node may have opened meanwhile for itself.
+    // Allowance for files that the node opens for other reasons.
     const OWN_FILES: u64 = 8;
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0].rest;
@@ -357,7 +371,7 @@ async fn watches_that_come_and_go_leave_nothing_behind() {
     let id = status["header"]["clusterId"].as_str().expect("an id");
     let requests = [
         "GET /v1/watch HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n".to_owned(),
-        // Nothing changes: it would be answered at the end of its time.
+        // The catalog does not change, so this poll would wait for the full 30 s.
         format!("GET /v1/watch?cluster_id={id}&since=0&wait=30s HTTP/1.1\r\nhost: x\r\n\r\n"),
     ];
     let files = metric(node, "process_open_fds").await;
@@ -368,50 +382,56 @@ async fn watches_that_come_and_go_leave_nothing_behind() {
         }
         for request in requests.iter().cycle().take(BY_REST) {
             let address = node.trim_start_matches("http://");
-            let mut stream = TcpStream::connect(address).await.expect("it listens");
-            stream.write_all(request.as_bytes()).await.expect("it is open");
+            let mut stream =
+                TcpStream::connect(address).await.expect("the node should accept the connection");
+            stream.write_all(request.as_bytes()).await.expect("the connection should be open");
             by_rest.push(stream);
         }
         let all = (by_grpc.len() + by_rest.len()) as u64;
-        until("not just those of this round are there", async || {
+        until("the watcher count does not match the open watches", async || {
             metric(node, "registry_watchers").await == all
         })
         .await;
     }
-    until("a watcher has stayed", async || metric(node, "registry_watchers").await == 0).await;
-    until("files have stayed open", async || metric(node, "process_open_fds").await <= files + OWN_FILES)
+    until("a watcher leaked", async || metric(node, "registry_watchers").await == 0).await;
+    until("file descriptors leaked", async || metric(node, "process_open_fds").await <= files + OWN_FILES)
         .await;
 }
 
-/// The peers' port takes so many connections, and none that says nothing, or begins and says no more.
+/// The peer port limits its connections, and closes those that send nothing or an incomplete preface.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_on_the_peers_port_are_few_and_brief() {
+async fn peer_port_limits_connections_and_closes_silent_ones() {
     let cluster = Cluster::start(1, &["--peer-connections-max=16", "--head-timeout-ms=2000"]).await;
     let address = cluster.nodes[0].peer().trim_start_matches("http://").to_owned();
-    until("a 17th connection is kept", || async {
-        // New ones each time: of those before, some may have been closed when the 17th came.
+    until("a 17th connection was not closed", || async {
+        // Open new connections for each attempt, because some may time out before the 17th is opened.
         let mut silent = Vec::new();
         for nth in 0..16 {
-            let mut one = TcpStream::connect(&address).await.expect("it listens");
+            let mut one = TcpStream::connect(&address).await.expect("the node should accept the connection");
             if nth % 2 == 0 {
-                one.write_all(b"PRI").await.expect("it listens");
+                one.write_all(b"PRI").await.expect("the write should succeed");
             }
             silent.push(one);
         }
-        let mut one = TcpStream::connect(&address).await.expect("it listens");
+        let mut one = TcpStream::connect(&address).await.expect("the node should accept the connection");
         let refused = timeout(Duration::from_millis(500), one.read(&mut [0])).await;
         for mut one in silent {
-            let end = timeout(PATIENCE, one.read(&mut [0])).await.expect("a silent connection is held");
+            let end = timeout(PATIENCE, one.read(&mut [0]))
+                .await
+                .expect("the node should close a silent connection");
             assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
         }
         matches!(refused, Ok(Ok(0) | Err(_)))
     })
     .await;
-    // Now there is room, and who speaks is heard.
-    let mut speaks = TcpStream::connect(&address).await.expect("it listens");
-    speaks.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("it reads");
+    // With slots free again, a connection that sends the preface is served.
+    let mut valid = TcpStream::connect(&address).await.expect("the node should accept the connection");
+    valid
+        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+        .await
+        .expect("the write should succeed");
     let mut settings = [0; 9];
-    timeout(PATIENCE, speaks.read_exact(&mut settings)).await.expect("in time").expect("settings");
+    timeout(PATIENCE, valid.read_exact(&mut settings)).await.expect("timed out").expect("settings");
     assert_eq!(settings[3], 4, "{settings:?}");
     assert_eq!(call("GET", &format!("{}/readyz", cluster.nodes[0].rest), "").await.status, 200);
 }

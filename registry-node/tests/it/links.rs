@@ -1,4 +1,4 @@
-//! The network between nodes, where a test can break it: one forwarder for each direction of each pair.
+//! Network fault injection: one TCP proxy for each direction between each pair of nodes.
 
 use std::net::TcpListener as StdListener;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A way from one node to another's port. What is asked always arrives; what is answered does unless it is muted.
+/// A proxy from one node to a peer's port. Requests are always forwarded. Responses are dropped while it is muted.
 #[derive(Clone)]
 pub struct Link {
     pub from: usize,
@@ -21,11 +21,11 @@ impl Link {
     pub fn open(from: usize, to: usize, target: String) -> Link {
         let listener = StdListener::bind("127.0.0.1:0").expect("a free port");
         listener.set_nonblocking(true).expect("a fresh socket");
-        let address = listener.local_addr().expect("it is bound").to_string();
+        let address = listener.local_addr().expect("the listener is bound").to_string();
         let muted = Arc::new(AtomicBool::new(false));
         let answers_are_lost = muted.clone();
         tokio::spawn(async move {
-            let listener = TcpListener::from_std(listener).expect("it is bound");
+            let listener = TcpListener::from_std(listener).expect("the listener is bound");
             while let Ok((near, _)) = listener.accept().await {
                 let (target, lost) = (target.clone(), answers_are_lost.clone());
                 tokio::spawn(async move {
@@ -38,7 +38,7 @@ impl Link {
         Link { from, to, address, muted }
     }
 
-    /// Whether answers are lost from now on, on connections that stand too.
+    /// Starts or stops dropping responses, including on existing connections.
     pub fn mute(&self, muted: bool) {
         self.muted.store(muted, Ordering::SeqCst);
     }
@@ -56,5 +56,5 @@ async fn carry(
             break;
         }
     }
-    let _ = to.shutdown().await; // the other end may be gone already
+    let _ = to.shutdown().await; // the peer may have closed already
 }

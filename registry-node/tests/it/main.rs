@@ -1,4 +1,4 @@
-//! The node as its clients meet it: real processes, real sockets, every promise of the wire contract.
+//! Integration tests of the wire contract. They run real node processes over real sockets.
 
 mod contract;
 mod corruption;

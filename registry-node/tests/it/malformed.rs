@@ -1,4 +1,4 @@
-//! Whatever comes in on a port: a clear refusal, no panic, no growth, and the next client is served.
+//! Malformed input on every port. The node rejects it clearly, does not panic or leak memory, and keeps serving.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use super::node::{Cluster, turn};
 use super::wire::{call, grpc, grpc_frame, raw};
 
-/// What all the bad input together may leave behind in memory.
+/// Maximum memory growth from all the malformed input together.
 const GROWTH_BYTES_MAX: usize = 96 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_input_is_refused_and_forgotten() {
+async fn malformed_input_is_rejected_without_leaking_memory() {
     let _turn = turn().await;
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0];
@@ -31,11 +31,11 @@ async fn bad_input_is_refused_and_forgotten() {
         let growth = node.resident_bytes().saturating_sub(before);
         assert!(growth < GROWTH_BYTES_MAX, "{growth} bytes more after round {round}");
     }
-    served(&node.rest).await;
+    assert_serving(&node.rest).await;
     assert!(!node.log().contains("panicked"), "{}", node.log());
 }
 
-async fn served(port: &str) {
+async fn assert_serving(port: &str) {
     assert_eq!(call("GET", &format!("{port}/readyz"), "").await.status, 200);
     assert_eq!(&call("GET", &format!("{port}/api/v1/services"), "").await.body[..], b"[]");
 }
@@ -59,7 +59,7 @@ async fn bad_json(port: &str) {
     for (method, path) in paths {
         for body in bodies {
             if path.ends_with("status") && body.contains("port") {
-                continue; // a field of no meaning there is ignored
+                continue; // this endpoint ignores the unknown field
             }
             let refused = call(method, &format!("{port}/{path}"), body).await;
             assert_eq!(refused.status, 400, "{method} {path} {body:.20}");
@@ -78,11 +78,11 @@ async fn bad_json(port: &str) {
     {
         assert_eq!(call("GET", &format!("{port}/{path}"), "").await.status, 400, "{path}");
     }
-    served(port).await;
+    assert_serving(port).await;
 }
 
 async fn bad_grpc(port: &str) {
-    // A string that claims more bytes than there are; a field of a wrong type; a varint without an end.
+    // A truncated string, a field of the wrong type and an unterminated varint.
     for message in [&b"\x0a\x7fabc"[..], b"\x08\x01", b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"] {
         for call in ["registry.v1.Registry/Register", "serviceregistry.ServiceRegistry/RegisterService"] {
             let (status, _) = grpc(port, call, message).await;
@@ -94,12 +94,12 @@ async fn bad_grpc(port: &str) {
     {
         assert_eq!(grpc(port, call, b"").await.0, 12, "{call} is UNIMPLEMENTED");
     }
-    // A frame cut off, one that claims 4 GiB, one that claims compression.
+    // A truncated frame, one that declares 4 GiB, one that declares compression, and a truncated frame header.
     for frame in [&b"\0\0\0\0\x09abc"[..], b"\0\xff\xff\xff\xffabc", b"\x01\0\0\0\x03abc", b"\0\0"] {
         let (status, _) = grpc_frame(port, "registry.v1.Registry/Register", frame.to_vec()).await;
         assert!(status > 0, "{frame:?}: {status}");
     }
-    served(port).await;
+    assert_serving(port).await;
 }
 
 async fn bad_bytes(port: &str) {
@@ -122,11 +122,11 @@ async fn bad_bytes(port: &str) {
     let head = format!("GET /livez HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "a".repeat(100 << 10));
     let answer = raw(port, head.as_bytes()).await;
     assert!(answer.starts_with(b"HTTP/1.1 431"), "{:.80}", String::from_utf8_lossy(&answer));
-    // A request that smuggles another is not understood as two.
+    // A smuggled second request is not served.
     let both = b"POST /livez HTTP/1.1\r\nhost: x\r\ncontent-length: 4\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\nGET /livez HTTP/1.1\r\n\r\n";
     let answer = String::from_utf8_lossy(&raw(port, both).await).into_owned();
     assert!(answer.matches("HTTP/1.1 200").count() == 0, "{answer}");
-    served(port).await;
+    assert_serving(port).await;
 }
 
 async fn too_large(port: &str) {
@@ -141,10 +141,10 @@ async fn too_large(port: &str) {
     let long = format!(r#"{{"service":"s","url":"http://h","tags":["{}"]}}"#, "x".repeat(17 << 10));
     let refused = call("PUT", &format!("{port}/v1/instances/x"), &long).await;
     assert_eq!((refused.status, refused.json()["code"].as_str()), (400, Some("INVALID")));
-    served(port).await;
+    assert_serving(port).await;
 }
 
-/// Where a member is lies in the log of every node: what the log cannot hold would end one leader after the other.
+/// Member addresses are stored in the Raft log, so a value that the log cannot hold would crash each leader in turn.
 async fn bad_members(port: &str) {
     let (url, long) = ("http://127.0.0.1:1", "x".repeat(100 << 10));
     let long_url = format!("{url}/{long}");
@@ -166,10 +166,10 @@ async fn bad_members(port: &str) {
         assert_eq!((refused.status, refused.json()["code"].as_str()), (400, Some("INVALID")), "{field}");
         assert!(refused.json()["detail"].to_string().contains(field), "{}", refused.json());
     }
-    served(port).await;
+    assert_serving(port).await;
 }
 
-/// The peers' port speaks gRPC alone, and does not mind others.
+/// The peer port serves only gRPC and tolerates other input.
 async fn peer_port(cluster: &Cluster) {
     let peer = cluster.nodes[0].peer();
     raw(&peer, b"GARBAGE\r\n\r\n").await;
@@ -179,41 +179,44 @@ async fn peer_port(cluster: &Cluster) {
     }
 }
 
-/// Silence is not held against the others, but it ends: after 10 s for a client that says nothing at all.
+/// Stalled connections do not affect other clients and are closed, after 10 s if the client has sent nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_connections_are_closed() {
     let cluster = Cluster::start(1, &[]).await;
     let address = cluster.nodes[0].rest.strip_prefix("http://").expect("http");
     let mut waits = Vec::new();
     let body = b"POST /api/v1/services/register HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n{";
-    // It does not say that it is gRPC, and is served all the same.
+    // This request has no gRPC content type, but is still routed to the gRPC service.
     let message = b"POST /registry.v1.Registry/Register HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n\0";
-    for said in [&b""[..], b"PRI * HTTP/2", b"GET /livez HTTP/1.1\r\nhost:", body, message] {
-        let mut stream = TcpStream::connect(address).await.expect("it listens");
-        stream.write_all(said).await.expect("it reads");
+    for sent in [&b""[..], b"PRI * HTTP/2", b"GET /livez HTTP/1.1\r\nhost:", body, message] {
+        let mut stream = TcpStream::connect(address).await.expect("the node should accept the connection");
+        stream.write_all(sent).await.expect("the write should succeed");
         waits.push(tokio::spawn(async move {
             let mut answer = Vec::new();
             timeout(Duration::from_secs(25), stream.read_to_end(&mut answer)).await.map(|_| ())
         }));
     }
-    let mut idle = TcpStream::connect(address).await.expect("it listens");
-    ask(&mut idle).await;
-    served(&cluster.nodes[0].rest).await;
+    let mut idle = TcpStream::connect(address).await.expect("the node should accept the connection");
+    assert_live(&mut idle).await;
+    assert_serving(&cluster.nodes[0].rest).await;
     for wait in waits {
-        wait.await.expect("no panic").expect("a silent connection was held open");
+        wait.await.expect("no panic").expect("the node should close a stalled connection");
     }
-    // Beats come every 10 s: a connection that waits for the next one is not closed under it.
-    ask(&mut idle).await;
+    // Heartbeats arrive every 10 s, so an idle keep-alive connection must stay open for longer than that.
+    assert_live(&mut idle).await;
 }
 
-async fn ask(connection: &mut TcpStream) {
-    connection.write_all(b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("it is open");
+async fn assert_live(connection: &mut TcpStream) {
+    connection
+        .write_all(b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n")
+        .await
+        .expect("the connection should be open");
     let mut answer = [0; 12];
     let read = timeout(Duration::from_secs(5), connection.read_exact(&mut answer)).await;
-    read.expect("an answer in time").expect("it is open");
+    read.expect("timed out").expect("the connection should be open");
     assert_eq!(&answer, b"HTTP/1.1 200");
     let mut rest = Vec::with_capacity(1024);
     while !rest.ends_with(b"ok\n") {
-        connection.read_buf(&mut rest).await.expect("it is open");
+        connection.read_buf(&mut rest).await.expect("the connection should be open");
     }
 }

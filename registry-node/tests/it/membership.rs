@@ -1,4 +1,4 @@
-//! Nodes that come and go: the way to replace one, as the README and the error messages tell it.
+//! Membership changes, following the node replacement procedure in the documentation and the error messages.
 
 use std::time::{Duration, Instant};
 
@@ -19,10 +19,10 @@ async fn roles(node: &str) -> Vec<(String, String)> {
     members.iter().map(|member| (text(member, "id"), text(member, "role"))).collect()
 }
 
-/// A node joins under a new id, is added, refused a vote until it has caught up, promoted, and serves. Then its
-/// directory is wiped: under the same id it must not come back, because it could vote twice. It is removed.
+/// A node joins under a new ID, is added as a learner, is promoted once it has caught up, and serves. After its
+/// directory is wiped it must not rejoin under the same ID, because it could vote twice. Finally it is removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_is_promoted_is_wiped_and_must_not_come_back() {
+async fn node_joins_is_promoted_and_cannot_rejoin_after_a_wipe() {
     let mut cluster = Cluster::start(3, &[]).await;
     let first = cluster.nodes[0].rest.clone();
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1" }).to_string();
@@ -43,16 +43,16 @@ async fn a_node_joins_is_promoted_is_wiped_and_must_not_come_back() {
     let (status, added) = change(&cluster, "POST", "", &member.to_string()).await;
     assert_eq!(status, 200, "{added}");
     cluster.nodes[fourth].wait_ready().await;
-    until("it is given a vote", async || {
+    until("the node is promoted", async || {
         let (status, answer) = change(&cluster, "POST", "/4/promote", "").await;
-        // 504: the lead was lost on the way.
+        // 504 means that the leader changed during the call.
         assert!(matches!(status, 200 | 409 | 504), "{answer}");
         status == 200
     })
     .await;
     let known = call("GET", &format!("{}/v1/instances/a", cluster.nodes[fourth].rest), "").await;
     assert_eq!(known.status, 200, "{}", known.json());
-    until("the others know it", async || roles(&first).await.len() == 4).await;
+    until("node 1 lists the new member", async || roles(&first).await.len() == 4).await;
 
     cluster.nodes[fourth].kill();
     cluster.nodes[fourth].wipe();
@@ -63,16 +63,16 @@ async fn a_node_joins_is_promoted_is_wiped_and_must_not_come_back() {
 
     let (status, removed) = change(&cluster, "DELETE", "/4", "").await;
     assert_eq!(status, 200, "{removed}");
-    until("the others know that it is gone", async || {
+    until("node 1 no longer lists the removed member", async || {
         roles(&first).await.iter().map(|(id, _)| id.as_str()).eq(["1", "2", "3"])
     })
     .await;
 }
 
-/// An empty node founds a cluster only when every member is empty too. Two of three are wiped, and would be a majority:
-/// while the third is away they wait for it, and once it says what it knows they end, because they could vote twice.
+/// An empty node bootstraps a cluster only if all members are empty. Here two of three are wiped and could form a
+/// majority. They wait for the third, and exit when it reports existing state, because they could vote twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wiped_nodes_found_nothing_while_another_may_know_better() {
+async fn wiped_majority_does_not_bootstrap_a_new_cluster() {
     const WIPED: [usize; 2] = [0, 1];
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.nodes.iter_mut().for_each(Node::kill);
@@ -81,14 +81,14 @@ async fn wiped_nodes_found_nothing_while_another_may_know_better() {
         cluster.nodes[node].wipe();
         cluster.nodes[node].spawn();
     }
-    until("both wait for the third", async || {
+    until("both wiped nodes wait for the third", async || {
         let mut waiting = 0;
         for (node, logged) in WIPED.into_iter().zip(logged) {
             let node = &cluster.nodes[node];
             let list = try_call("GET", &format!("{}/v1/services", node.rest), "").await;
-            assert!(!list.is_ok_and(|list| list.status == 200), "it serves: {}", node.log());
-            let says = "an empty node founds a cluster only when every member answers";
-            waiting += usize::from(node.log()[logged..].contains(says));
+            assert!(!list.is_ok_and(|list| list.status == 200), "a wiped node is serving: {}", node.log());
+            let message = "an empty node founds a cluster only when every member answers";
+            waiting += usize::from(node.log()[logged..].contains(message));
         }
         waiting == WIPED.len()
     })
@@ -101,9 +101,9 @@ async fn wiped_nodes_found_nothing_while_another_may_know_better() {
     }
 }
 
-/// Whom a node asks to join may be away for a moment: it ends with a code after which supervisors start it again.
+/// The `--join` target may be down only briefly, so the node exits with a code that supervisors restart on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_cannot_join_now_may_be_started_again() {
+async fn failed_join_exits_with_a_restartable_code() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.nodes[0].kill();
     let second = cluster.join(2);
@@ -111,16 +111,16 @@ async fn a_node_that_cannot_join_now_may_be_started_again() {
     assert!(cluster.nodes[second].log().contains("cannot join through"), "{}", cluster.nodes[second].log());
 }
 
-/// Waits until `done` says so.
+/// Polls until `done` holds. Panics with the description `what` on timeout.
 async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done().await {
-        assert!(Instant::now() < deadline, "{what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// A change of members, asked of every running node until the one that leads answers.
+/// Sends a membership request to each running node until the leader handles it.
 async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -136,10 +136,10 @@ async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16
     }
 }
 
-/// Starts a node, adds it, and gives it a vote once it has caught up.
+/// Starts a node, adds it, and promotes it once it has caught up.
 async fn grow(cluster: &mut Cluster, through: usize, id: u64) -> usize {
     let index = cluster.join_through(through, id);
-    until("it joins", async || cluster.nodes[index].log().contains("joined cluster")).await;
+    until("the node joins", async || cluster.nodes[index].log().contains("joined cluster")).await;
     let node = &cluster.nodes[index];
     let member = json!({ "id": id, "name": format!("node-{id}"), "peer": node.peer(), "grpc": node.grpc, "rest": node.rest });
     let (status, answer) = change(cluster, "POST", "", &member.to_string()).await;
@@ -152,7 +152,7 @@ async fn grow(cluster: &mut Cluster, through: usize, id: u64) -> usize {
     index
 }
 
-/// Writes one instance after the other until told to stop; gives how many were acknowledged.
+/// Registers instances until stopped. The task returns the number of acknowledged writes.
 fn writer(node: String) -> (watch::Sender<bool>, JoinHandle<usize>) {
     let (stop, stopped) = watch::channel(false);
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000 }).to_string();
@@ -168,10 +168,10 @@ fn writer(node: String) -> (watch::Sender<bool>, JoinHandle<usize>) {
     (stop, writing)
 }
 
-/// Three grow to five while one of them is away, and shrink to three, the leader among those who go: no write that
-/// was acknowledged is lost, and those who went cannot come back under their ids or disturb.
+/// Grows from three nodes to five, partly with one node down, then shrinks to three, removing the leader if possible.
+/// No acknowledged write is lost. Removed nodes can neither rejoin under their IDs nor disrupt the cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
+async fn cluster_resizes_under_load_and_removed_nodes_stay_out() {
     let mut cluster = Cluster::start(3, &[]).await;
     let first_leader = cluster.leader().await;
     let (stays, away) = ((first_leader + 1) % 3, (first_leader + 2) % 3);
@@ -183,20 +183,20 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
     cluster.nodes[away].spawn();
     cluster.wait_ready().await;
     let fifth = grow(&mut cluster, stays, 5).await;
-    until("it knows all five", async || roles(&stays_rest).await.len() == 5).await;
+    until("five members are listed", async || roles(&stays_rest).await.len() == 5).await;
 
-    // A node that is away when it is removed comes back not knowing it.
+    // Remove a node while it is down, so that it restarts with the old membership.
     cluster.nodes[fourth].kill();
     let (status, answer) = change(&cluster, "DELETE", "/4", "").await;
     assert_eq!(status, 200, "{answer}");
-    // The leader, if it is none of those who stay, else any other.
+    // Remove the leader, unless it is one of the nodes that must stay.
     let leader = cluster.leader().await;
     let leaves = if [stays, fifth].contains(&leader) { away } else { leader };
     let leaves_id = leaves as u64 + 1;
     let (status, answer) = change(&cluster, "DELETE", &format!("/{leaves_id}"), "").await;
     assert_eq!(status, 200, "{answer}");
     let gone = cluster.nodes[leaves].rest.clone();
-    until("the one that runs hears that it was removed", async || {
+    until("the running node reports its removal", async || {
         try_call("GET", &format!("{gone}/readyz"), "").await.is_ok_and(|reply| {
             reply.status == 503 && String::from_utf8_lossy(&reply.body).contains("was removed at revision")
         })
@@ -207,7 +207,7 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
     cluster.nodes[leaves].kill();
 
     cluster.nodes[fourth].spawn();
-    until("the one that was away hears it", async || {
+    until("the restarted node logs its removal", async || {
         cluster.nodes[fourth].log().contains("takes no part any more")
     })
     .await;
@@ -218,9 +218,9 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
     );
     cluster.nodes[fourth].kill();
 
-    // Whatever a removed node asks for, its call is refused before Raft sees it: no term rises.
+    // RPCs from a removed node are rejected before they reach Raft, so the term does not increase.
     let status = call("GET", &format!("{stays_rest}/v1/status"), "").await.json();
-    let cluster_id = status["header"]["clusterId"].as_str().expect("a text").to_owned();
+    let cluster_id = status["header"]["clusterId"].as_str().expect("a string").to_owned();
     let header = raft::PeerHeader { cluster_id, from: 4, to: stays as u64 + 1 };
     let leader = Some(raft::LeaderId { term: 1 << 40, node_id: 4 });
     let vote = Some(raft::Vote { leader, committed: false });
@@ -232,10 +232,10 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
         assert_eq!(refused, tonic::Code::PermissionDenied as i32, "{method}");
     }
     let status = call("GET", &format!("{stays_rest}/v1/status"), "").await.json();
-    let term: u64 = status["header"]["term"].as_str().expect("a text").parse().expect("a number");
-    assert!(term < 1 << 40, "a removed node has moved the term");
+    let term: u64 = status["header"]["term"].as_str().expect("a string").parse().expect("a number");
+    assert!(term < 1 << 40, "a removed node increased the term");
 
-    // Not by its directory, not by an empty one, not by being added again.
+    // The ID cannot be reused with an empty directory, or by adding it again.
     cluster.nodes[fourth].wipe();
     cluster.nodes[fourth].spawn();
     assert_eq!(cluster.nodes[fourth].exit_code().await, Some(78), "{}", cluster.nodes[fourth].log());
@@ -245,24 +245,24 @@ async fn a_cluster_grows_and_shrinks_under_writes_and_who_left_stays_out() {
     let (status, answer) = change(&cluster, "POST", "", &again.to_string()).await;
     assert!(status == 409 && answer["detail"].to_string().contains("was removed at revision"), "{answer}");
 
-    stop.send(true).expect("it still writes");
+    stop.send(true).expect("the writer should still be running");
     let acknowledged = writing.await.expect("no panic");
-    assert!(acknowledged > 20, "only {acknowledged} writes: the cluster stood still");
+    assert!(acknowledged > 20, "only {acknowledged} writes: the cluster stalled");
     let list = call("GET", &format!("{}/v1/services/web", cluster.nodes[fifth].rest), "").await.json();
     let found = list["instances"].as_array().map_or(0, Vec::len);
     assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged writes are left");
 }
 
-/// Of three with one away, taking out another would leave two that need each other, one of them gone.
+/// With one of three nodes down, removing another would leave two voters of which only one is reachable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_would_cost_the_majority_is_refused() {
+async fn change_that_would_lose_quorum_is_refused() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[away].kill();
-    // A follower counts as answering until it has been silent for a while; giving a vote to one that has one
-    // changes nothing.
-    until("its silence is noticed", async || {
+    // A follower counts as reachable until it has been silent for a while. Promoting a voter changes nothing, so it can
+    // be used to poll for that.
+    until("the leader considers the node unreachable", async || {
         let (status, answer) = change(&cluster, "POST", &format!("/{}/promote", away + 1), "").await;
         status == 409 && answer["detail"].to_string().contains("does not answer")
     })
@@ -270,15 +270,15 @@ async fn a_change_that_would_cost_the_majority_is_refused() {
     let (status, answer) = change(&cluster, "DELETE", &format!("/{}", other + 1), "").await;
     assert!(status == 409 && answer["detail"].to_string().contains("no majority"), "{answer}");
 
-    let nobody = json!({ "id": 9, "name": "nobody", "peer": "http://127.0.0.1:1", "grpc": "http://127.0.0.1:1", "rest": "http://127.0.0.1:1" });
-    assert_eq!(change(&cluster, "POST", "", &nobody.to_string()).await.0, 200);
+    let unreachable = json!({ "id": 9, "name": "nobody", "peer": "http://127.0.0.1:1", "grpc": "http://127.0.0.1:1", "rest": "http://127.0.0.1:1" });
+    assert_eq!(change(&cluster, "POST", "", &unreachable.to_string()).await.0, 200);
     let (status, answer) = change(&cluster, "POST", "/9/promote", "").await;
     assert!(status == 409 && answer["detail"].to_string().contains("does not answer"), "{answer}");
     assert_eq!(change(&cluster, "DELETE", "/9", "").await.0, 200);
 
     let (status, answer) = change(&cluster, "DELETE", &format!("/{}", away + 1), "").await;
     assert_eq!(status, 200, "{answer}");
-    until("two are left", async || roles(&cluster.nodes[leader].rest).await.len() == 2).await;
+    until("two members remain", async || roles(&cluster.nodes[leader].rest).await.len() == 2).await;
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1" }).to_string();
     assert_eq!(
         call("PUT", &format!("{}/v1/instances/a", cluster.nodes[other].rest), &body).await.status,

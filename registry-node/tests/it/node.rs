@@ -1,4 +1,4 @@
-//! Starts real nodes on free ports of this machine and waits until they serve; ends them with the test.
+//! Starts node processes on free local ports, waits until they are ready, and kills them when the test ends.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Write};
@@ -17,20 +17,19 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::links::Link;
 use super::wire;
 
-/// How long anything may take that is not bounded by a promise, on a machine that is busy compiling.
+/// Deadline for operations that have no guaranteed time bound. It allows for a heavily loaded machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Most tests mostly wait, and run side by side. Those that keep the machine busy run one after another: two of them
-/// would fight over two cores and test the scheduler.
+/// Serializes CPU-heavy tests, which would starve each other on two cores. Other tests mostly wait and run in parallel.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-/// The turn of a test that makes many calls at once or measures memory: taken once, before it starts anything, and held
-/// until it ends.
+/// Takes the lock for tests that generate heavy load or measure memory. Call it once, before starting anything, and
+/// hold the guard until the test ends.
 pub async fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().await
 }
 
-/// One node's process, and what it takes to start it again.
+/// A node process and the arguments needed to restart it.
 pub struct Node {
     /// `http://HOST:PORT`.
     pub rest: String,
@@ -48,17 +47,17 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes with further flags, and waits until each serves.
+    /// Starts `count` nodes with the extra `flags`, and waits until all are ready.
     pub async fn start(count: usize, flags: &[&str]) -> Cluster {
         Self::start_on(None, count, flags).await
     }
 
-    /// The same with the nodes' directories in `data`, and the logs elsewhere.
+    /// Like [`Cluster::start`], with the data directories in `data`. Logs stay in a temporary directory.
     pub async fn start_on(data: Option<&Path>, count: usize, flags: &[&str]) -> Cluster {
         Self::start_with(data, count, |_, _| flags.iter().map(|flag| (*flag).to_owned()).collect()).await
     }
 
-    /// The same where each node reaches each other through a link of its own.
+    /// Like [`Cluster::start`], with a separate [`Link`] from each node to each peer.
     pub async fn start_linked(count: usize) -> (Cluster, Vec<Link>) {
         let mut links = Vec::new();
         let cluster = Self::start_with(None, count, |from, peers| {
@@ -107,12 +106,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts one more node, which asks to join; gives its index. It is no member yet.
+    /// Starts another node with `--join` and returns its index. The node is not yet a member.
     pub fn join(&mut self, id: u64) -> usize {
         self.join_through(0, id)
     }
 
-    /// The same through a node of which one knows that it runs.
+    /// Like [`Cluster::join`], through the running node at index `through`.
     pub fn join_through(&mut self, through: usize, id: u64) -> usize {
         let ports = free_ports(3);
         let [rest, grpc, peer] = [0, 1, 2].map(|index| format!("{}:{}", host(), ports[index]));
@@ -136,12 +135,12 @@ impl Cluster {
         }
     }
 
-    /// Where the running nodes answer REST.
+    /// Returns the REST URLs of the running nodes.
     pub fn running(&self) -> Vec<String> {
         self.nodes.iter().filter(|node| node.process.is_some()).map(|node| node.rest.clone()).collect()
     }
 
-    /// The index of the leader, once all running nodes agree on one that is running.
+    /// Returns the leader's index once all running nodes agree on a running leader.
     pub async fn leader(&mut self) -> usize {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -161,56 +160,56 @@ impl Cluster {
         }
     }
 
-    /// The index of some follower.
+    /// Returns the index of a follower.
     pub async fn follower(&mut self) -> usize {
         (self.leader().await + 1) % self.nodes.len()
     }
 }
 
 impl Node {
-    /// Starts the process; its log goes on where the last one's ended.
+    /// Starts the process, appending to its log file.
     pub fn spawn(&mut self) {
         let log = File::options().create(true).append(true).open(&self.log).expect("the log can be written");
         self.spawn_logging_to(log);
     }
 
-    /// The same with a log that is not kept.
+    /// Starts the process with `log` as its stderr.
     pub fn spawn_logging_to(&mut self, log: impl Into<Stdio>) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_registry-node"));
         command.args(&self.args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.process = Some(command.spawn().expect("the binary starts"));
     }
 
-    /// Ends it as a power cut would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            process.kill().expect("it is ours");
-            process.wait().expect("it is ours");
+            process.kill().expect("the process is our child");
+            process.wait().expect("the process is our child");
         }
     }
 
-    /// Asks it to stop, as a supervisor would.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         self.signal(Signal::SIGTERM);
     }
 
-    /// Lets it stand still, with all its sockets open, until it is resumed.
+    /// Suspends the process with SIGSTOP. Its sockets stay open.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
     }
 
-    /// Lets it go on.
+    /// Resumes a suspended process.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = self.process.as_ref().expect("it runs").id();
+        let pid = self.process.as_ref().expect("the node should be running").id();
         let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).expect("a pid"));
-        nix::sys::signal::kill(pid, signal).expect("it is ours");
+        nix::sys::signal::kill(pid, signal).expect("the process is our child");
     }
 
-    /// The same, and waits until it has ended; gives its exit code.
+    /// Sends SIGTERM, waits for the process to exit, and returns its exit code.
     pub async fn stop(&mut self) -> Option<i32> {
         self.terminate();
         let code = self.exit_code().await;
@@ -218,7 +217,8 @@ impl Node {
         code
     }
 
-    /// Stops it, starts it again with further flags, or other values of those it had, and waits until it serves.
+    /// Restarts the node with additional flags and waits until it is ready. A `--name=value` flag replaces an earlier
+    /// one.
     pub async fn restart_with(&mut self, flags: &[&str]) {
         self.stop().await;
         let names: Vec<&str> =
@@ -229,13 +229,13 @@ impl Node {
         self.wait_ready().await;
     }
 
-    /// Where it keeps everything.
+    /// Returns the data directory.
     pub fn dir(&self) -> PathBuf {
-        let flag = self.args.iter().position(|arg| arg == "--dir").expect("every node has one");
+        let flag = self.args.iter().position(|arg| arg == "--dir").expect("every node has a --dir flag");
         PathBuf::from(&self.args[flag + 1])
     }
 
-    /// Waits until it answers linearizable reads; with its log if it never does.
+    /// Waits until the node serves linearizable reads. Panics with its log if it does not.
     pub async fn wait_ready(&mut self) {
         let deadline = Instant::now() + PATIENCE;
         while !self.is_ready().await {
@@ -245,54 +245,55 @@ impl Node {
         }
     }
 
-    /// Empties its directory; it must not run.
+    /// Deletes the data directory. The node must be stopped.
     pub fn wipe(&self) {
-        std::fs::remove_dir_all(self.dir()).expect("it is there");
+        std::fs::remove_dir_all(self.dir()).expect("the data directory should exist");
     }
 
-    /// Waits until it answers linearizable reads, or has ended: then with which code.
+    /// Waits until the node is ready and returns `None`, or until it exits and returns its exit code.
     pub async fn ready_or_exit(&mut self) -> Option<Option<i32>> {
         let deadline = Instant::now() + PATIENCE;
         while !self.is_ready().await {
-            let process = self.process.as_mut().expect("it was started");
-            if let Some(status) = process.try_wait().expect("it is ours") {
+            let process = self.process.as_mut().expect("the node should have been started");
+            if let Some(status) = process.try_wait().expect("the process is our child") {
                 return Some(status.code());
             }
-            assert!(Instant::now() < deadline, "it neither serves nor ends: {}", self.log());
+            assert!(Instant::now() < deadline, "the node is neither ready nor stopped: {}", self.log());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         None
     }
 
-    /// Waits until the process ends by itself, and says with which code.
+    /// Waits for the process to exit and returns its exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
         let deadline = Instant::now() + PATIENCE;
-        let process = self.process.as_mut().expect("it was started");
+        let process = self.process.as_mut().expect("the node should have been started");
         loop {
-            if let Some(status) = process.try_wait().expect("it is ours") {
+            if let Some(status) = process.try_wait().expect("the process is our child") {
                 return status.code();
             }
-            assert!(Instant::now() < deadline, "it still runs");
+            assert!(Instant::now() < deadline, "the node did not exit");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// Everything it has logged.
+    /// Returns the contents of the log file.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Memory in use, in bytes.
+    /// Returns the resident set size in bytes.
     pub fn resident_bytes(&self) -> usize {
-        let pid = self.process.as_ref().expect("it runs").id();
-        let statm = std::fs::read_to_string(format!("/proc/{pid}/statm")).expect("it runs");
+        let pid = self.process.as_ref().expect("the node should be running").id();
+        let statm =
+            std::fs::read_to_string(format!("/proc/{pid}/statm")).expect("the node should be running");
         let pages: usize = statm.split(' ').nth(1).expect("the second field").parse().expect("a number");
         pages * 4096
     }
 
-    /// Where its peers connect: `http://HOST:PORT`.
+    /// Returns the peer URL, `http://HOST:PORT`.
     pub fn peer(&self) -> String {
-        let flag = self.args.iter().position(|arg| arg == "--peer").expect("every node has one");
+        let flag = self.args.iter().position(|arg| arg == "--peer").expect("every node has a --peer flag");
         format!("http://{}", self.args[flag + 1])
     }
 
@@ -302,7 +303,7 @@ impl Node {
             .is_ok_and(|reply| reply.status == 200)
     }
 
-    /// The REST URL of the leader as this node knows it.
+    /// Returns the leader's REST URL according to this node.
     async fn leader(&self) -> Option<String> {
         let reply = wire::try_call("GET", &format!("{}/v1/status", self.rest), "").await.ok()?;
         let leader = reply.json()["header"]["leader"]["rest"].clone();
@@ -319,40 +320,40 @@ impl Drop for Node {
     }
 }
 
-/// A pipe without any room: whoever writes to it waits until somebody reads.
+/// Returns a full pipe, so that writes block until it is read.
 pub fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
-    let size = fcntl(&writer, FcntlArg::F_GETPIPE_SZ).expect("it is one");
-    writer.write_all(&vec![b'\n'; size as usize]).expect("there is room");
+    let size = fcntl(&writer, FcntlArg::F_GETPIPE_SZ).expect("the descriptor is a pipe");
+    writer.write_all(&vec![b'\n'; size as usize]).expect("the bytes fit in the pipe");
     (reader, writer)
 }
 
-/// An address of this machine that only the nodes of this test program listen on. Whoever connects from this machine
-/// does so from a port of 127.0.0.1, and other test programs listen elsewhere: the ports of a node that is down are
-/// still free when it starts again.
+/// Returns a loopback address that is unique to this test process. Outgoing connections use ports of 127.0.0.1 and
+/// other test processes use other addresses, so a stopped node's ports are still free when it restarts.
 fn host() -> Ipv4Addr {
-    let [_, high, middle, low] = std::process::id().to_be_bytes(); // of 22 bits
+    let [_, high, middle, low] = std::process::id().to_be_bytes(); // a PID has at most 22 bits
     Ipv4Addr::new(127, 64 + high, middle, low)
 }
 
-/// Ports of [`host`] that no node was ever given, and that nobody listens on.
+/// Returns ports on [`host`] that have not been returned before and have no listener.
 ///
-/// # Why not listen on any port and take its number
-/// It may be that of another test's node which is down or just starting, and finds it taken. That lasts longer than we
-/// listen: a process that is being started has a copy of every open socket until it is the other program.
+/// # Why not bind port 0
+/// The kernel could return the port of another test's node that is stopped or starting, and that node would then fail
+/// to bind. The port also stays bound after the listener is dropped, because a child process that is being spawned
+/// holds a copy of every open socket until it calls exec.
 fn free_ports(count: usize) -> Vec<u16> {
-    static NEXT: AtomicU16 = AtomicU16::new(10_000); // below those that the kernel gives to others
+    static NEXT: AtomicU16 = AtomicU16::new(10_000); // below the ephemeral port range
     let ports = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
     ports.filter(|port| TcpStream::connect((host(), *port)).is_err()).take(count).collect()
 }
 
 #[test]
-fn the_ports_of_a_node_that_is_down_stay_its_own() {
+fn ports_of_a_stopped_node_are_not_reused() {
     let (first, second) = (free_ports(2), free_ports(2));
     assert!(first.iter().all(|port| !second.contains(port)), "{first:?} {second:?}");
-    // A connection to anywhere on this machine takes its own port elsewhere.
+    // An outgoing connection takes its source port on 127.0.0.1, not on `host()`.
     let listener = TcpListener::bind((host(), 0)).expect("a free port");
-    let connection =
-        TcpStream::connect(listener.local_addr().expect("it is bound")).expect("somebody listens");
-    assert_eq!(connection.local_addr().expect("it stands").ip(), Ipv4Addr::LOCALHOST);
+    let connection = TcpStream::connect(listener.local_addr().expect("the listener is bound"))
+        .expect("the connect should succeed");
+    assert_eq!(connection.local_addr().expect("a local address").ip(), Ipv4Addr::LOCALHOST);
 }

@@ -1,4 +1,4 @@
-//! The commands for a stopped node's directory, as an operator runs them.
+//! The offline commands `inspect` and `recover`, which work on a stopped node's data directory.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -12,7 +12,7 @@ use super::wire::call;
 
 fn registry_node(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_registry-node"));
-    // A node's environment must not confuse its commands.
+    // The commands must ignore a node's environment variables.
     command.args(args).env("REGISTRY_ID", "3").env("REGISTRY_DIR", "elsewhere");
     command.output().expect("the binary runs")
 }
@@ -21,7 +21,7 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// What `inspect` prints of a stopped node's directory, and its exit code.
+/// Runs `inspect` and returns its exit code and JSON output.
 pub fn inspected(dir: &Path, flag: &str) -> (Option<i32>, Vec<Value>) {
     let dir = dir.to_str().expect("a plain path");
     let args = if flag == "json" { vec!["inspect", dir, "-o", "json"] } else { vec!["inspect", dir, flag] };
@@ -45,10 +45,10 @@ async fn ids(node: &str) -> Vec<String> {
     list.iter().map(|it| it["id"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
-/// Three nodes, two of them lost for good. The third begins again alone, serves everything, has another cluster's id and
-/// higher revisions; a watcher that was at the old cluster is given a snapshot; a new node joins and takes over.
+/// Two of three nodes are lost permanently. The third is recovered as a single-node cluster with all data, a new
+/// cluster ID and higher revisions. A watcher of the old cluster gets a snapshot, and a new node can join.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_left_of_a_cluster_begins_again_and_grows() {
+async fn recover_starts_a_new_cluster_from_one_survivor() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "20", "--log-keep", "5"]).await;
     let mut highest = 0;
     for number in 0..60 {
@@ -62,7 +62,7 @@ async fn what_is_left_of_a_cluster_begins_again_and_grows() {
     let old_cluster = status["header"]["clusterId"].as_str().expect("an id").to_owned();
     let client = flux::Client::builder([survivor.clone()]).name("watcher").build().expect("a client");
     let mut watch = client.watch(Some("web"));
-    let first = tokio::time::timeout(PATIENCE, watch.next()).await.expect("in time");
+    let first = tokio::time::timeout(PATIENCE, watch.next()).await.expect("timed out");
     assert!(matches!(first, flux::Update::Reset { .. }), "{first:?}");
 
     let dir = cluster.nodes[2].dir();
@@ -92,9 +92,13 @@ async fn what_is_left_of_a_cluster_begins_again_and_grows() {
         (Some(0), &json!("web-29"), &json!(highest))
     );
 
-    let asked = registry_node(&["recover", path]);
-    assert_eq!(asked.status.code(), Some(64), "{}", text(&asked));
-    assert!(text(&asked).contains("Lost: whatever was acknowledged by nodes 1, 2"), "{}", text(&asked));
+    let unconfirmed = registry_node(&["recover", path]);
+    assert_eq!(unconfirmed.status.code(), Some(64), "{}", text(&unconfirmed));
+    assert!(
+        text(&unconfirmed).contains("Lost: whatever was acknowledged by nodes 1, 2"),
+        "{}",
+        text(&unconfirmed)
+    );
     assert_eq!(inspected(&dir, "json").1, values, "nothing was changed");
 
     let done = registry_node(&["recover", path, "--yes"]);
@@ -109,15 +113,15 @@ async fn what_is_left_of_a_cluster_begins_again_and_grows() {
     assert!(put(&survivor, "after").await > highest);
     let deadline = Instant::now() + PATIENCE;
     loop {
-        // The watcher goes on by itself: with a snapshot of the new cluster first, then with what came after.
+        // The watch resumes automatically, with a snapshot of the new cluster followed by events.
         let left = deadline.saturating_duration_since(Instant::now());
-        let update = tokio::time::timeout(left, watch.next()).await.expect("in time");
-        let told = match update {
+        let update = tokio::time::timeout(left, watch.next()).await.expect("timed out");
+        let has_new_instance = match update {
             flux::Update::Reset { instances, .. } => instances.iter().any(|it| it.id == "after"),
             flux::Update::Events { events, .. } => events.iter().any(|event| event.instance.id == "after"),
             _ => false,
         };
-        if told {
+        if has_new_instance {
             break;
         }
     }
@@ -140,7 +144,7 @@ async fn what_is_left_of_a_cluster_begins_again_and_grows() {
 }
 
 #[test]
-fn commands_explain_themselves() {
+fn offline_commands_have_help_and_reject_an_empty_directory() {
     let nothing = tempfile::tempdir().expect("a directory");
     let path = nothing.path().to_str().expect("a plain path");
     for command in ["inspect", "recover"] {
@@ -152,5 +156,5 @@ fn commands_explain_themselves() {
     }
     let help = text(&registry_node(&["--help"]));
     assert!(help.contains("inspect") && help.contains("recover") && help.contains("--members"), "{help}");
-    assert_eq!(std::fs::read_dir(path).expect("readable").count(), 0, "nothing was made there");
+    assert_eq!(std::fs::read_dir(path).expect("readable").count(), 0, "the directory should stay empty");
 }

@@ -1,4 +1,4 @@
-//! Programs written against the original work unmodified, through every node.
+//! The legacy API: clients of the original registry work unmodified against every node.
 
 use prost::Message;
 use proto::legacy as pb;
@@ -9,7 +9,7 @@ use super::wire::{call, grpc};
 
 const SERVICE: &str = "serviceregistry.ServiceRegistry";
 
-/// What the Go SDK sends, byte for byte.
+/// Returns the exact JSON that the Go SDK sends.
 fn go_sdk_json(id: &str, service: &str) -> String {
     format!(
         r#"{{"id":"{id}","serviceName":"{service}","host":"127.0.0.1","port":8082,"url":"http://127.0.0.1:8082","healthPath":"/health"}}"#
@@ -24,7 +24,7 @@ fn ids(list: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// The SDK's copy of the proto names the list `instances`: same bytes.
+/// The SDK's copy of the proto file names this field `instances`. The wire format is the same.
 #[derive(Clone, PartialEq, Message)]
 struct SdkResponse {
     #[prost(message, repeated, tag = "1")]
@@ -85,7 +85,7 @@ async fn rest(node: &str, name: &str) {
     assert!(ids(&list).contains(&id.as_str()) && ids(&list).contains(&other.as_str()), "{list}");
     let instance = list.as_array().expect("an array").iter().find(|instance| instance["id"] == json!(id));
     assert_eq!(
-        *instance.expect("it is listed"),
+        *instance.expect("the instance should be listed"),
         json!({
             "id": id, "serviceName": service, "host": "127.0.0.1", "port": 8082, "url": "http://127.0.0.1:8082",
             "healthPath": "/health", "lastHeartbeat": null, "alive": true,
@@ -129,13 +129,14 @@ async fn over_grpc(node: &str, name: &str) {
     assert!(!answer(node, "SendHeartbeat", beat("unknown")).await.0);
     assert!(!answer(node, "SendHeartbeat", beat("")).await.0);
 
-    // Field 1 filters, and both spellings of the answer read the same bytes.
+    // Field 1 filters by service. Both copies of the proto file decode the same response.
     let request = pb::GetHealthyServicesRequest { instance_name: service.clone() };
     let (status, bytes) =
         grpc(node, &format!("{SERVICE}/GetHealthyServices"), &request.encode_to_vec()).await;
     assert_eq!(status, 0);
-    let balancer = pb::GetHealthyServicesResponse::decode(bytes.clone()).expect("the balancer's spelling");
-    let sdk = SdkResponse::decode(bytes).expect("the SDK's spelling");
+    let balancer = pb::GetHealthyServicesResponse::decode(bytes.clone())
+        .expect("the balancer's proto should decode the response");
+    let sdk = SdkResponse::decode(bytes).expect("the SDK's proto should decode the response");
     assert_eq!(balancer.services, vec![instance(&id, &service)]);
     assert_eq!(sdk.instances, balancer.services);
     let (_, all) = grpc(node, &format!("{SERVICE}/GetHealthyServices"), &[]).await;
@@ -153,7 +154,7 @@ async fn over_grpc(node: &str, name: &str) {
 async fn answer(node: &str, call: &str, request: impl Message) -> (bool, String) {
     let (status, bytes) = grpc(node, &format!("{SERVICE}/{call}"), &request.encode_to_vec()).await;
     assert_eq!(status, 0, "{call}");
-    let answer = pb::ServiceRegistryResponse::decode(bytes).expect("an answer");
+    let answer = pb::ServiceRegistryResponse::decode(bytes).expect("a response");
     (answer.success, answer.message)
 }
 
@@ -223,7 +224,7 @@ async fn gauges_follow_the_catalog(node: &str) {
     assert!(!text.contains("gauge-1"), "{text}");
 }
 
-/// Returns once `node` itself has applied what was acknowledged: a follower answers for the leader, perhaps before.
+/// Waits until `node` itself has applied all acknowledged writes. A follower can respond to a write before applying it.
 async fn applied(node: &str) {
     assert_eq!(call("GET", &format!("{node}/api/v1/services"), "").await.status, 200);
 }

@@ -1,4 +1,5 @@
-//! What reads answer while nodes come and go: never less than was acknowledged, and many cost little.
+//! Reads during restarts and outages: no acknowledged write is missing, stale reads report their age, and only
+//! linearizable reads need a read-index round.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,13 @@ use tonic::Code;
 use tonic_types::StatusExt;
 
 use super::node::{Cluster, Node, PATIENCE};
-use super::wire::{Reply, call, call_patiently, try_call};
+use super::wire::{Reply, call, call_with_long_timeout, try_call};
 
 fn number(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// Registers one more instance and gives the revision that acknowledged it.
+/// Registers an instance, retrying until it succeeds, and returns the revision.
 async fn write(node: &str, id: usize) -> u64 {
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000 }).to_string();
     let deadline = Instant::now() + PATIENCE;
@@ -32,8 +33,8 @@ async fn write(node: &str, id: usize) -> u64 {
     }
 }
 
-/// The revision and the number of instances of a list, or of the parts of the snapshot that a watch begins with.
-fn told(answer: &Value) -> (u64, usize) {
+/// Returns the revision and instance count of a list response, or of a watch's initial snapshot.
+fn revision_and_count(answer: &Value) -> (u64, usize) {
     let revision = |part: &Value| number(&part["header"]["revision"]);
     let instances = |list: &Value| list["instances"].as_array().map_or(0, Vec::len);
     match answer["updates"].as_array() {
@@ -42,14 +43,14 @@ fn told(answer: &Value) -> (u64, usize) {
     }
 }
 
-/// An answer is refused, or at `acknowledged` or later with all `written` instances.
-fn judge(reply: &Reply, acknowledged: u64, written: usize, log: impl Fn() -> String) -> bool {
+/// Returns false for a 503. Otherwise asserts a revision of at least `acknowledged` and at least `written` instances.
+fn check_reply(reply: &Reply, acknowledged: u64, written: usize, log: impl Fn() -> String) -> bool {
     if reply.status == 503 {
         return false;
     }
     let list = reply.json();
     assert_eq!(reply.status, 200, "{list}");
-    let (revision, found) = told(&list);
+    let (revision, found) = revision_and_count(&list);
     assert!(
         revision >= acknowledged && found >= written,
         "revision {revision} with {found} instances after {acknowledged} with {written}: {}",
@@ -58,10 +59,11 @@ fn judge(reply: &Reply, acknowledged: u64, written: usize, log: impl Fn() -> Str
     true
 }
 
-/// Killed or stopped, leader or follower: from the first connection that a restarted node accepts it refuses, or
-/// knows all that was acknowledged. A stale read and a watch may miss what came after the start, never what came before.
+/// From its first connection, a restarted node either returns 503 or has every acknowledged write, whether it was
+/// killed or stopped, leader or follower. Stale reads and watches may miss writes made after the start, but not earlier
+/// ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_node_answers_with_all_that_was_acknowledged_or_not_at_all() {
+async fn restarted_node_never_misses_acknowledged_writes() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "7", "--log-keep", "3"]).await;
     let mut written = 0;
     for round in 0..20 {
@@ -92,13 +94,13 @@ async fn a_restarted_node_answers_with_all_that_was_acknowledged_or_not_at_all()
                 try_call("GET", &watch, "")
             );
             if let Ok(reply) = fresh {
-                answered += usize::from(judge(&reply, acknowledged.0, acknowledged.1, log));
+                answered += usize::from(check_reply(&reply, acknowledged.0, acknowledged.1, log));
             }
             if let Ok(reply) = old {
-                stale_answered += usize::from(judge(&reply, before_start.0, before_start.1, log));
+                stale_answered += usize::from(check_reply(&reply, before_start.0, before_start.1, log));
             }
             if let Ok(reply) = begun {
-                watched += usize::from(judge(&reply, before_start.0, before_start.1, log));
+                watched += usize::from(check_reply(&reply, before_start.0, before_start.1, log));
             }
             if answered == 1 {
                 written += 1;
@@ -108,11 +110,12 @@ async fn a_restarted_node_answers_with_all_that_was_acknowledged_or_not_at_all()
     }
 }
 
-/// How old a stale read here says it is, by REST and by gRPC.
+/// Returns the ages that stale reads report over REST and gRPC.
 async fn ages(node: &Node) -> [u64; 2] {
     let rest = call("GET", &format!("{}/v1/services/web?consistency=stale", node.rest), "").await;
     assert_eq!(rest.status, 200, "{}", rest.json());
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
     let list = client.list(stale(0)).await.expect("a list").into_inner();
     [number(&rest.json()["header"]["ageMs"]), list.header.expect("a header").age_ms]
 }
@@ -122,7 +125,7 @@ fn stale(min_revision: u64) -> pb::ListRequest {
     pb::ListRequest { service: "web".to_owned(), consistency, min_revision, ..Default::default() }
 }
 
-/// Waits until both answers are of an age that is wanted.
+/// Waits until both reported ages satisfy `wanted`.
 async fn until_aged(node: &Node, wanted: impl Fn(u64) -> bool) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -135,21 +138,20 @@ async fn until_aged(node: &Node, wanted: impl Fn(u64) -> bool) {
     }
 }
 
-/// A stale read says how old it is: little while its node hears a leader, and as much more as time passes once it
-/// does not.
+/// The age is small while the node is in contact with a leader, and grows with elapsed time otherwise.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stale_read_says_how_old_it_is() {
+async fn stale_read_reports_its_age() {
     let mut cluster = Cluster::start(3, &[]).await;
     let follower = cluster.follower().await;
     let revision = write(&cluster.nodes[follower].rest.clone(), 1).await;
     until_aged(&cluster.nodes[follower], |age| age < 1_000).await;
-    out_of_reach(&cluster.nodes[follower], revision).await;
+    future_revision_is_refused(&cluster.nodes[follower], revision).await;
     let others: Vec<usize> = (0..3).filter(|index| *index != follower).collect();
     others.iter().for_each(|index| cluster.nodes[*index].kill());
     until_aged(&cluster.nodes[follower], |age| age >= 2_000).await;
-    let (earlier, heard) = (ages(&cluster.nodes[follower]).await, Instant::now());
+    let (earlier, measured_at) = (ages(&cluster.nodes[follower]).await, Instant::now());
     until_aged(&cluster.nodes[follower], |age| age >= earlier[0] + 300).await;
-    let passed = heard.elapsed().as_millis() as u64;
+    let passed = measured_at.elapsed().as_millis() as u64;
     let later = ages(&cluster.nodes[follower]).await;
     let grown = earlier.iter().zip(&later).all(|(earlier, later)| *later + 1 >= earlier + passed);
     assert!(grown, "{earlier:?}, and {passed} ms later {later:?}");
@@ -157,14 +159,15 @@ async fn a_stale_read_says_how_old_it_is() {
     until_aged(&cluster.nodes[follower], |age| age < 1_000).await;
 }
 
-/// A stale read that asks for more than there is waits a while, and is then told what there is.
-async fn out_of_reach(node: &Node, revision: u64) {
+/// A stale read for a future revision waits, then fails with an error that names the applied revision.
+async fn future_revision_is_refused(node: &Node, revision: u64) {
     let wanted = revision + 1_000_000;
     let url = format!("{}/v1/services/web?consistency=stale&min_revision={wanted}", node.rest);
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
     let (rest, grpc) =
-        tokio::join!(call_patiently("GET", &url, ""), timeout(PATIENCE, client.list(stale(wanted))));
-    let grpc = grpc.expect("it does not wait for ever").expect_err("nobody can know that");
+        tokio::join!(call_with_long_timeout("GET", &url, ""), timeout(PATIENCE, client.list(stale(wanted))));
+    let grpc = grpc.expect("the node should time the read out").expect_err("the revision does not exist yet");
     let problem = rest.json();
     assert_eq!((rest.status, rest.header("retry-after")), (503, "1"), "{problem}");
     assert_eq!((&problem["code"], &problem["retryable"]), (&json!("NOT_READY"), &json!(true)), "{problem}");
@@ -172,8 +175,8 @@ async fn out_of_reach(node: &Node, revision: u64) {
     let info = grpc.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((info.reason.as_str(), info.metadata["retryable"].as_str()), ("NOT_READY", "true"));
     let why = format!("it has applied revision {revision}, the read asks for {wanted}");
-    for said in [problem["detail"].as_str().unwrap_or_default(), grpc.message()] {
-        assert!(said.contains(&why), "{said}");
+    for message in [problem["detail"].as_str().unwrap_or_default(), grpc.message()] {
+        assert!(message.contains(&why), "{message}");
     }
 }
 
@@ -184,9 +187,9 @@ async fn rounds(node: &str) -> u64 {
     counted.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
 
-/// How many share one is counted where time stands still: `reads_that_wait_share_a_round`.
+/// The consensus unit tests check that concurrent reads share a round, because that needs a paused clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_takes_a_round_and_a_stale_one_takes_none() {
+async fn only_linearizable_reads_need_a_read_index_round() {
     let mut cluster = Cluster::start(3, &[]).await;
     let nodes = [cluster.leader().await, cluster.follower().await];
     write(&cluster.nodes[nodes[0]].rest.clone(), 1).await;

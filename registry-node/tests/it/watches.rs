@@ -1,4 +1,4 @@
-//! Watches under load and over bad networks: what a watcher misses, what it costs, and when it is let go.
+//! Watches under load and network faults: completeness, memory use and disconnection of slow consumers.
 
 use std::time::{Duration, Instant};
 
@@ -34,22 +34,22 @@ async fn open(
     after_revision: u64,
 ) -> Result<(Streaming<pb::WatchResponse>, mpsc::Sender<pb::WatchRequest>), Status> {
     let (service, cluster_id) = (service.to_owned(), cluster_id.to_owned());
-    ask(client, pb::WatchOpen { service, cluster_id, after_revision, ..Default::default() }).await
+    open_with(client, pb::WatchOpen { service, cluster_id, after_revision, ..Default::default() }).await
 }
 
-async fn ask(
+async fn open_with(
     client: &mut RegistryClient<Channel>,
     open: pb::WatchOpen,
 ) -> Result<(Streaming<pb::WatchResponse>, mpsc::Sender<pb::WatchRequest>), Status> {
     let (sender, requests) = mpsc::channel(1);
     let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
-    sender.send(open).await.expect("there is room");
+    sender.send(open).await.expect("the channel should be open");
     Ok((client.watch(ReceiverStream::new(requests)).await?.into_inner(), sender))
 }
 
 async fn message(stream: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {
-    let message = timeout(PATIENCE, stream.message()).await.expect("in time");
-    message.expect("the stream goes on").expect("it goes on")
+    let message = timeout(PATIENCE, stream.message()).await.expect("timed out");
+    message.expect("the stream should not fail").expect("the stream should not end")
 }
 
 /// Registers `count` instances of a service, all on one stream.
@@ -68,14 +68,18 @@ async fn fill(client: &mut RegistryClient<Channel>, service: &str, count: u64) {
     write(client, (0..count).map(register).collect()).await;
 }
 
-/// One that reads nothing while thousands of changes go by misses none of them, and is told many at once.
+/// A watcher that reads nothing during thousands of changes later receives all of them, in batches.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watcher_that_stops_reading_misses_nothing() {
+async fn watcher_that_pauses_reading_misses_nothing() {
     const CHANGES: u64 = 4_000;
     let _turn = turn().await;
     let cluster = Cluster::start(1, &[]).await;
-    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone()).await.expect("it listens");
-    let mut slow = RegistryClient::connect(cluster.nodes[0].grpc.clone()).await.expect("it listens");
+    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone())
+        .await
+        .expect("the node should accept the connection");
+    let mut slow = RegistryClient::connect(cluster.nodes[0].grpc.clone())
+        .await
+        .expect("the node should accept the connection");
     let (mut stream, _open) = open(&mut slow, "busy", "", 0).await.expect("a watch");
     let first = message(&mut stream).await;
     assert!(matches!(&first.kind, Some(Kind::Reset(reset)) if reset.first && !reset.more), "{first:?}");
@@ -83,9 +87,9 @@ async fn a_watcher_that_stops_reading_misses_nothing() {
     fill(&mut client, "other", 10).await;
     let (mut events, mut messages, mut last) = (0, 0, first.header.expect("a header").revision);
     while events < CHANGES {
-        let told = message(&mut stream).await;
-        let reached = told.header.expect("a header").revision;
-        if let Some(Kind::Events(batch)) = told.kind {
+        let response = message(&mut stream).await;
+        let reached = response.header.expect("a header").revision;
+        if let Some(Kind::Events(batch)) = response.kind {
             messages += 1;
             for event in batch.events {
                 assert_eq!(event.revision, last + 1, "every revision, in order, once");
@@ -96,27 +100,29 @@ async fn a_watcher_that_stops_reading_misses_nothing() {
         assert!(reached >= last);
     }
     assert!(messages < CHANGES / 4, "{messages} messages for {CHANGES} changes");
-    // What concerns others is only ever told as progress.
+    // Changes to other services appear only as progress notifications.
     loop {
-        let told = message(&mut stream).await;
-        assert!(matches!(told.kind, Some(Kind::Progress(_))), "{told:?}");
-        if told.header.expect("a header").revision == CHANGES + 10 {
+        let response = message(&mut stream).await;
+        assert!(matches!(response.kind, Some(Kind::Progress(_))), "{response:?}");
+        if response.header.expect("a header").revision == CHANGES + 10 {
             break;
         }
     }
 }
 
-/// A node that stops says so to its watchers, in the registry's own terms: they resume elsewhere at once.
+/// A stopping node ends its watches with a retryable `NOT_READY`, so that clients resume on another node immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_tells_its_watchers() {
+async fn stopping_node_ends_watches_with_not_ready() {
     let cluster = Cluster::start(1, &[]).await;
-    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone()).await.expect("it listens");
+    let mut client = RegistryClient::connect(cluster.nodes[0].grpc.clone())
+        .await
+        .expect("the node should accept the connection");
     let (mut stream, _open) = open(&mut client, "w", "", 0).await.expect("a watch");
     message(&mut stream).await;
     cluster.nodes[0].terminate();
     let ended = loop {
-        match timeout(PATIENCE, stream.message()).await.expect("in time") {
-            Ok(told) => assert!(told.is_some(), "it ends as if there were no more"),
+        match timeout(PATIENCE, stream.message()).await.expect("timed out") {
+            Ok(response) => assert!(response.is_some(), "the stream ended without an error status"),
             Err(status) => break status,
         }
     };
@@ -125,41 +131,42 @@ async fn a_node_that_stops_tells_its_watchers() {
     assert_eq!(info.metadata["retryable"], "true");
 }
 
-/// A node waits for a revision that it has not applied yet, for a while, and then says that it has not.
+/// A node waits a limited time for a revision that it has not applied, then returns `NOT_READY`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_from_the_future_waits_and_is_refused() {
+async fn watch_from_a_future_revision_waits_and_is_refused() {
     let mut cluster = Cluster::start(3, &[]).await;
     let follower = cluster.follower().await;
     let node = &cluster.nodes[follower];
     let status = call("GET", &format!("{}/v1/status", node.rest), "").await.json();
     let cluster_id = status["header"]["clusterId"].as_str().expect("an id").to_owned();
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
     let refused = match open(&mut client, "w", &cluster_id, 1_000_000).await {
         Err(status) => status,
-        Ok((mut stream, _)) => stream.message().await.expect_err("it cannot know"),
+        Ok((mut stream, _)) => stream.message().await.expect_err("the revision does not exist yet"),
     };
     assert_eq!(refused.code(), Code::Unavailable);
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((info.reason.as_str(), info.metadata["retryable"].as_str()), ("NOT_READY", "true"));
     assert!(info.metadata["leader_grpc"].starts_with("http://"));
-    // Nor does it begin with less than what the client knows; what that is of another cluster means nothing here.
+    // The same applies to `min_revision`, unless it belongs to another cluster.
     let at_least = |cluster_id: &str| pb::WatchOpen {
         service: "w".to_owned(),
         cluster_id: cluster_id.to_owned(),
         min_revision: 1_000_000,
         ..Default::default()
     };
-    let refused = match ask(&mut client, at_least("")).await {
+    let refused = match open_with(&mut client, at_least("")).await {
         Err(status) => status,
-        Ok((mut stream, _)) => stream.message().await.expect_err("it cannot know"),
+        Ok((mut stream, _)) => stream.message().await.expect_err("the revision does not exist yet"),
     };
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.message().contains("the watch needs 1000000"), "{refused}");
-    let (mut stream, _open) = ask(&mut client, at_least("another")).await.expect("a watch");
+    let (mut stream, _open) = open_with(&mut client, at_least("another")).await.expect("a watch");
     assert!(matches!(message(&mut stream).await.kind, Some(Kind::Reset(_))));
     let poll = call("GET", &format!("{}/v1/watch?service=w&min_revision=1000000", node.rest), "").await;
     assert_eq!((poll.status, poll.json()["code"].as_str()), (503, Some("NOT_READY")));
-    // The next revision comes while the watch waits for it, or while another does if that takes long.
+    // The revision is written while the watch waits. If the write is slow, the watch is retried.
     let mut soon = client.clone();
     let id = cluster_id.clone();
     let waits = tokio::spawn(async move {
@@ -167,28 +174,32 @@ async fn a_watch_from_the_future_waits_and_is_refused() {
             let begun = Instant::now();
             match open(&mut soon, "w", &id, 1).await {
                 Err(refused) if refused.code() == Code::Unavailable => {
-                    assert!(begun.elapsed() > Duration::from_secs(1), "it does not wait: {refused}");
+                    assert!(
+                        begun.elapsed() > Duration::from_secs(1),
+                        "the watch was refused without waiting: {refused}"
+                    );
                 }
                 opened => break opened,
             }
         }
     });
     fill(&mut client, "w", 1).await;
-    let waited = timeout(PATIENCE, waits).await.expect("in time");
+    let waited = timeout(PATIENCE, waits).await.expect("timed out");
     let (mut stream, _open) = waited.expect("no panic").expect("a watch");
     assert!(message(&mut stream).await.header.is_some_and(|header| header.revision >= 1));
 }
 
-/// A follower that was given a snapshot, because what it missed of the log is gone, tells its watchers everything
-/// anew: it cannot know what changed in between.
+/// A follower that installs a snapshot, because the entries it missed were purged, does not have the events in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_given_a_snapshot_tells_its_watchers_anew() {
+async fn follower_resets_its_watches_after_installing_a_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-every=20", "--log-keep=5"]).await;
     let leader = cluster.leader().await;
     let behind = (leader + 1) % 3;
     let [leader, behind] = [leader, behind].map(|node| &cluster.nodes[node]);
-    let mut writer = RegistryClient::connect(leader.grpc.clone()).await.expect("it listens");
-    let mut client = RegistryClient::connect(behind.grpc.clone()).await.expect("it listens");
+    let mut writer =
+        RegistryClient::connect(leader.grpc.clone()).await.expect("the node should accept the connection");
+    let mut client =
+        RegistryClient::connect(behind.grpc.clone()).await.expect("the node should accept the connection");
     fill(&mut writer, "w", 10).await;
     let (mut stream, _open) = open(&mut client, "w", "", 0).await.expect("a watch");
     let mut held = message(&mut stream).await.header.expect("a header").revision;
@@ -196,27 +207,27 @@ async fn a_follower_that_is_given_a_snapshot_tells_its_watchers_anew() {
     behind.pause();
     let deadline = Instant::now() + PATIENCE;
     while index(&leader.rest, "purgedIndex").await <= missed + 5 {
-        assert!(Instant::now() < deadline, "the log is kept");
+        assert!(Instant::now() < deadline, "the leader did not purge its log");
         fill(&mut writer, "w", 100).await;
     }
     behind.resume();
-    // What it still had taken in comes first, and then all there is.
+    // Entries that the follower had already received come first, then the reset.
     let reset = loop {
-        let told = message(&mut stream).await;
-        let revision = told.header.expect("a header").revision;
-        assert!(revision >= held, "back from {held} to {revision}");
-        match told.kind.expect("a kind") {
+        let response = message(&mut stream).await;
+        let revision = response.header.expect("a header").revision;
+        assert!(revision >= held, "the revision went back from {held} to {revision}");
+        match response.kind.expect("a kind") {
             Kind::Reset(reset) => break reset,
             Kind::Events(events) => {
                 let revisions: Vec<_> = events.events.iter().map(|event| event.revision).collect();
                 assert!(revisions[0] == held + 1 && revisions.is_sorted(), "after {held}: {revisions:?}");
             }
-            Kind::Progress(_) => assert_eq!(revision, held, "what it has not told"),
+            Kind::Progress(_) => assert_eq!(revision, held, "progress skipped over unsent events"),
         }
         held = revision;
     };
     assert_eq!((reset.instances.len(), reset.first), (100, true));
-    // From there on it is like any other.
+    // After the reset, the watch catches up normally.
     let (mut again, _open) = open(&mut writer, "w", "", 0).await.expect("a watch");
     let now = message(&mut again).await.header.expect("a header").revision;
     let mut reached = held;
@@ -225,15 +236,16 @@ async fn a_follower_that_is_given_a_snapshot_tells_its_watchers_anew() {
     }
 }
 
-/// A number of a node's status.
+/// Returns a numeric field of the node's status.
 async fn index(node: &str, name: &str) -> u64 {
     let status = call("GET", &format!("{node}/v1/status"), "").await.json();
     status[name].as_str().map_or(0, |text| text.parse().expect("a number"))
 }
 
-/// Who holds the empty catalog of this cluster waits for the first change; who holds nothing is told at once.
+/// A poll with this cluster's ID and `since=0` waits for the first change. A poll without state gets a reset
+/// immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_poll_from_the_beginning_waits_for_the_first_change() {
+async fn poll_from_revision_0_waits_for_the_first_change() {
     let cluster = Cluster::start(1, &[]).await;
     let base = &cluster.nodes[0].rest;
     let status = call("GET", &format!("{base}/v1/status"), "").await.json();
@@ -251,7 +263,7 @@ async fn a_poll_from_the_beginning_waits_for_the_first_change() {
     let update = waiting.await.expect("no panic");
     assert_eq!(update["events"]["events"][0]["instance"]["id"], "w-1", "{update}");
 
-    // Who names no cluster has asked no other: what it holds is this one's, unless it holds nothing.
+    // Without `cluster_id`, `since` is a revision of this cluster. 0 means that the client has no state.
     assert!(poll("since=1&wait=100ms").await["progress"].is_object());
     assert!(poll("since=0&wait=100ms").await["reset"].is_object());
     assert!(poll("cluster_id=another&since=1&wait=100ms").await["reset"].is_object());
@@ -263,17 +275,18 @@ async fn a_poll_from_the_beginning_waits_for_the_first_change() {
     assert!(ahead.json()["detail"].as_str().is_some_and(|why| why.contains("name its cluster_id")));
 }
 
-/// Who follows a large catalog is sent it in parts, whatever the protocol: many who read none of it cost a part each,
-/// and keep nobody else from being sent it for long.
+/// Every protocol sends a large catalog in parts. A client that does not read costs the memory of one part, and cannot
+/// block other clients' snapshots for long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_catalog_is_sent_in_parts_and_its_turns_come_round() {
+async fn large_catalog_is_sent_in_parts_and_stalled_clients_do_not_starve_others() {
     const RECORDS: u64 = 1_200;
     const UNREAD: usize = 64;
     const EACH_MAX: usize = 4 << 20;
     let _turn = turn().await;
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0];
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
     write_large(&mut client, RECORDS, RECORDS).await;
 
     let whole = call("GET", &format!("{}/v1/watch?service=busy", node.rest), "").await.json();
@@ -286,7 +299,7 @@ async fn a_large_catalog_is_sent_in_parts_and_its_turns_come_round() {
     let instances: usize =
         parts.iter().filter_map(|part| part["reset"]["instances"].as_array()).map(Vec::len).sum();
     assert_eq!(instances as u64, RECORDS);
-    half_a_snapshot_is_nothing(&node.rest).await;
+    interrupted_snapshot_is_resent(&node.rest).await;
 
     let before = node.resident_bytes();
     let mut unread = Vec::new();
@@ -297,95 +310,99 @@ async fn a_large_catalog_is_sent_in_parts_and_its_turns_come_round() {
     let each = node.resident_bytes().saturating_sub(before) / UNREAD;
     println!("{each} bytes each");
     assert!(each < EACH_MAX, "{each} bytes each");
-    // All turns are taken, by clients that are still there: who comes is told so, or is sent it.
-    let (status, text) = begins_with(&node.rest).await;
+    // Stalled clients hold all snapshot slots, so a new client gets either OVERLOADED or the snapshot.
+    let (status, text) = first_frame(&node.rest).await;
     let expected = if status == 200 { "\"reset\"" } else { "\"OVERLOADED\"" };
     assert!(matches!(status, 200 | 429) && text.contains(expected), "{status}: {text:.300}");
     let begun = Instant::now();
     loop {
-        let told = match open(&mut client, "busy", "", 0).await {
+        let response = match open(&mut client, "busy", "", 0).await {
             Ok((mut stream, _open)) => stream.message().await,
             Err(status) => Err(status),
         };
-        match told {
-            Ok(told) => break assert!(matches!(told.expect("a message").kind, Some(Kind::Reset(_)))),
+        match response {
+            Ok(response) => break assert!(matches!(response.expect("a message").kind, Some(Kind::Reset(_)))),
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}"),
         }
-        assert!(begun.elapsed() < PATIENCE, "nobody else is sent the catalog");
+        assert!(begun.elapsed() < PATIENCE, "stalled clients starve a new watch");
         sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// A browser whose connection breaks within a snapshot has no longer what it held before, nor all that is there: coming
-/// back it is sent the whole snapshot.
-async fn half_a_snapshot_is_nothing(node: &str) {
+/// A client that disconnects during a snapshot has neither its old state nor the new one. It must get the whole
+/// snapshot when it reconnects.
+async fn interrupted_snapshot_is_resent(node: &str) {
     let url = format!("{node}/v1/watch?service=busy");
     let part = Events::open(&url).await.next().await;
     assert_eq!(part.data["reset"]["more"].as_bool(), Some(true));
-    // It names the last event that has an id, the one before the snapshot if need be.
+    // A browser sends the last event ID that it received, which may predate the snapshot.
     let cluster_id = part.data["header"]["clusterId"].as_str().expect("an id");
     let last = part.id.clone().unwrap_or_else(|| format!("{cluster_id}:1"));
     let again = Events::open_after(&format!("{url}&since=1"), Some(&last)).await.next().await;
     assert_eq!(again.data["reset"]["first"].as_bool(), Some(true), "after {last}");
 }
 
-/// What a watch of the service `busy` by server-sent events begins with: its status, and the first piece of its body.
-async fn begins_with(node: &str) -> (u16, String) {
+/// Opens a server-sent event stream for the service `busy`. Returns the status and the first body frame.
+async fn first_frame(node: &str) -> (u16, String) {
     let request = Request::get(format!("{node}/v1/watch?service=busy")).header("accept", "text/event-stream");
     let request = request.body(Empty::<Bytes>::new()).expect("valid");
     let client = Client::builder(TokioExecutor::new()).build_http();
-    let answer = timeout(PATIENCE, client.request(request)).await.expect("in time").expect("an answer");
+    let answer = timeout(PATIENCE, client.request(request)).await.expect("timed out").expect("a response");
     let status = answer.status().as_u16();
-    let piece = timeout(PATIENCE, answer.into_body().frame()).await.expect("in time");
+    let piece = timeout(PATIENCE, answer.into_body().frame()).await.expect("timed out");
     let piece = piece.and_then(|piece| piece.ok()?.into_data().ok()).unwrap_or_default();
     (status, String::from_utf8_lossy(&piece).into_owned())
 }
 
-/// A watch of the service `busy` whose answer has begun and is not read.
+/// Opens a watch of the service `busy` and reads only the first byte of the response.
 async fn leave_unread(node: &str, accept: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
-    // What the kernel takes in would have the node believe that it is read.
-    socket.set_recv_buffer_size(4 << 10).expect("it can be set");
+    // Keep the buffer small, because the node cannot distinguish buffered data from data that was read.
+    socket.set_recv_buffer_size(4 << 10).expect("the buffer size should be accepted");
     let address = node.trim_start_matches("http://").parse().expect("an address");
-    let mut stream = socket.connect(address).await.expect("it listens");
+    let mut stream = socket.connect(address).await.expect("the node should accept the connection");
     let request = format!("GET /v1/watch?service=busy HTTP/1.1\r\nhost: x\r\naccept: {accept}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("it is open");
-    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("in time").expect("an answer");
+    stream.write_all(request.as_bytes()).await.expect("the connection should be open");
+    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     stream
 }
 
-/// Clients that stay connected and read nothing of their watches are let go; nobody else waits for them. Once the
-/// ring has forgotten what they missed they are told everything anew.
+/// Clients that stay connected but do not read are disconnected, and do not delay others. If the event history no
+/// longer has the events that they missed, they get a reset when they resume.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_stops_reading_is_let_go_and_starts_over() {
+async fn stalled_client_is_disconnected_and_gets_a_reset() {
     let _turn = turn().await;
     let cluster = Cluster::start(1, &["--stall-timeout-ms=5000"]).await;
     let node = &cluster.nodes[0];
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
-    // A scrape names each: these make it long.
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
+    // Each instance has a metric series, so these make the `/metrics` response large.
     fill(&mut client, &"s".repeat(250), 200).await;
-    // One whose connection is as good as ever, with a small window for each stream.
+    // A client with a healthy connection and a small stream window.
     let endpoint = Channel::from_shared(node.grpc.clone()).expect("a URL").initial_stream_window_size(65_535);
-    let mut stalled = RegistryClient::new(endpoint.connect().await.expect("it listens"));
+    let mut stalled =
+        RegistryClient::new(endpoint.connect().await.expect("the node should accept the connection"));
     let (mut unread, _open) = open(&mut stalled, "busy", "", 0).await.expect("a watch");
     let begun = message(&mut unread).await.header.expect("a header");
-    // One that has left its socket unread since the first byte of an endless answer.
-    let mut socket = TcpStream::connect(node.rest.trim_start_matches("http://")).await.expect("it listens");
+    // A client that stops reading its socket after the first byte of an endless response.
+    let mut socket = TcpStream::connect(node.rest.trim_start_matches("http://"))
+        .await
+        .expect("the node should accept the connection");
     let request = b"GET /v1/watch?service=busy HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n";
-    socket.write_all(request).await.expect("it is open");
-    timeout(PATIENCE, socket.read_exact(&mut [0])).await.expect("in time").expect("an answer");
+    socket.write_all(request).await.expect("the connection should be open");
+    timeout(PATIENCE, socket.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     let (mut stream, _open) = open(&mut client, "busy", "", 0).await.expect("a watch");
     let first = message(&mut stream).await.header.expect("a header").revision;
     assert_eq!(watchers(&node.rest).await, 3);
 
-    let (heard, mut hears) = watch::channel(first);
+    let (received, mut progress) = watch::channel(first);
     let reader = tokio::spawn(async move {
         loop {
-            let told = message(&mut stream).await;
-            let Some(Kind::Events(batch)) = told.kind else { continue };
+            let response = message(&mut stream).await;
+            let Some(Kind::Events(batch)) = response.kind else { continue };
             for event in batch.events {
-                assert_eq!(event.revision, *heard.borrow() + 1, "every revision, in order, once");
-                heard.send_replace(event.revision);
+                assert_eq!(event.revision, *received.borrow() + 1, "every revision, in order, once");
+                received.send_replace(event.revision);
             }
         }
     });
@@ -395,75 +412,75 @@ async fn a_client_that_stops_reading_is_let_go_and_starts_over() {
         ("v1/instances", "application/json"),
         ("v1/snapshot", "application/json"),
         ("metrics", "application/json"),
-        // What a request says of its body changes nothing.
+        // The request's content type makes no difference.
         ("v1/instances", "application/grpc"),
     ] {
         unread_answers.push(unread_answer(&node.rest, what, kind).await);
     }
-    let forgotten = overfill(&mut client, &node.rest, begun.revision).await;
-    hears.wait_for(|heard| *heard >= forgotten).await.expect("the reader goes on");
+    let compacted = overfill(&mut client, &node.rest, begun.revision).await;
+    progress.wait_for(|received| *received >= compacted).await.expect("the reader should still be running");
     let begun_waiting = Instant::now();
     while watchers(&node.rest).await > 1 {
-        assert!(begun_waiting.elapsed() < PATIENCE, "they are still there");
+        assert!(begun_waiting.elapsed() < PATIENCE, "the stalled watchers were not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
-    assert!(!reader.is_finished(), "the one that reads is still told");
+    assert!(!reader.is_finished(), "the reading watcher should stay connected");
     reader.abort();
 
-    // Nor does a long answer wait for its reader for ever.
+    // Large unary responses time out too.
     for answer in unread_answers {
-        let read = timeout(PATIENCE, answer.collect()).await.expect("in time");
-        assert!(read.is_err(), "an answer that nobody read is still there");
+        let read = timeout(PATIENCE, answer.collect()).await.expect("timed out");
+        assert!(read.is_err(), "an unread response was not aborted");
     }
 
-    // What was on its way is still read, in order, and then that it broke off.
+    // The client can still read the buffered messages, and then gets an error.
     let mut held = begun.revision;
     loop {
-        match timeout(PATIENCE, unread.message()).await.expect("in time") {
-            Ok(Some(told)) => held = held.max(told.header.expect("a header").revision),
-            Ok(None) => panic!("a stream that was broken off looks finished"),
+        match timeout(PATIENCE, unread.message()).await.expect("timed out") {
+            Ok(Some(response)) => held = held.max(response.header.expect("a header").revision),
+            Ok(None) => panic!("an aborted stream ended without an error"),
             Err(_) => break,
         }
     }
-    assert!(held < forgotten, "it has read everything");
+    assert!(held < compacted, "the stalled client should be behind the compacted revision");
     let (mut again, _open) = open(&mut stalled, "busy", &begun.cluster_id, held).await.expect("a watch");
-    let told = message(&mut again).await;
-    assert!(matches!(&told.kind, Some(Kind::Reset(reset)) if reset.first), "{:?}", told.header);
+    let response = message(&mut again).await;
+    assert!(matches!(&response.kind, Some(Kind::Reset(reset)) if reset.first), "{:?}", response.header);
 }
 
-/// The body of an answer of several windows that has begun and is not read, over a connection that is as good as ever.
+/// Returns the unread body of a response that is several flow-control windows long, on a healthy connection.
 async fn unread_answer(node: &str, what: &str, kind: &str) -> Incoming {
     let mut client = Client::builder(TokioExecutor::new());
     let client = client.http2_only(true).http2_initial_stream_window_size(16 << 10).build_http();
     let request = Request::get(format!("{node}/{what}")).header("content-type", kind);
     let request = request.body(Empty::<Bytes>::new()).expect("valid");
-    let answer = timeout(PATIENCE, client.request(request)).await.expect("in time").expect("an answer");
+    let answer = timeout(PATIENCE, client.request(request)).await.expect("timed out").expect("a response");
     assert_eq!(answer.status(), 200, "{what}");
     answer.into_body()
 }
 
-/// Changes large records until the ring has forgotten far more than what may be on the way to a watcher. Gives a
-/// revision that is forgotten.
+/// Updates large records until the event history is compacted far past anything buffered for a watcher. Returns the
+/// compacted revision.
 async fn overfill(client: &mut RegistryClient<Channel>, node: &str, after: u64) -> u64 {
-    const ON_THE_WAY_MAX: u64 = 1_000;
+    const BUFFERED_MAX: u64 = 1_000;
     for _ in 0..40 {
         change(client, 250).await;
         let status = call("GET", &format!("{node}/v1/status"), "").await.json();
-        let forgotten =
+        let compacted =
             status["header"]["compactRevision"].as_str().map_or(0, |text| text.parse().expect("a number"));
-        if forgotten > after + ON_THE_WAY_MAX {
-            return forgotten;
+        if compacted > after + BUFFERED_MAX {
+            return compacted;
         }
     }
-    panic!("the ring forgets nothing");
+    panic!("the event history was not compacted");
 }
 
-/// Changes the 20 large records of a service so many times, all on one stream.
+/// Makes `count` updates to 20 large records, on one pipeline.
 async fn change(client: &mut RegistryClient<Channel>, count: u64) {
     write_large(client, count, 20).await;
 }
 
-/// Writes large records of a service so many times, to so many ids in turns, all on one stream.
+/// Makes `count` writes of large records, cycling through `ids` instance IDs, on one pipeline.
 async fn write_large(client: &mut RegistryClient<Channel>, count: u64, ids: u64) {
     let register = |seq: u64| {
         let instance = pb::Instance {
@@ -480,26 +497,28 @@ async fn write_large(client: &mut RegistryClient<Channel>, count: u64, ids: u64)
     write(client, (0..count).map(register).collect()).await;
 }
 
-/// Waits until all are registered.
+/// Sends the registrations and waits until all have succeeded.
 async fn write(client: &mut RegistryClient<Channel>, requests: Vec<pb::PipelineRequest>) {
     let mut answers = client.pipeline(tokio_stream::iter(requests)).await.expect("a stream").into_inner();
-    while let Some(answer) = timeout(PATIENCE, answers.message()).await.expect("in time").expect("it goes on")
+    while let Some(answer) =
+        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open")
     {
         assert!(matches!(answer.result, Some(pb::pipeline_response::Result::Register(_))), "{answer:?}");
     }
 }
 
-/// What a watcher was once sent does not stay with it: an idle one costs little, whatever its service is like.
+/// An idle watcher does not retain the messages sent to it, so its memory use is independent of the service's size.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_idle_watchers_cost_little() {
+async fn idle_watchers_use_little_memory() {
     const WATCHERS: usize = 1_000;
     const EACH_MAX: usize = 16 << 10;
     let _turn = turn().await;
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0];
-    let mut client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+    let mut client =
+        RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
     change(&mut client, 20).await;
-    // The first ones warm up what all share.
+    // The first 50 watchers warm up shared allocations.
     let mut held = Vec::new();
     let mut before = 0;
     for number in 0..50 + WATCHERS {
@@ -507,7 +526,9 @@ async fn a_thousand_idle_watchers_cost_little() {
             before = node.resident_bytes();
         }
         if number % 250 == 0 {
-            client = RegistryClient::connect(node.grpc.clone()).await.expect("it listens");
+            client = RegistryClient::connect(node.grpc.clone())
+                .await
+                .expect("the node should accept the connection");
         }
         let (mut stream, sender) = open(&mut client, "busy", "", 0).await.expect("a watch");
         while !matches!(message(&mut stream).await.kind, Some(Kind::Reset(reset)) if !reset.more) {}
@@ -519,32 +540,34 @@ async fn a_thousand_idle_watchers_cost_little() {
     assert!(each < EACH_MAX, "{each} bytes each");
 }
 
-/// A client whose network swallows everything holds its place no longer than its pings go unanswered.
+/// A watcher behind a network that drops all traffic is disconnected when its HTTP/2 pings time out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watcher_behind_a_dead_network_is_let_go() {
+async fn unreachable_grpc_watcher_is_disconnected() {
     let cluster = Cluster::start(1, &[]).await;
     let (stop, address) = middlebox(cluster.nodes[0].grpc.trim_start_matches("http://")).await;
-    let mut client = RegistryClient::connect(format!("http://{address}")).await.expect("it listens");
+    let mut client = RegistryClient::connect(format!("http://{address}"))
+        .await
+        .expect("the node should accept the connection");
     let (mut stream, _open) = open(&mut client, "w", "", 0).await.expect("a watch");
     message(&mut stream).await;
     assert_eq!(watchers(&cluster.nodes[0].rest).await, 1);
     stop.send_replace(true);
     let begun = Instant::now();
     while watchers(&cluster.nodes[0].rest).await > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the watcher is still there");
+        assert!(begun.elapsed() < PATIENCE, "the watcher was not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// A way to `to` that can stop to carry anything while both ends stay connected to it.
+/// Starts a TCP proxy to `to` that can stop forwarding while both connections stay open.
 async fn middlebox(to: &str) -> (watch::Sender<bool>, std::net::SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("it is bound");
+    let address = listener.local_addr().expect("the listener is bound");
     let (stop, stopped) = watch::channel(false);
     let to = to.to_owned();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
-            let mut far = TcpStream::connect(&to).await.expect("the node listens");
+            let mut far = TcpStream::connect(&to).await.expect("the node should accept the connection");
             let mut stopped = stopped.clone();
             tokio::spawn(async move {
                 let stop = async { drop(stopped.wait_for(|stopped| *stopped).await) };
@@ -560,21 +583,23 @@ async fn middlebox(to: &str) -> (watch::Sender<bool>, std::net::SocketAddr) {
     (stop, address)
 }
 
-/// HTTP/1.1 has no pings: a client whose packets are lost holds its place until what it is sent is overdue.
+/// HTTP/1.1 has no pings, so an unreachable client is disconnected when sent data stays unacknowledged for too long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_browser_behind_a_dead_network_is_let_go() {
+async fn unreachable_sse_watcher_is_disconnected() {
     let cluster = Cluster::start(1, &["--stall-timeout-ms=5000"]).await;
     let node = &cluster.nodes[0];
-    let mut stream = TcpStream::connect(node.rest.trim_start_matches("http://")).await.expect("it listens");
+    let mut stream = TcpStream::connect(node.rest.trim_start_matches("http://"))
+        .await
+        .expect("the node should accept the connection");
     let request = b"GET /v1/watch HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n";
-    stream.write_all(request).await.expect("it is open");
-    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("in time").expect("an answer");
+    stream.write_all(request).await.expect("the connection should be open");
+    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     assert_eq!(watchers(&node.rest).await, 1);
-    // The kernel drops whatever comes for this socket, and acknowledges none of it.
+    // Make the kernel drop all packets for this socket without acknowledging them.
     SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).expect("a filter that returns 0");
     let begun = Instant::now();
     while watchers(&node.rest).await > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the watcher is still there");
+        assert!(begun.elapsed() < PATIENCE, "the watcher was not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -583,5 +608,5 @@ async fn watchers(node: &str) -> u64 {
     let scrape = call("GET", &format!("{node}/metrics"), "").await;
     let text = String::from_utf8_lossy(&scrape.body).into_owned();
     let line = text.lines().find_map(|line| line.strip_prefix("registry_watchers "));
-    line.and_then(|count| count.trim().parse().ok()).expect("it is counted")
+    line.and_then(|count| count.trim().parse().ok()).expect("the watcher gauge should exist")
 }

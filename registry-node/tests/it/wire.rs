@@ -1,4 +1,5 @@
-//! Plain clients: HTTP/1.1, and gRPC by hand, so that what is tested is the wire and not a library's idea of it.
+//! Minimal HTTP/1.1 and gRPC clients. They frame gRPC messages themselves, so that tests check the wire format and not
+//! a client library.
 
 use std::time::Duration;
 
@@ -14,10 +15,10 @@ use tokio::time::timeout;
 
 use super::node::PATIENCE;
 
-/// The original's clients give up after this long.
+/// The call timeout of the original registry's clients.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An answer, read to its end.
+/// A fully read response.
 #[derive(Debug)]
 pub struct Reply {
     pub status: u16,
@@ -26,29 +27,29 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// The body as JSON; null if it is none.
+    /// Returns the body as JSON, or null if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// A header's value, or nothing.
+    /// Returns a header's value, or an empty string.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 }
 
-/// A call over HTTP/1.1 on a connection of its own, within the original's time-out.
+/// Sends an HTTP/1.1 request on a new connection, with [`CALL_TIMEOUT`].
 pub async fn try_call(method: &str, url: &str, body: &str) -> anyhow::Result<Reply> {
     try_call_within(CALL_TIMEOUT, method, url, body).await
 }
 
-/// The same where it must be answered.
+/// Like [`try_call`], but panics if there is no response.
 pub async fn call(method: &str, url: &str, body: &str) -> Reply {
     try_call(method, url, body).await.unwrap_or_else(|error| panic!("{method} {url}: {error:#}"))
 }
 
-/// The same where the node is to give up by itself: it does so only a second before the original's clients would.
-pub async fn call_patiently(method: &str, url: &str, body: &str) -> Reply {
+/// Like [`call`], for requests that should hit the node's own timeout, which is only one second below [`CALL_TIMEOUT`].
+pub async fn call_with_long_timeout(method: &str, url: &str, body: &str) -> Reply {
     let reply = try_call_within(PATIENCE, method, url, body).await;
     reply.unwrap_or_else(|error| panic!("{method} {url}: {error:#}"))
 }
@@ -58,14 +59,15 @@ async fn try_call_within(limit: Duration, method: &str, url: &str, body: &str) -
     send(request, false, limit).await
 }
 
-/// The same with `Accept`, over HTTP/2 if wanted.
+/// Like [`call`], with an `Accept` header and optionally over HTTP/2.
 pub async fn call_as(method: &str, url: &str, accept: &str, http2: bool) -> Reply {
     let request = Request::builder().method(method).uri(url).header("accept", accept);
     let request = request.body(Full::new(Bytes::new())).expect("valid");
-    send(request, http2, CALL_TIMEOUT).await.expect("an answer")
+    send(request, http2, CALL_TIMEOUT).await.expect("a response")
 }
 
-/// A unary gRPC call: `message` is the encoded request. Gives the gRPC status, and the message or else nothing.
+/// Makes a unary gRPC call with the encoded request `message`. Returns the gRPC status and the response message, which
+/// may be empty.
 pub async fn grpc(base: &str, path: &str, message: &[u8]) -> (i32, Bytes) {
     let mut frame = vec![0];
     frame.extend((message.len() as u32).to_be_bytes());
@@ -73,24 +75,24 @@ pub async fn grpc(base: &str, path: &str, message: &[u8]) -> (i32, Bytes) {
     grpc_frame(base, path, frame).await
 }
 
-/// The same with the frame as it is, whatever it holds.
+/// Like [`grpc`], but sends `frame` unchanged, even if it is malformed.
 pub async fn grpc_frame(base: &str, path: &str, frame: Vec<u8>) -> (i32, Bytes) {
     let request = Request::builder().method("POST").uri(format!("{base}/{path}"));
     let request = request.header("content-type", "application/grpc").header("te", "trailers");
     let request = request.body(Full::new(Bytes::from(frame))).expect("valid");
-    let reply = send(request, true, CALL_TIMEOUT).await.expect("an answer");
+    let reply = send(request, true, CALL_TIMEOUT).await.expect("a response");
     let status = reply.header("grpc-status").parse().unwrap_or(-1);
     let message = if reply.body.len() >= 5 { reply.body.slice(5..) } else { Bytes::new() };
     (status, message)
 }
 
-/// Sends raw bytes and reads what comes within two seconds, or until the node closes.
+/// Sends raw bytes and reads for two seconds, or until the node closes the connection.
 pub async fn raw(base: &str, bytes: &[u8]) -> Vec<u8> {
     let address = base.strip_prefix("http://").expect("http");
-    let mut stream = TcpStream::connect(address).await.expect("the node listens");
-    let _ = stream.write_all(bytes).await; // it may close before it has read everything
+    let mut stream = TcpStream::connect(address).await.expect("the node should accept the connection");
+    let _ = stream.write_all(bytes).await; // the node may close before reading everything
     let mut answer = Vec::new();
-    let _ = timeout(Duration::from_secs(2), stream.read_to_end(&mut answer)).await; // an open end is fine too
+    let _ = timeout(Duration::from_secs(2), stream.read_to_end(&mut answer)).await; // the connection may stay open
     answer
 }
 

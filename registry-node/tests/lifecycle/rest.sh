@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# The life of an instance by curl: the registry's REST API and the original's, through every node. Every answer is
-# checked exactly. `rest.sh URL,URL,...`; the last line says how many checks were made. `rest.sh URL,URL,... lead` hands the
-# lead over instead, and wants to be alone: a new leader gives every lease more time.
+# Tests the instance lifecycle with curl, over the v1 and legacy REST APIs of every node. The last line of output is the
+# number of checks.
+#
+#   rest.sh URL,URL,...         test the lifecycle
+#   rest.sh URL,URL,... lead    test leadership transfer; run it alone, because a new leader extends every lease
 set -euo pipefail
 IFS=, read -ra nodes <<<"$1"
 work=$(mktemp -d)
@@ -10,7 +12,7 @@ checks=0
 
 fail() { echo "FAILED: $*" >&2; head -c 2000 "$work/body" >&2; exit 1; }
 
-# status CODE CURL_ARGUMENTS...: the answer's code; its body is left in $work/body.
+# status CODE CURL_ARGUMENTS...: checks the HTTP status and saves the response body in $work/body.
 status() {
   local want=$1 got
   shift
@@ -19,9 +21,9 @@ status() {
   checks=$((checks + 1))
 }
 
-# json EXPRESSION: a Python expression that must hold of the body, `b`.
+# json EXPRESSION: checks a Python expression over the parsed body, `b`.
 json() {
-  python3 - "$work/body" "$1" <<'PY' || fail "not so: $1"
+  python3 - "$work/body" "$1" <<'PY' || fail "expression is false:$1"
 import json, sys
 b = json.load(open(sys.argv[1]))
 sys.exit(0 if eval(sys.argv[2]) else 1)
@@ -29,36 +31,36 @@ PY
   checks=$((checks + 1))
 }
 
-# value EXPRESSION: what a Python expression makes of the body, `b`.
+# value EXPRESSION: prints the value of a Python expression over the parsed body, `b`.
 value() { python3 -c 'import json, sys; b = json.load(open(sys.argv[1])); print(eval(sys.argv[2]))' "$work/body" "$1"; }
 
-# body TEXT: the body, exactly.
+# body TEXT: checks that the body equals TEXT.
 body() { [[ $(cat "$work/body") == "$1" ]] || fail "the body is not $1"; checks=$((checks + 1)); }
 
 one=${nodes[0]}
 odd=curl%2Fa%3Fb%23c%25d # curl/a?b#c%d
 
-# ---- the lead ----
+# ---- leadership transfer ----
 if [[ ${2:-} == lead ]]; then
   status 200 "$one/v1/members"
   leader=$(value 'b["header"]["leader"]["rest"]')
-  heir=$(value 'next(m["id"] for m in b["members"] if m["id"] != b["header"]["leader"]["id"])')
+  target=$(value 'next(m["id"] for m in b["members"] if m["id"] != b["header"]["leader"]["id"])')
   follower=$(value 'next(m["rest"] for m in b["members"] if m["id"] != b["header"]["leader"]["id"])')
   status 503 -X POST "$follower/v1/leader/transfer"
   json "b['code'] == 'NO_LEADER' and b['leader']['rest'] == '$leader'"
   status 409 -X POST "$leader/v1/leader/transfer?to=99"
   json 'b["code"] == "REFUSED" and "node 99" in b["detail"]'
-  status 200 -X POST "$leader/v1/leader/transfer?to=$heir"
+  status 200 -X POST "$leader/v1/leader/transfer?to=$target"
   deadline=$((SECONDS + 30))
-  until status 200 "$leader/v1/status" && [[ $(value 'b["header"].get("leader", {}).get("id")') == "$heir" ]]; do
-    ((SECONDS < deadline)) || fail "node $heir does not lead"
+  until status 200 "$leader/v1/status" && [[ $(value 'b["header"].get("leader", {}).get("id")') == "$target" ]]; do
+    ((SECONDS < deadline)) || fail "node $target did not become leader"
     sleep 0.1
   done
   echo "$checks checks"
   exit
 fi
 
-# ---- the registry's own API ----
+# ---- v1 API ----
 status 201 -X PUT "$one/v1/instances/$odd?by=me&why=began" -d '{"service":"curl","url":"http://127.0.0.1:1","ttlMs":3600000}'
 json 'b["instance"]["id"] == "curl/a?b#c%d" and b["instance"]["changed"]["why"] == "began" and b["instance"]["changed"]["by"] == "me"'
 rev=$(value 'b["instance"]["regRev"]')
@@ -95,7 +97,7 @@ for node in "${nodes[@]}"; do
 done
 status 200 "$one/v1/watch?service=curl&wait=5s"
 json 'len(b["updates"][0]["reset"]["instances"]) == 1'
-# Server-sent events go on until the client has enough; curl then says 28.
+# The event stream is endless, so curl times out with exit code 28.
 curl -sSN --max-time 2 -H 'Accept: text/event-stream' "$one/v1/watch?service=curl" >"$work/body" || [[ $? == 28 ]] || fail "events"
 grep -q '^data: .*"reset"' "$work/body" && grep -q '^id: ' "$work/body" || fail "no events"
 status 412 -X PUT "$one/v1/instances/$odd?expected_revision=0" -d '{"service":"curl","url":"http://127.0.0.1:1"}'
@@ -108,7 +110,7 @@ status 409 -X DELETE "$one/v1/instances/$odd?reg_rev=$((rev + 1))"
 json 'b["code"] == "SUPERSEDED"'
 status 200 "$one/v1/snapshot"
 grep -qaF 'curl/a?b#c%d' "$work/body" || fail "the backup lacks the instance"
-# A restore takes records as JSON, as a list has them.
+# A restore accepts records in the JSON format of a list response.
 status 200 "$one/v1/services/curl"
 value 'json.dumps({"mode": "KEEP", "instances": b["instances"]})' >"$work/records"
 status 200 -X DELETE "$one/v1/instances/$odd?reg_rev=$rev"
@@ -128,11 +130,11 @@ json 'b["found"]'
 status 201 -X PUT "$one/v1/instances/curl-short" -d '{"service":"curl","url":"http://127.0.0.1:1","ttlMs":3000}'
 deadline=$((SECONDS + 30))
 until [[ $(curl -sS --max-time 10 -o /dev/null -w '%{http_code}' "${nodes[1]}/v1/instances/curl-short") == 404 ]]; do
-  ((SECONDS < deadline)) || fail "it never expires"
+  ((SECONDS < deadline)) || fail "the instance did not expire"
   sleep 0.1
 done
 
-# ---- the original's ----
+# ---- legacy API ----
 instance() { printf '{"id":"%s","serviceName":"%s","host":"127.0.0.1","port":8082,"url":"http://127.0.0.1:8082","healthPath":"/health"}' "$1" "$2"; }
 for node in "${nodes[@]}"; do
   base=$node/api/v1/services

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The life of an instance as programs meet it that share no code with this project: a Python gRPC client made from
-# the .proto files (the registry's API, and the original's in both spellings of its proto), and curl for REST.
+# Tests the instance lifecycle with independent clients: curl for REST, and Python gRPC clients generated from the
+# .proto files (the v1 API, and both variants of the legacy proto).
 #
 #   tests/lifecycle/run.sh PATH/TO/cluster
 #
-# Starts a system of its own on free ports, ends it, fails when a tool is missing. Installs the client from PyPI into a
-# directory outside the checkout, once. Takes about 40 s: the original's leases live 30 s, and are seen to end.
+# Starts a local cluster on free ports and stops it afterwards. Fails if a tool is missing. Installs the Python packages
+# into a cached directory outside the checkout. Takes about 40 s, because it waits for 30 s legacy leases to expire.
 set -euo pipefail
 cluster=${1:?usage: $0 PATH/TO/cluster}
 here=$(cd "$(dirname "$0")" && pwd)
@@ -14,7 +14,7 @@ protos=$(cd "$here/../../../proto/proto" && pwd)
 for tool in python3 curl timeout sha256sum; do
   command -v "$tool" >/dev/null || { echo "lifecycle: $tool is missing" >&2; exit 1; }
 done
-[[ -x $cluster ]] || { echo "lifecycle: $cluster is no program: cargo build --release -p cluster" >&2; exit 1; }
+[[ -x $cluster ]] || { echo "lifecycle: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
 python=$("$here/../../../.ci/python-env" lifecycle "$here/requirements.txt")
 
@@ -26,7 +26,7 @@ finish() {
 }
 trap finish EXIT
 
-# Three sets of stubs, each in a process of its own, as three programs would have them.
+# Generate three sets of stubs. Each is used in its own process, like three separate programs.
 stubs() { mkdir -p "$work/$1" && "$python" -m grpc_tools.protoc -I "$2" --python_out="$work/$1" --grpc_python_out="$work/$1" "$3"; }
 stubs new "$protos" registry/v1/registry.proto
 stubs services "$protos" service_registry.proto
@@ -42,7 +42,7 @@ timeout 60 "$cluster" --dir "$system" up --detach --free-ports --balancers 1 --b
 nodes() { python3 -c 'import json, sys; print(",".join(n[sys.argv[2]] for n in json.load(open(sys.argv[1]))["nodes"]))' "$work/status.json" "$1"; }
 rest=$(nodes rest) grpc=$(nodes grpc)
 
-# Side by side: they use ids of their own.
+# The clients use distinct IDs, so they can run in parallel.
 declare -A running
 start() { local name=$1; shift; timeout 180 "$@" >"$work/$name.log" 2>&1 & running[$name]=$!; }
 start new "$python" "$here/lifecycle.py" new "$work/new" "$grpc"
@@ -50,7 +50,7 @@ start services "$python" "$here/lifecycle.py" legacy "$work/services" "$grpc" se
 start instances "$python" "$here/lifecycle.py" legacy "$work/instances" "$grpc" instances
 start rest "$here/rest.sh" "$rest"
 failed=0
-finish_of() {
+wait_for() {
   local name=$1
   if wait "${running[$name]}"; then
     echo "lifecycle: $name ok: $(tail -n 1 "$work/$name.log")"
@@ -60,8 +60,8 @@ finish_of() {
     cat "$work/$name.log" >&2
   fi
 }
-for name in "${!running[@]}"; do finish_of "$name"; done
-# By itself: a new leader gives every lease more time.
+for name in "${!running[@]}"; do wait_for "$name"; done
+# Run this test alone, because a new leader extends every lease.
 start lead "$here/rest.sh" "$rest" lead
-finish_of lead
+wait_for lead
 exit "$failed"
