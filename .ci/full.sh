@@ -1,0 +1,50 @@
+# shellcheck shell=bash disable=SC2154
+# The long checks. They use the release profile exactly as it is shipped.
+
+bin=$CARGO_TARGET_DIR/release
+
+# Each day covers new seeds. Set SIM_FROM to repeat a run.
+sim_seeds=12000
+day=$(($(date +%s) / 86400))
+sim_from=${SIM_FROM:-$((day * sim_seeds))}
+
+simulation() {
+    step "simulation, $sim_seeds seeds from $sim_from" cargo sim --from "$sim_from" --seeds "$sim_seeds"
+}
+
+# With an even seed, nodes keep their whole logs. Ring partitions and removing two members need five nodes,
+# and a partition into halves needs an even number.
+long_fault_runs() {
+    fault_runs "$bin/jepsen" 60 <<'END'
+processes 1 3
+partition 2 5
+clients 3 3
+links 4 3
+clocks 5 3
+disks 6 3
+damage 7 3
+members 8 5
+operations 9 3
+everything 10 4
+END
+}
+
+# Runs every section to its end. The figures mean something only on an idle machine.
+benchmark_smoke_tests() {
+    "$bin/cluster" bench registry --quick --require-etcd
+    "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
+}
+
+step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests --bins
+
+in_background simulation
+
+step "fault runs of 60 s" long_fault_runs
+step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
+step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
+step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
+step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
+step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
+step "benchmark smoke tests" benchmark_smoke_tests
+step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
+step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60

@@ -1,0 +1,52 @@
+# shellcheck shell=bash disable=SC2154
+# The checks for every change. They use the unoptimised test build, except for the simulation.
+
+bin=$CARGO_TARGET_DIR/debug
+
+cpu_bound_steps() {
+    step "clippy" cargo lint
+    # With examples and all features, rustdoc reuses the dependencies that clippy has just checked.
+    step "rustdoc" env RUSTDOCFLAGS="-D warnings" \
+        cargo doc --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet
+    step "simulation, 2,000 seeds" cargo sim
+    step "injected bugs in the simulation" cargo planted
+}
+
+# injected BUG RULES ARGS...: the fault run must report a violation of one of the rules.
+injected() {
+    FLUX_SABOTAGE=$1 "$bin/jepsen" "${@:3}" --expect-violation "$2"
+}
+
+injected_bugs() {
+    injected skip-fdatasync D1 power-cuts --cycles 2 --nodes 1
+    injected applied-index-apart D1 power-cuts --cycles 20
+    injected resume-at-r W1 run --time-limit-s 5
+    injected no-grace D1,E5 run --time-limit-s 10
+    injected read-without-quorum S2 run --time-limit-s 12
+    # With this seed, the leader's responses are lost for 3 s. A registration is not always in flight then.
+    injected no-dedupe S5,S8 run --profile clients --seed 388 --time-limit-s 3 --tries 5
+    injected post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
+}
+
+short_fault_runs() {
+    fault_runs "$bin/jepsen" 20 <<'END'
+partition 2 3
+disks 6 3
+END
+}
+
+step "rustfmt" cargo fmt --all --check
+step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/lint-python .ci/python-env
+step "ruff and mypy" .ci/lint-python
+step "dependency policy" "$deny_root/bin/cargo-deny" check --hide-inclusion-graph bans licenses sources
+step "test build" cargo test --workspace --no-run
+
+in_background cpu_bound_steps
+
+# CORRUPTION_CASES raises the number of single storage faults above the default.
+step "tests" env CORRUPTION_CASES=1500 cargo test --workspace
+step "injected bugs in real processes" injected_bugs
+step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
+step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
+step "fault runs of 20 s" short_fault_runs
+step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
