@@ -12,8 +12,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use balancer::picker::{self, Ask, Key, Session, Settings, Strategy};
-use balancer::pool::{Address, Endpoint, Entry, InFlight, Pool, Rules, Standing};
+use balancer::picker::{self, Key, PickRequest, Session, Settings, Strategy};
+use balancer::pool::{Address, Endpoint, Entry, HealthStatus, InFlight, Pool, RotationRules};
 
 const ROUNDS: usize = 41;
 const PICKS: u64 = 4_000;
@@ -35,7 +35,7 @@ fn pool(n: usize, rng: &mut fastrand::Rng) -> (Pool, Vec<InFlight>) {
         let endpoint = Arc::new(Endpoint::new(i as u64 + 1, &format!("web-{i:04}"), "web", address));
         held.extend((0..rng.usize(1..6)).map(|_| endpoint.begin()));
         endpoint.observe(Duration::from_micros(rng.u64(500..50_000)), false, now);
-        Entry::new(endpoint, 100, Standing::Up, String::new())
+        Entry::new(endpoint, 100, HealthStatus::Up, String::new())
     });
     (Pool::new(1, entries.collect()), held)
 }
@@ -71,14 +71,14 @@ fn round(settings: &Settings, keys: &Keys, pool: &Pool, picks: u64, rng: &mut fa
         Keys::None => None,
         Keys::Hashed => Some(Key::Hash(picker::mix(rng.u64(..)))),
         Keys::Signed => {
-            Some(Key::Home(Session { endpoint: ids[rng.usize(..ids.len())], issued: rng.u64(..) }))
+            Some(Key::Sticky(Session { endpoint: ids[rng.usize(..ids.len())], issued: rng.u64(..) }))
         }
     };
-    let asked: Vec<(u64, Option<Key>)> = (0..picks).map(|_| (rng.u64(..), key(rng))).collect();
+    let input: Vec<(u64, Option<Key>)> = (0..picks).map(|_| (rng.u64(..), key(rng))).collect();
     let now = Instant::now();
-    for (turn, (draw, key)) in asked.into_iter().enumerate() {
-        let ask = Ask { turn, draw, now, key, tried: &[] };
-        black_box(picker::pick(settings, pool, black_box(&ask)).map(|e| e.endpoint.key).ok());
+    for (turn, (draw, key)) in input.into_iter().enumerate() {
+        let request = PickRequest { turn, draw, now, key, tried: &[] };
+        black_box(picker::pick(settings, pool, black_box(&request)).map(|e| e.endpoint.key).ok());
     }
     now.elapsed().as_nanos() as f64 / picks as f64
 }
@@ -127,7 +127,7 @@ fn main() -> ExitCode {
     let rebuilds = (0..rounds).map(|i| {
         let entries = many.entries().to_vec();
         let began = Instant::now();
-        black_box(Pool::under(&Rules::default(), i as u64, entries, Some(&many)));
+        black_box(Pool::with_rules(&RotationRules::default(), i as u64, entries, Some(&many)));
         began.elapsed().as_secs_f64() * 1e3
     });
     println!("a pool of 10000 endpoints is built anew in {:.2} ms", median(rebuilds.collect()));

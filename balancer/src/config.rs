@@ -24,13 +24,12 @@ pub use reload::{Loaded, Reloader, Source};
 pub mod duration;
 mod file;
 pub mod listeners;
-mod picking;
+mod load_balancing;
 pub mod reload;
 mod routes;
 mod schema;
 
 #[cfg(test)]
-#[path = "config/reference_tests.rs"]
 mod reference;
 #[cfg(test)]
 mod tests;
@@ -171,7 +170,7 @@ pub struct Config {
     /// Registry nodes, as full URLs.
     pub registry: Vec<String>,
     /// How endpoints are picked.
-    pub picking: picker::Settings,
+    pub load_balancing: picker::Settings,
     /// Worker threads.
     pub workers: usize,
     /// Whether they ask the kernel for io_uring, to send with fewer calls.
@@ -191,7 +190,7 @@ pub struct Config {
     /// Where finished requests are told of.
     pub access_log: Option<Sink>,
     /// What clients are told about the way of their requests.
-    pub telling: Telling,
+    pub debug_config: DebugHeaders,
     /// What is traced.
     pub tracing: Option<trace::Settings>,
     /// Where requests go, and what they are sent in.
@@ -204,7 +203,7 @@ pub struct Config {
 
 /// What clients are told about the way of their requests.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Telling {
+pub struct DebugHeaders {
     /// Route, endpoint, attempts and the pool's age, to requests with `x-balancer-debug: 1`.
     pub debug_headers: bool,
     /// `Server-Timing`, with every response.
@@ -270,8 +269,8 @@ impl Args {
 }
 
 fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
-    let (rules, outlier) = (picking::rules(&flags, &file)?, picking::outliers(&file)?);
-    let gateway_failures = picking::counts_gateway_errors(&file);
+    let (rules, outlier) = (load_balancing::rules(&flags, &file)?, load_balancing::outliers(&file)?);
+    let gateway_failures = load_balancing::counts_gateway_errors(&file);
     let defaults = Limits::default();
     let span = |key: &str, span: Option<Span>, default| positive(key, span.map_or(default, |s| s.0));
     let of_routes = route::Limits::default();
@@ -281,10 +280,10 @@ fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         tunnel_idle: span("tunnelIdleTimeout", file.tunnel_idle_timeout, of_routes.tunnel_idle)?,
         total: None,
     };
-    let picking = picking::settings(&flags, &file)?;
-    let compiled = compile(&file, &picking, &of_routes)?;
+    let load_balancing = load_balancing::settings(&flags, &file)?;
+    let compiled = compile(&file, &load_balancing, &of_routes)?;
     let protocols = file.protocols.into_iter().flatten().map(|(service, spoken)| (service, spoken.0));
-    let routes = compiled.routes.speaking(protocols.collect());
+    let routes = compiled.routes.with_protocols(protocols.collect());
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
@@ -310,7 +309,7 @@ fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         listeners,
         admin: admin.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060))),
         registry: registry_urls(&urls)?,
-        picking,
+        load_balancing,
         routes: Arc::new(routes),
         route_lines: compiled.lines,
         warnings: compiled.warnings,
@@ -345,7 +344,7 @@ fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
             ..defaults
         },
         access_log: sink(flags.access_log.or(file.access_log))?,
-        telling: Telling {
+        debug_config: DebugHeaders {
             debug_headers: file.debug_headers.unwrap_or_default(),
             server_timing: file.server_timing.unwrap_or_default(),
         },
@@ -380,15 +379,15 @@ fn sink(text: Option<String>) -> Result<Option<Sink>, Error> {
 /// The routes that `file` has; without any the one that leads everywhere.
 fn compile(
     file: &File,
-    picking: &picker::Settings,
+    load_balancing: &picker::Settings,
     limits: &route::Limits,
 ) -> Result<routes::Compiled, Error> {
-    let (picking, limits) = (picking.clone(), limits.clone());
+    let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
     match &file.routes {
-        Some(list) => routes::compile(list, &routes::Defaults { picking, limits })
+        Some(list) => routes::compile(list, &routes::Defaults { load_balancing, limits })
             .map_err(|flaw| misplaced(&file.origin, Some(flaw.at), flaw.message)),
         None => {
-            let routes = Routes::to_all(picking, limits);
+            let routes = Routes::catch_all(load_balancing, limits);
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })
         }
     }
@@ -453,7 +452,7 @@ impl fmt::Display for Config {
         let listen: Vec<String> = self.listeners.iter().map(listen).collect();
         writeln!(f, "listen    {}   admin http://{}", listen.join(" "), self.admin)?;
         writeln!(f, "registry  {}", self.registry.join(", "))?;
-        writeln!(f, "strategy  {}   workers {}", self.picking.strategy.name(), self.workers)?;
+        writeln!(f, "strategy  {}   workers {}", self.load_balancing.strategy.name(), self.workers)?;
         writeln!(
             f,
             "probes    {} every {}, time-out {}, path {}, healthy on {:?}, rise {}, fall {}",

@@ -14,18 +14,18 @@ use prometheus::{
     TextEncoder,
 };
 
-use crate::pool::{Entry, Pool, Standing};
+use crate::pool::{Entry, HealthStatus, Pool};
 use crate::route::{Route, Routes};
 use crate::table::{Services, Table};
 
-mod tally;
+mod local;
 mod traffic;
 
 #[cfg(test)]
 mod tests;
 
-use tally::Tallies;
-pub use tally::Tally;
+pub use local::LocalSeries;
+use local::LocalSeriesSet;
 pub use traffic::{Bucket, RouteTraffic, Traffic};
 
 /// `backend_id` of requests that no backend took.
@@ -43,7 +43,7 @@ pub const REFUSAL_REASONS: [&str; 9] =
 
 /// What became of a request that was to be copied to a mirror.
 #[derive(Clone, Copy, Debug)]
-pub enum Copied {
+pub enum MirrorResult {
     /// The copy was answered.
     Answered,
     /// It was answered with a 5xx.
@@ -58,8 +58,8 @@ pub enum Copied {
     Full,
 }
 
-/// The labels of [`Copied`], in its order.
-const COPIED: [&str; 6] = ["answered", "server_error", "failed", "incomplete", "no_endpoint", "full"];
+/// The labels of [`MirrorResult`], in its order.
+const MIRROR_RESULTS: [&str; 6] = ["answered", "server_error", "failed", "incomplete", "no_endpoint", "full"];
 
 const REQUEST_LABELS: [&str; 5] = ["path", "method", "status", "backend_id", "strategy"];
 const BACKEND_LABELS: [&str; 2] = ["backend_host", "backend_id"];
@@ -111,7 +111,7 @@ pub struct Metrics {
 struct Series {
     backends: HashMap<String, Backend>,
     /// Of `balancer_upstream_seconds`, by service.
-    upstream: HashMap<String, Tallies>,
+    upstream: HashMap<String, LocalSeriesSet>,
     /// Of the table that was followed last.
     services: Services,
     /// Of the same table; before the first one there are none.
@@ -123,8 +123,8 @@ struct Series {
 impl Series {
     /// Brings all of them up to date.
     fn flush(&self) {
-        let requests = self.backends.values().map(|backend| &backend.tallies);
-        requests.chain(self.upstream.values()).for_each(Tallies::flush);
+        let requests = self.backends.values().map(|backend| &backend.locals);
+        requests.chain(self.upstream.values()).for_each(LocalSeriesSet::flush);
     }
 }
 
@@ -134,7 +134,7 @@ struct Backend {
     /// Route, strategy, method and status of its request series.
     requests: Vec<(Arc<str>, &'static str, &'static str, String)>,
     /// Of the same series.
-    tallies: Tallies,
+    locals: LocalSeriesSet,
 }
 
 impl Default for Metrics {
@@ -247,8 +247,8 @@ impl Metrics {
     }
 
     /// Counts a request that was to be copied.
-    pub fn copied(&self, result: Copied) {
-        self.mirrored.with_label_values(&[COPIED[result as usize]]).inc();
+    pub fn count_mirror(&self, result: MirrorResult) {
+        self.mirrored.with_label_values(&[MIRROR_RESULTS[result as usize]]).inc();
     }
 
     /// Adds the series of backends that came and removes those of backends that went. Looks at services that changed
@@ -295,9 +295,9 @@ impl Metrics {
         }
         series.routes = Some(routes.clone());
         let here: HashSet<(&str, &str)> =
-            routes.all().iter().map(|r| (&*r.name, r.picking.strategy.name())).collect();
+            routes.all().iter().map(|r| (&*r.name, r.load_balancing.strategy.name())).collect();
         for (id, backend) in &mut series.backends {
-            backend.tallies.flush();
+            backend.locals.flush();
             backend.requests.retain(|(route, strategy, method, status)| {
                 let stays = here.contains(&(&**route, *strategy));
                 if !stays {
@@ -311,9 +311,15 @@ impl Metrics {
     }
 
     /// What a worker counts such finished requests in; `None` if their backend or route is gone. Slow: keep what it returns.
-    pub fn request(&self, route: &Route, method: usize, status: u16, backend: &str) -> Option<Arc<Tally>> {
+    pub fn request(
+        &self,
+        route: &Route,
+        method: usize,
+        status: u16,
+        backend: &str,
+    ) -> Option<Arc<LocalSeries>> {
         let (method, status) = (method_name(method), status.to_string());
-        let strategy = route.picking.strategy.name();
+        let strategy = route.load_balancing.strategy.name();
         let labels = [&*route.name, method, &status, backend, strategy];
         let mut series = self.series();
         if series.routes.as_ref().is_some_and(|routes| !is_routed(routes, &route.name, strategy)) {
@@ -321,28 +327,28 @@ impl Metrics {
         }
         let known = series.backends.get_mut(backend)?;
         let total = self.requests.with_label_values(&labels);
-        let tally = known.tallies.add(&self.request_duration.with_label_values(&labels), Some(total));
+        let local = known.locals.add(&self.request_duration.with_label_values(&labels), Some(total));
         let entry = (route.name.clone(), strategy, method, status);
         if !known.requests.contains(&entry) {
             known.requests.push(entry);
         }
-        Some(tally)
+        Some(local)
     }
 
     /// How long endpoints of `service` take to answer; `None` if it is gone. Slow: keep what it returns.
-    pub fn upstream(&self, service: &str) -> Option<Arc<Tally>> {
+    pub fn upstream(&self, service: &str) -> Option<Arc<LocalSeries>> {
         let mut series = self.series();
         series.services.contains_key(service).then(|| {
-            let tallies = series.upstream.entry(service.to_owned()).or_default();
-            tallies.add(&self.upstream.with_label_values(&[service]), None)
+            let locals = series.upstream.entry(service.to_owned()).or_default();
+            locals.add(&self.upstream.with_label_values(&[service]), None)
         })
     }
 
     /// The exposition, in Prometheus' text format, with gauges as of `table`.
     pub fn render(&self, table: &Table, age: Option<Duration>) -> String {
-        for standing in Standing::ALL {
-            let count = table.entries().filter(|e| e.standing == standing).count();
-            self.endpoints.with_label_values(&[standing.name()]).set(count as i64);
+        for health in HealthStatus::ALL {
+            let count = table.entries().filter(|e| e.health == health).count();
+            self.endpoints.with_label_values(&[health.name()]).set(count as i64);
         }
         self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
         let series = self.series();
@@ -353,7 +359,7 @@ impl Metrics {
         };
         for entry in table.entries().filter(is_there) {
             let labels = [&*entry.endpoint.authority, &*entry.endpoint.id];
-            self.backend_status.with_label_values(&labels).set(i64::from(entry.standing == Standing::Up));
+            self.backend_status.with_label_values(&labels).set(i64::from(entry.health == HealthStatus::Up));
             self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
         }
         series.flush();
@@ -387,7 +393,7 @@ impl Metrics {
         for result in crate::config::reload::RESULTS {
             self.config_reloads.with_label_values(&[result]);
         }
-        for result in COPIED {
+        for result in MIRROR_RESULTS {
             self.mirrored.with_label_values(&[result]);
         }
         for reason in REFUSAL_REASONS {
@@ -397,7 +403,7 @@ impl Metrics {
 
     fn remove(&self, id: &str, backend: Backend, gone: &mut Traffic) {
         self.remove_gauges(id, &backend.authority);
-        backend.tallies.flush();
+        backend.locals.flush();
         for (route, strategy, method, status) in backend.requests {
             self.remove_requests(&[&*route, method, status.as_str(), id, strategy], gone);
         }
@@ -425,7 +431,7 @@ impl Metrics {
 
 /// Whether there is a route of this name and strategy.
 fn is_routed(routes: &Routes, name: &str, strategy: &str) -> bool {
-    routes.all().iter().any(|r| *r.name == *name && r.picking.strategy.name() == strategy)
+    routes.all().iter().any(|r| *r.name == *name && r.load_balancing.strategy.name() == strategy)
 }
 
 /// The number of `method` for [`Metrics::request`]; all unknown methods share one.

@@ -20,9 +20,9 @@ pub enum Failure {
     /// It could not be connected to in time, or not be reached.
     Unreachable,
     /// It broke off before or within its response, or answered what is not HTTP.
-    Broke,
+    Aborted,
     /// It took the request and did not answer in time.
-    Silent,
+    Timeout,
     /// It answered that it, or what stands behind it, cannot serve: 502, 503 or 504. Only told of where that counts.
     Gateway,
     /// A connection was reset, as one kept from an earlier request may be at any time: a reason to look, and held against
@@ -39,16 +39,16 @@ pub struct Report {
     pub failure: Failure,
     /// When the attempt began: what has been learned since then outweighs it.
     pub began: Instant,
-    /// [`Endpoint::times_reached`] as of the failure: there may be more of them once anybody reads this.
+    /// [`Endpoint::contact_count`] as of the failure: there may be more of them once anybody reads this.
     pub reached: u64,
-    /// [`Endpoint::times_answered`], likewise.
+    /// [`Endpoint::response_count`], likewise.
     pub answered: u64,
 }
 
 impl Report {
     /// `endpoint` has just failed an attempt that began at `began`.
-    pub fn of(endpoint: &Endpoint, failure: Failure, began: Instant) -> Report {
-        let (reached, answered) = (endpoint.times_reached(), endpoint.times_answered());
+    pub fn new(endpoint: &Endpoint, failure: Failure, began: Instant) -> Report {
+        let (reached, answered) = (endpoint.contact_count(), endpoint.response_count());
         Report { endpoint: endpoint.key, failure, began, reached, answered }
     }
 }

@@ -17,7 +17,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::access::Log;
+use crate::access::AccessLog;
 use crate::admin::Admin;
 use crate::config::listeners::Listener;
 use crate::config::{self, Args, Limits, Loaded, Reloader, Task};
@@ -25,7 +25,7 @@ use crate::control::probe::Prober;
 use crate::control::store::Store;
 use crate::control::{Control, Parts};
 use crate::metrics::Metrics;
-use crate::pool::Gate;
+use crate::pool::PendingQueue;
 use crate::table::Table;
 use crate::trace::export::Exporter;
 use crate::{proxy, report, trace};
@@ -134,7 +134,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         .metrics(metrics.registry())
         .build()
         .context("cannot use the registry's URLs")?;
-    let gate = Arc::new(Gate::default());
+    let pending_queue = Arc::new(PendingQueue::default());
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
     let control = Control::new(Parts {
         policy: config.health.clone(),
@@ -148,7 +148,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         store: store.context("cannot use the state directory")?,
         table: table.clone(),
         routes,
-        gate: gate.clone(),
+        pending_queue: pending_queue.clone(),
         metrics: metrics.clone(),
     });
     let open = CancellationToken::new();
@@ -164,7 +164,8 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         drain_grace: config.limits.drain_grace,
         draining: AtomicBool::new(false),
     });
-    let log = config.access_log.as_ref().map(|sink| Log::start(sink, metrics.access_log_dropped.clone()));
+    let log =
+        config.access_log.as_ref().map(|sink| AccessLog::start(sink, metrics.access_log_dropped.clone()));
     let log = log.transpose().context("cannot open the access log")?;
     let reopening = log.as_ref().map(reopen_on_hangup).transpose()?;
     let exported = CancellationToken::new();
@@ -188,14 +189,14 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
     let shared = proxy::Shared {
         open,
         table,
-        gate,
+        pending_queue,
         limits,
         reporter,
         metrics: metrics.clone(),
         exposition: proxy::Exposition::new(move || exposition.exposition()),
-        telling: config.telling,
+        debug_config: config.debug_config,
         age: Arc::new(move || catalog.age()),
-        access: log.as_ref().map(Log::pens),
+        access: log.as_ref().map(AccessLog::handle),
         tracer,
         io_uring: config.io_uring,
     };
@@ -209,7 +210,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         name = config.name,
         http = %listeners.urls().join(","),
         admin = %format_args!("http://{admin_address}"),
-        strategy = config.picking.strategy.name(),
+        strategy = config.load_balancing.strategy.name(),
         workers = config.workers,
         registry = config.registry.join(","),
         "listening"
@@ -288,7 +289,7 @@ fn reload_on_hangup(reloader: Arc<Reloader>) -> std::io::Result<()> {
 }
 
 /// SIGHUP: somebody may have moved the access log away.
-fn reopen_on_hangup(log: &Log) -> std::io::Result<tokio::task::JoinHandle<()>> {
+fn reopen_on_hangup(log: &AccessLog) -> std::io::Result<tokio::task::JoinHandle<()>> {
     let (mut hangup, reopen) = (signal(SignalKind::hangup())?, log.reopener());
     Ok(tokio::spawn(async move {
         while hangup.recv().await.is_some() {

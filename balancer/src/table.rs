@@ -41,11 +41,11 @@ impl Table {
     /// Before the catalog is known: `routes` lead nowhere.
     pub fn empty(routes: Arc<Routes>) -> Table {
         let pools = routes.selectors().iter().map(|_| Arc::default()).collect();
-        Table { pools, ..Table::of_none(routes) }
+        Table { pools, ..Table::without_pools(routes) }
     }
 
     /// The routes alone, for those who pick nobody.
-    pub fn of_none(routes: Arc<Routes>) -> Table {
+    pub fn without_pools(routes: Arc<Routes>) -> Table {
         Table {
             revision: 0,
             routes,
@@ -62,16 +62,16 @@ impl Table {
         if Arc::ptr_eq(&self.routes, &now.routes) {
             return &now.pools[selector];
         }
-        let meant = &self.routes.selectors()[selector];
-        let known = now.routes.selectors().iter().position(|other| other == meant);
-        match (known, meant) {
+        let matching = &self.routes.selectors()[selector];
+        let known = now.routes.selectors().iter().position(|other| other == matching);
+        match (known, matching) {
             (Some(known), _) => &now.pools[known],
             // Whoever was there when this table was made may have gone since.
             (None, Selector { service: Some(service), version: None }) => {
                 now.services.get(&**service).unwrap_or(&NOBODY)
             }
             (None, _) => {
-                let former = now.former.iter().find(|(other, _)| other == meant);
+                let former = now.former.iter().find(|(other, _)| other == matching);
                 former.map_or(&self.pools[selector], |(_, pool)| pool)
             }
         }
@@ -85,6 +85,6 @@ impl Table {
 
 impl Default for Table {
     fn default() -> Table {
-        Table::empty(Arc::new(Routes::to_all(Strategy::RoundRobin, Limits::default())))
+        Table::empty(Arc::new(Routes::catch_all(Strategy::RoundRobin, Limits::default())))
     }
 }

@@ -9,34 +9,34 @@ use std::io::Write;
 use std::time::{Duration, SystemTime};
 
 /// Fields of an object, added one after the other.
-pub struct Fields<'a> {
+pub struct JsonObject<'a> {
     out: &'a mut Vec<u8>,
     first: bool,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> JsonObject<'a> {
     /// Begins an object at the end of `out`.
-    pub fn begin(out: &'a mut Vec<u8>) -> Fields<'a> {
+    pub fn begin(out: &'a mut Vec<u8>) -> JsonObject<'a> {
         out.push(b'{');
-        Fields { out, first: true }
+        JsonObject { out, first: true }
     }
 
     /// Goes on with an object that has a field already.
-    pub fn go_on(out: &'a mut Vec<u8>) -> Fields<'a> {
-        Fields { out, first: false }
+    pub fn resume(out: &'a mut Vec<u8>) -> JsonObject<'a> {
+        JsonObject { out, first: false }
     }
 
     /// A text that came from outside, cut to `bytes_max` at the end of a character.
     pub fn text(&mut self, name: &str, text: &[u8], bytes_max: usize) -> &mut Self {
         self.name(name);
         self.out.push(b'"');
-        escape(bounded(text, bytes_max), self.out);
+        escape(truncate(text, bytes_max), self.out);
         self.out.push(b'"');
         self
     }
 
     /// A text, or null.
-    pub fn maybe(&mut self, name: &str, text: Option<&[u8]>, bytes_max: usize) -> &mut Self {
+    pub fn optional_text(&mut self, name: &str, text: Option<&[u8]>, bytes_max: usize) -> &mut Self {
         match text {
             Some(text) => self.text(name, text, bytes_max),
             None => self.null(name),
@@ -95,12 +95,12 @@ impl<'a> Fields<'a> {
 
 /// The time of lines, written anew only when it reads differently: under load dozens of them share a millisecond.
 #[derive(Default)]
-pub struct Stamp {
+pub struct TimestampCache {
     unix_ms: Option<u128>,
     json: String,
 }
 
-impl Stamp {
+impl TimestampCache {
     /// `now` to the millisecond (RFC 3339), in quotes. A clock that is before 1970 reads as its beginning.
     pub fn at(&mut self, now: SystemTime) -> &str {
         let unix = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -117,7 +117,7 @@ pub fn write(out: &mut Vec<u8>, value: impl Display) {
 }
 
 /// At most `max` bytes of `text`, and no half of a character that was whole.
-pub fn bounded(text: &[u8], max: usize) -> &[u8] {
+pub fn truncate(text: &[u8], max: usize) -> &[u8] {
     if text.len() <= max {
         return text;
     }
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_stamp_follows_the_clock_both_ways() {
-        let mut stamp = Stamp::default();
+        let mut stamp = TimestampCache::default();
         for (micros, seconds) in
             [(0, "00.000"), (999, "00.000"), (1_000, "00.001"), (7_001_000, "07.001"), (5, "00.000")]
         {
@@ -203,7 +203,7 @@ mod tests {
         fn every_line_is_one_and_parses_back_to_what_went_in(a in texts(), b in texts(), ms in any::<u32>()) {
             let mut out = Vec::new();
             let took = Duration::from_micros(u64::from(ms));
-            Fields::begin(&mut out).text("a", &a, usize::MAX).maybe("b", Some(&b), usize::MAX).number("n", 7_u8).end();
+            JsonObject::begin(&mut out).text("a", &a, usize::MAX).optional_text("b", Some(&b), usize::MAX).number("n", 7_u8).end();
             let printable = |c: char| !c.is_control();
             prop_assert!(std::str::from_utf8(&out).expect("UTF-8").chars().all(printable));
             let value: Value = serde_json::from_slice(&out).expect("JSON");
@@ -211,7 +211,7 @@ mod tests {
             prop_assert_eq!(value["b"].as_str().unwrap(), String::from_utf8_lossy(&b));
             prop_assert_eq!(value.as_object().unwrap().len(), 3);
             let mut out = Vec::new();
-            Fields::begin(&mut out).millis("t", Some(took)).millis("none", None).end();
+            JsonObject::begin(&mut out).millis("t", Some(took)).millis("none", None).end();
             let value: Value = serde_json::from_slice(&out).expect("JSON");
             prop_assert!((value["t"].as_f64().unwrap() - took.as_secs_f64() * 1e3).abs() < 1e-6);
             prop_assert!(value["none"].is_null());
@@ -219,7 +219,7 @@ mod tests {
 
         #[test]
         fn what_is_cut_is_a_beginning_and_breaks_no_character(text in any::<String>(), max in 0usize..64) {
-            let cut = bounded(text.as_bytes(), max);
+            let cut = truncate(text.as_bytes(), max);
             prop_assert!(cut.len() <= max && text.as_bytes().starts_with(cut));
             prop_assert!(std::str::from_utf8(cut).is_ok());
             prop_assert!(text.len() <= max || cut.len() + 4 > max);

@@ -28,19 +28,19 @@ async fn lines_of_all_pens_are_in_the_file_when_it_is_closed_and_a_moved_file_is
     let dir = tempfile::tempdir().unwrap();
     let (path, moved) = (dir.path().join("access.log"), dir.path().join("access.log.1"));
     let dropped = counter();
-    let log = Log::start(&Sink::File(path.clone()), dropped.clone()).unwrap();
-    let mut pens = [log.pens().pen(), log.pens().pen()];
+    let log = AccessLog::start(&Sink::File(path.clone()), dropped.clone()).unwrap();
+    let mut handle = [log.handle().buffer(), log.handle().buffer()];
     for i in 0..1000 {
-        pens[i % 2].write(format!("{{\"n\":{i}}}\n").as_bytes());
+        handle[i % 2].write(format!("{{\"n\":{i}}}\n").as_bytes());
     }
-    pens.iter_mut().for_each(Pen::flush);
+    handle.iter_mut().for_each(LogBuffer::flush);
     eventually("the first are there", || content(&path).lines().count() == 1000);
     std::fs::rename(&path, &moved).unwrap();
     let reopen = log.reopener();
     reopen();
     eventually("the file is there again", || path.exists());
-    pens[0].write(b"{\"n\":1000}\n");
-    drop((pens, reopen));
+    handle[0].write(b"{\"n\":1000}\n");
+    drop((handle, reopen));
     log.close(Duration::from_secs(15)).await;
     assert_eq!(content(&path), "{\"n\":1000}\n");
     assert_eq!(content(&moved).lines().count(), 1000);
@@ -59,17 +59,17 @@ async fn a_log_that_takes_nothing_costs_lines_and_no_time() {
         move || File::open(path).expect("the pipe opens")
     });
     let dropped = counter();
-    let log = Log::start(&Sink::File(path), dropped.clone()).unwrap();
+    let log = AccessLog::start(&Sink::File(path), dropped.clone()).unwrap();
     let mut other_end = other_end.join().unwrap();
-    let mut pen = log.pens().pen();
+    let mut buffer = log.handle().buffer();
     let line = [b"x".repeat(1023), b"\n".to_vec()].concat();
     let mut written = 0u64;
     while dropped.get() == 0 {
         assert!(written < 100_000, "the queue has no end");
-        pen.write(&line);
+        buffer.write(&line);
         written += 1;
     }
-    drop(pen);
+    drop(buffer);
     log.close(Duration::from_millis(1)).await;
     // What was queued is written as soon as it is taken; with what was dropped that is everything.
     let mut taken = Vec::new();
@@ -101,5 +101,5 @@ fn a_line_that_was_cut_ends_before_the_next_one() {
 
 #[test]
 fn a_file_that_cannot_be_opened_is_told_at_once() {
-    assert!(Log::start(&Sink::File("/nowhere/at/all.log".into()), counter()).is_err());
+    assert!(AccessLog::start(&Sink::File("/nowhere/at/all.log".into()), counter()).is_err());
 }

@@ -58,8 +58,8 @@ const PAGE: &str = include_str!("page.html");
 pub fn answer<B>(admin: &Admin, request: &Request<B>) -> Reply {
     let (method, path) = (request.method(), request.uri().path());
     let query = request.uri().query().unwrap_or_default();
-    let asked = if *method == Method::HEAD { &Method::GET } else { method };
-    let Some(operation) = OPERATIONS.iter().find(|o| o.path == path && o.method == *asked) else {
+    let input = if *method == Method::HEAD { &Method::GET } else { method };
+    let Some(operation) = OPERATIONS.iter().find(|o| o.path == path && o.method == *input) else {
         return unserved(method, path);
     };
     match operation.method {

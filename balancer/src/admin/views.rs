@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::Admin;
 use crate::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
-use crate::pool::{Entry, RAMP_FULL, Standing};
+use crate::pool::{Entry, HealthStatus, RAMP_FULL};
 use crate::proxy::explain::named;
 use crate::route::{Action, Mirror};
 use crate::table::Table;
@@ -124,20 +124,20 @@ impl<'a> Overview<'a> {
     pub fn of(admin: &'a Admin) -> Overview<'a> {
         let table = admin.table.load();
         let mut endpoints = endpoints(&table);
-        let mut by_state: BTreeMap<&str, usize> = Standing::ALL.iter().map(|s| (s.name(), 0)).collect();
+        let mut by_state: BTreeMap<&str, usize> = HealthStatus::ALL.iter().map(|s| (s.name(), 0)).collect();
         endpoints.iter().for_each(|e| *by_state.entry(e.state).or_default() += 1);
         let in_flight = endpoints.iter().map(|e| u64::from(e.in_flight)).sum();
         let in_rotation = endpoints.iter().filter(|e| e.in_rotation).count();
         let left_out = endpoints.len().saturating_sub(OVERVIEW_ENDPOINTS_MAX);
         if left_out > 0 {
             // Whoever has trouble first.
-            endpoints.sort_by_key(|e| e.state == Standing::Up.name());
+            endpoints.sort_by_key(|e| e.state == HealthStatus::Up.name());
             endpoints.truncate(OVERVIEW_ENDPOINTS_MAX);
         }
         let metrics: &Metrics = &admin.metrics;
         let mut traffic = metrics.traffic();
         // Also those that nobody has asked yet, as a canary's.
-        for route in table.routes.all().iter().filter(|route| route.action != Action::Nowhere) {
+        for route in table.routes.all().iter().filter(|route| route.action != Action::NoRoute) {
             traffic.by_route.entry(route.name.to_string()).or_default();
         }
         Overview {
@@ -174,7 +174,7 @@ impl Routes {
             let counts = traffic.by_route.get(&*route.name).cloned().unwrap_or_default();
             let selectors: Vec<usize> = match &route.action {
                 Action::Forward(targets) => targets.iter().map(|target| target.selector).collect(),
-                Action::Redirect(_) | Action::Answer(_) | Action::Nowhere => Vec::new(),
+                Action::Redirect(_) | Action::Respond(_) | Action::NoRoute => Vec::new(),
             };
             let mut takes = match &route.action {
                 Action::Forward(targets) => targets
@@ -185,8 +185,8 @@ impl Routes {
                     .collect::<Vec<_>>()
                     .join(", "),
                 Action::Redirect(redirect) => format!("nobody: it redirects with {}", redirect.status),
-                Action::Answer(own) => format!("nobody: it answers {}", own.status),
-                Action::Nowhere => "nobody: it answers what no route takes".to_owned(),
+                Action::Respond(own) => format!("nobody: it answers {}", own.status),
+                Action::NoRoute => "nobody: it answers what no route takes".to_owned(),
             };
             if let Some(Mirror { selector, percent }) = route.mirror {
                 takes += &format!("; {percent} % copied to {}", named(&table.routes.selectors()[selector]));
@@ -194,7 +194,7 @@ impl Routes {
             let pools = || selectors.iter().map(|&n| &table.pools[n]);
             Route {
                 name: route.name.clone(),
-                strategy: route.picking.strategy.name(),
+                strategy: route.load_balancing.strategy.name(),
                 takes,
                 endpoints: pools().map(|pool| pool.entries().len()).sum(),
                 in_rotation: pools().map(|pool| pool.rotation_len()).sum(),
@@ -225,7 +225,7 @@ impl Endpoint {
             service: endpoint.service.clone(),
             address: endpoint.authority.clone(),
             base_path: endpoint.address.base_path.clone(),
-            state: entry.standing.name(),
+            state: entry.health.name(),
             why: match stands_by {
                 true => format!("{}; stands by, its zone is not needed", entry.why),
                 false => entry.why.clone(),
@@ -249,7 +249,7 @@ fn endpoints(table: &Table) -> Vec<Endpoint> {
         let greatest = shares.entry(entry.endpoint.key).or_default();
         *greatest = greatest.max(share);
     }
-    let peers = table.pools.iter().flat_map(|pool| pool.peers());
+    let peers = table.pools.iter().flat_map(|pool| pool.standbys());
     let waits: HashSet<u64> = peers.map(|e| e.endpoint.key).filter(|key| !shares.contains_key(key)).collect();
     let now = Instant::now();
     let view = |e: &Entry| {

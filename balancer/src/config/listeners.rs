@@ -15,7 +15,7 @@ pub struct Listener {
     /// Speaks TLS.
     pub tls: Option<Tls>,
     /// Expects a PROXY protocol header, from whom.
-    pub proxy_protocol: Option<Trust>,
+    pub proxy_protocol: Option<TrustedPeers>,
 }
 
 impl Listener {
@@ -36,7 +36,7 @@ pub struct Tls {
     /// Certificates; the first serves clients that name no host, or one that none is for.
     pub certificates: Vec<Certificate>,
     /// Whether TLS 1.2 is spoken besides 1.3.
-    pub takes_1_2: bool,
+    pub allow_tls12: bool,
 }
 
 /// A certificate with those that vouch for it, and its key, both PEM.
@@ -51,7 +51,7 @@ pub struct Certificate {
 
 /// Whose PROXY protocol headers count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum TrustedPeers {
     /// Everybody's: nobody else can reach the address.
     All,
     /// Of these; connections from elsewhere are closed.
@@ -108,8 +108,8 @@ pub fn resolve(keys: Vec<Keys>) -> Result<Vec<Listener>, Error> {
 fn listener(keys: Keys) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {
-        (true, None) => Some(Trust::All),
-        (true, Some(from)) => Some(Trust::Only(from)),
+        (true, None) => Some(TrustedPeers::All),
+        (true, Some(from)) => Some(TrustedPeers::Only(from)),
         (false, None) => None,
         (false, Some(_)) => {
             let what = "proxyProtocolFrom says whose headers count, but proxyProtocol is not true";
@@ -118,7 +118,7 @@ fn listener(keys: Keys) -> Result<Listener, Error> {
     };
     let tls = keys
         .tls
-        .map(|tls| Tls { certificates: tls.certificates, takes_1_2: tls.min_version == Version::V1_2 });
+        .map(|tls| Tls { certificates: tls.certificates, allow_tls12: tls.min_version == Version::V1_2 });
     if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty()) {
         return Err(Error::Value(format!(
             "listeners: {address}: tls needs one of certificates, with cert and key"

@@ -120,7 +120,7 @@ impl Reloader {
         metrics.config_generation.set(1);
         let warnings = config.warnings.clone();
         let outcome = Outcome { changed: false, generation: 1, needs_restart: Vec::new(), warnings };
-        let state = Mutex::new(State { text, outcome, strategy: config.picking.strategy });
+        let state = Mutex::new(State { text, outcome, strategy: config.load_balancing.strategy });
         Reloader { source, routes, listen, metrics, fixed: fixed(config), stamp: loaded.stamp, state }
     }
 
@@ -169,7 +169,7 @@ impl Reloader {
             warn!("{warning}");
         }
         let outcome = Outcome { changed: true, generation, needs_restart, warnings: config.warnings };
-        *state = State { text, outcome: outcome.clone(), strategy: config.picking.strategy };
+        *state = State { text, outcome: outcome.clone(), strategy: config.load_balancing.strategy };
         Ok(outcome)
     }
 
@@ -215,7 +215,7 @@ fn fixed(config: &Config) -> Vec<(&'static str, String)> {
         ),
         ("connection limits and time-outs, maxConnections or drainGrace", format!("{limits:?}")),
         ("accessLog", format!("{:?}", config.access_log)),
-        ("debugHeaders or serverTiming", format!("{:?}", config.telling)),
+        ("debugHeaders or serverTiming", format!("{:?}", config.debug_config)),
         ("tracing", format!("{:?}", config.tracing)),
     ]
 }

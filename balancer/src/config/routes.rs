@@ -9,23 +9,22 @@ use std::time::Duration;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde_saphyr::{Location, Spanned};
 
-use super::picking::balance;
+use super::load_balancing::balance;
 use super::schema::{
     ByFile, MirrorFile, RateLimitFile, RetryFile, RetryOn, RouteFile, ShareFile, TimeoutsFile,
 };
 use crate::picker::{Settings, Strategy};
-use crate::route::limit::{Allowance, By};
-use crate::route::rewrite::Answer;
+use crate::route::limit::{RateLimit, RateLimitKey};
+use crate::route::rewrite::DirectResponse;
 use crate::route::rules::{Host, PathRule, Rules, ValueRule};
 use crate::route::{
     ALL_SERVICES, Action, Limiter, Limits, Mirror, NONE, Retry, Route, Routes, Selector, Target,
 };
 
-mod changes;
+mod rewrite;
 mod rules;
 
 #[cfg(test)]
-#[path = "routes_tests.rs"]
 mod tests;
 
 /// Longest name: it is a label of every series of the route.
@@ -42,7 +41,7 @@ const REFILL_SECONDS_MAX: f64 = 31_536_000.0;
 
 /// What is wrong, and where.
 #[derive(Debug)]
-pub struct Flaw {
+pub struct ConfigError {
     /// Where.
     pub at: Location,
     /// What, why, and what to do.
@@ -52,7 +51,7 @@ pub struct Flaw {
 /// What routes that do not say otherwise do.
 pub struct Defaults {
     /// How they pick.
-    pub picking: Settings,
+    pub load_balancing: Settings,
     /// How long requests may take.
     pub limits: Limits,
 }
@@ -67,17 +66,17 @@ pub struct Compiled {
     pub warnings: Vec<String>,
 }
 
-fn flaw<T>(at: Location, message: impl Into<String>) -> Result<T, Flaw> {
-    Err(Flaw { at, message: message.into() })
+fn flaw<T>(at: Location, message: impl Into<String>) -> Result<T, ConfigError> {
+    Err(ConfigError { at, message: message.into() })
 }
 
 /// Adds the place of `of` to an error.
-fn at<T, U, E: Display>(of: &Spanned<U>, result: Result<T, E>) -> Result<T, Flaw> {
-    result.map_err(|e| Flaw { at: of.referenced, message: e.to_string() })
+fn at<T, U, E: Display>(of: &Spanned<U>, result: Result<T, E>) -> Result<T, ConfigError> {
+    result.map_err(|e| ConfigError { at: of.referenced, message: e.to_string() })
 }
 
 /// Compiles `files`.
-pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Compiled, Flaw> {
+pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Compiled, ConfigError> {
     let mut selectors = Vec::new();
     let (mut routes, mut lines) = (Vec::new(), Vec::new());
     let mut names = HashSet::new();
@@ -106,7 +105,7 @@ pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Comp
     Ok(Compiled { routes, lines, warnings })
 }
 
-fn name(file: &Spanned<RouteFile>, rules: &Rules) -> Result<String, Flaw> {
+fn name(file: &Spanned<RouteFile>, rules: &Rules) -> Result<String, ConfigError> {
     let Some(name) = &file.value.name else { return Ok(pattern(rules)) };
     let is_good =
         (1..=NAME_BYTES_MAX).contains(&name.value.len()) && !name.value.chars().any(char::is_control);
@@ -126,7 +125,7 @@ fn name(file: &Spanned<RouteFile>, rules: &Rules) -> Result<String, Flaw> {
 fn pattern(rules: &Rules) -> String {
     let host = rules.hosts.first().map_or(String::new(), |host| match host {
         Host::Exact(name) => name.clone(),
-        Host::Under(name) => format!("*.{name}"),
+        Host::Wildcard(name) => format!("*.{name}"),
     });
     let path = rules.paths.first().map_or("/".to_owned(), |path| match path {
         PathRule::Exact(path) => path.clone(),
@@ -147,7 +146,7 @@ fn source(compiled: &str) -> &str {
 }
 
 /// A list that says something: an empty one could mean all or nothing.
-fn some<'a, T, U>(of: &Spanned<U>, list: &'a [T]) -> Result<&'a [T], Flaw> {
+fn some<'a, T, U>(of: &Spanned<U>, list: &'a [T]) -> Result<&'a [T], ConfigError> {
     match list {
         [] => flaw(of.referenced, "an empty list; leave the key out to take all"),
         list => Ok(list),
@@ -160,7 +159,7 @@ fn route(
     rules: &Rules,
     defaults: &Defaults,
     selectors: &mut Vec<Selector>,
-) -> Result<Route, Flaw> {
+) -> Result<Route, ConfigError> {
     let of = &file.value;
     let action = action(file, rules, selectors)?;
     let needs_endpoint = [
@@ -178,7 +177,8 @@ fn route(
     {
         return flaw(place, format!("{key} says nothing where no backend is asked"));
     }
-    let mut route = Route::new(name, picking(of, &defaults.picking)?, action, defaults.limits.clone());
+    let mut route =
+        Route::new(name, load_balancing(of, &defaults.load_balancing)?, action, defaults.limits.clone());
     if let Some(file) = &of.mirror {
         route.mirror = Some(mirror(&file.value, &route, selectors)?);
     }
@@ -189,16 +189,16 @@ fn route(
         route.retry = compile_retry(&retry.value)?;
     }
     if let Some(rewrite) = &of.rewrite {
-        route.rewrite = changes::rewrite(rewrite, rules)?;
+        route.rewrite = rewrite::rewrite(rewrite, rules)?;
     }
     if let Some(edits) = &of.request_headers {
         if !matches!(route.action, Action::Forward(_)) {
             return flaw(file.referenced, "requestHeaders says nothing where no backend is asked");
         }
-        route.request = changes::edits(edits)?;
+        route.request = rewrite::edits(edits)?;
     }
     if let Some(edits) = &of.response_headers {
-        route.response = changes::edits(edits)?;
+        route.response = rewrite::edits(edits)?;
     }
     if let Some(upgrades) = &of.upgrades {
         route.upgrades =
@@ -211,30 +211,30 @@ fn route(
 }
 
 /// How a route picks, where it says so itself.
-fn picking(of: &RouteFile, defaults: &Settings) -> Result<Settings, Flaw> {
-    let mut picking = defaults.clone();
+fn load_balancing(of: &RouteFile, defaults: &Settings) -> Result<Settings, ConfigError> {
+    let mut load_balancing = defaults.clone();
     if let Some(strategy) = &of.strategy {
-        picking.strategy = strategy.value;
+        load_balancing.strategy = strategy.value;
     }
     if let Some(key) = &of.hash_on {
-        if picking.strategy != Strategy::ConsistentHash {
-            let strategy = picking.strategy.name();
+        if load_balancing.strategy != Strategy::ConsistentHash {
+            let strategy = load_balancing.strategy.name();
             let message =
                 format!("hashOn is what consistent_hash goes by, and this route's strategy is {strategy}");
             return flaw(key.referenced, message);
         }
-        picking.hash_on = key.value.0.clone();
+        load_balancing.hash_on = key.value.0.clone();
     }
     if let Some(percent) = &of.hash_balance_factor {
-        picking.balance = Some(at(percent, balance(percent.value))?);
-        if !matches!(picking.strategy, Strategy::ConsistentHash | Strategy::StickySessions) {
-            let strategy = picking.strategy.name();
+        load_balancing.balance = Some(at(percent, balance(percent.value))?);
+        if !matches!(load_balancing.strategy, Strategy::ConsistentHash | Strategy::StickySessions) {
+            let strategy = load_balancing.strategy.name();
             let message =
                 format!("hashBalanceFactor is about hashed keys, and this route's strategy is {strategy}");
             return flaw(percent.referenced, message);
         }
     }
-    Ok(picking)
+    Ok(load_balancing)
 }
 
 /// A protocol that clients may switch to.
@@ -257,7 +257,11 @@ fn content_type(text: &str) -> Result<String, String> {
     }
 }
 
-fn action(file: &Spanned<RouteFile>, rules: &Rules, selectors: &mut Vec<Selector>) -> Result<Action, Flaw> {
+fn action(
+    file: &Spanned<RouteFile>,
+    rules: &Rules,
+    selectors: &mut Vec<Selector>,
+) -> Result<Action, ConfigError> {
     let of = &file.value;
     if let (Some(version), None) = (&of.version, &of.service) {
         return flaw(version.referenced, "version says which instances of a service; name the service, too");
@@ -268,7 +272,7 @@ fn action(file: &Spanned<RouteFile>, rules: &Rules, selectors: &mut Vec<Selector
             Ok(Action::Forward(vec![Target { selector, weight: 1 }]))
         }
         (None, Some(shares), None, None) => split(shares, selectors).map(Action::Forward),
-        (None, None, Some(redirect), None) => changes::redirect(redirect, rules).map(Action::Redirect),
+        (None, None, Some(redirect), None) => rewrite::redirect(redirect, rules).map(Action::Redirect),
         (None, None, None, Some(own)) => {
             let status = status(&own.value.status, 200, 599)?;
             let kind = match &own.value.content_type {
@@ -279,7 +283,7 @@ fn action(file: &Spanned<RouteFile>, rules: &Rules, selectors: &mut Vec<Selector
             if matches!(status.as_u16(), 204 | 205 | 304) && !text.is_empty() {
                 return flaw(own.referenced, format!("a response of status {} has no body", status.as_u16()));
             }
-            Ok(Action::Answer(Answer { status, kind, text: text.into() }))
+            Ok(Action::Respond(DirectResponse { status, kind, text: text.into() }))
         }
         (None, None, None, None) => flaw(
             file.referenced,
@@ -293,7 +297,7 @@ fn selector(
     service: &Spanned<String>,
     version: Option<&Spanned<String>>,
     selectors: &mut Vec<Selector>,
-) -> Result<usize, Flaw> {
+) -> Result<usize, ConfigError> {
     for text in [Some(service), version].into_iter().flatten() {
         if text.value.is_empty() || text.value.len() > 256 {
             return flaw(text.referenced, "a service or version has 1 to 256 bytes");
@@ -310,7 +314,10 @@ fn selector(
     }))
 }
 
-fn split(shares: &Spanned<Vec<ShareFile>>, selectors: &mut Vec<Selector>) -> Result<Vec<Target>, Flaw> {
+fn split(
+    shares: &Spanned<Vec<ShareFile>>,
+    selectors: &mut Vec<Selector>,
+) -> Result<Vec<Target>, ConfigError> {
     let mut targets: Vec<Target> = Vec::new();
     for share in some(shares, &shares.value)? {
         let selector = selector(&share.service, share.version.as_ref(), selectors)?;
@@ -336,7 +343,7 @@ fn split(shares: &Spanned<Vec<ShareFile>>, selectors: &mut Vec<Selector>) -> Res
 }
 
 /// No instance may be among both those of `route` and those of its mirror: it would do twice what must happen once.
-fn mirror(file: &MirrorFile, route: &Route, selectors: &mut Vec<Selector>) -> Result<Mirror, Flaw> {
+fn mirror(file: &MirrorFile, route: &Route, selectors: &mut Vec<Selector>) -> Result<Mirror, ConfigError> {
     let selector = selector(&file.service, file.version.as_ref(), selectors)?;
     if route.targets(0).any(|target| selectors[target.selector].overlaps(&selectors[selector])) {
         let message = "an instance could get both a request and its copy; \
@@ -351,14 +358,14 @@ fn mirror(file: &MirrorFile, route: &Route, selectors: &mut Vec<Selector>) -> Re
     }
 }
 
-fn status(of: &Spanned<u16>, least: u16, most: u16) -> Result<StatusCode, Flaw> {
+fn status(of: &Spanned<u16>, least: u16, most: u16) -> Result<StatusCode, ConfigError> {
     match StatusCode::from_u16(of.value).ok().filter(|_| (least..=most).contains(&of.value)) {
         Some(status) => Ok(status),
         None => flaw(of.referenced, format!("status must be from {least} to {most}, not {}", of.value)),
     }
 }
 
-fn set_limits(limits: &mut Limits, file: &TimeoutsFile) -> Result<(), Flaw> {
+fn set_limits(limits: &mut Limits, file: &TimeoutsFile) -> Result<(), ConfigError> {
     let positive = |key: &str, span: &Spanned<super::Span>| match span.value.0.is_zero() {
         true => flaw(span.referenced, format!("{key} must be longer than 0; leave it out for the default")),
         false => Ok(span.value.0),
@@ -375,7 +382,7 @@ fn set_limits(limits: &mut Limits, file: &TimeoutsFile) -> Result<(), Flaw> {
     Ok(())
 }
 
-fn compile_retry(file: &RetryFile) -> Result<Retry, Flaw> {
+fn compile_retry(file: &RetryFile) -> Result<Retry, ConfigError> {
     let mut retry = Retry::default();
     if let Some(attempts) = &file.attempts {
         if !(1..=ATTEMPTS_MAX).contains(&attempts.value) {
@@ -394,7 +401,7 @@ fn compile_retry(file: &RetryFile) -> Result<Retry, Flaw> {
     Ok(retry)
 }
 
-fn limiter(file: &Spanned<RateLimitFile>) -> Result<Limiter, Flaw> {
+fn limiter(file: &Spanned<RateLimitFile>) -> Result<Limiter, ConfigError> {
     let of = &file.value;
     let number = |key: &str, n: &Spanned<u32>| match NonZeroU32::new(n.value) {
         Some(number) => Ok(number),
@@ -414,16 +421,16 @@ fn limiter(file: &Spanned<RateLimitFile>) -> Result<Limiter, Flaw> {
         (None | Some(ByFile::Header), Some(name)) => {
             let known = HeaderName::try_from(&name.value)
                 .map_err(|_| format!("{:?} is no header's name", name.value));
-            By::Field(at(name, known)?.as_str().to_owned())
+            RateLimitKey::Field(at(name, known)?.as_str().to_owned())
         }
         (Some(ByFile::Header), None) => {
             return flaw(file.referenced, "by: header needs the key header, its name");
         }
         (Some(_), Some(name)) => return flaw(name.referenced, "header is only for by: header"),
-        (None | Some(ByFile::Client), None) => By::Client,
-        (Some(ByFile::Route), None) => By::Route,
+        (None | Some(ByFile::Client), None) => RateLimitKey::Client,
+        (Some(ByFile::Route), None) => RateLimitKey::Route,
     };
-    match Limiter::new(Allowance { requests, per, burst, by }) {
+    match Limiter::new(RateLimit { requests, per, burst, by }) {
         Some(limiter) => Ok(limiter),
         None => flaw(file.referenced, "more than one request in a nanosecond; leave the limit out"),
     }
@@ -453,20 +460,20 @@ fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
         Action::Forward(targets) => {
             let shares: Vec<String> =
                 targets.iter().map(|t| share(t, targets.len(), &selectors[t.selector])).collect();
-            format!("{}, {}", shares.join(" + "), route.picking.strategy.name())
+            format!("{}, {}", shares.join(" + "), route.load_balancing.strategy.name())
         }
         Action::Redirect(redirect) => format!("redirect {}", redirect.status.as_u16()),
-        Action::Answer(answer) => format!("respond {}", answer.status.as_u16()),
-        Action::Nowhere => "nothing".to_owned(),
+        Action::Respond(answer) => format!("respond {}", answer.status.as_u16()),
+        Action::NoRoute => "nothing".to_owned(),
     };
     let rate = route.rate.as_ref().map_or(String::new(), |rate| {
-        let (per, by) = (humantime::format_duration(rate.allowance.per), &rate.allowance.by);
+        let (per, by) = (humantime::format_duration(rate.limit.per), &rate.limit.by);
         let by = match by {
-            By::Route => "together".to_owned(),
-            By::Client => "per client".to_owned(),
-            By::Field(name) => format!("per {name}"),
+            RateLimitKey::Route => "together".to_owned(),
+            RateLimitKey::Client => "per client".to_owned(),
+            RateLimitKey::Field(name) => format!("per {name}"),
         };
-        format!(", {} requests in {per} {by}", rate.allowance.requests)
+        format!(", {} requests in {per} {by}", rate.limit.requests)
     });
     let mirror = route.mirror.map_or(String::new(), |Mirror { selector, percent }| {
         format!(", {percent} % copied to {}", instances(&selectors[selector]))

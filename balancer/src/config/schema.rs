@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
 use super::Span;
-use super::picking::HashKey;
+use super::load_balancing::HashKey;
 use crate::picker::Strategy;
 
 /// One of `routes`.

@@ -25,7 +25,7 @@ healthCheckTimeout: 300ms
     )
     .expect("it is good");
     assert_eq!(config.listeners[0].address.to_string(), "0.0.0.0:8080");
-    assert_eq!(config.picking.strategy, Strategy::LeastConnections);
+    assert_eq!(config.load_balancing.strategy, Strategy::LeastConnections);
     assert_eq!(config.registry, ["http://localhost:8081"]);
     assert_eq!(config.health.interval, Duration::from_secs(90));
     assert_eq!(config.health.health_path, "/actuator/health");
@@ -38,7 +38,7 @@ fn nothing_at_all_is_a_configuration() {
     for text in ["", "\n# only a comment\n", "port: 8080"] {
         let config = resolved(text).expect("it is good");
         assert_eq!(
-            (config.listeners[0].address.port(), config.picking.strategy),
+            (config.listeners[0].address.port(), config.load_balancing.strategy),
             (8080, Strategy::RoundRobin)
         );
         assert_eq!(config.probe_statuses, [200]);
@@ -64,7 +64,10 @@ fn flags_override_the_file() {
     let file = parse("f", "port: 1\nstrategy: sticky_sessions\nname: file").expect("it is good");
     let flags = Flags { port: Some(2), registry: Some(vec!["x:1".into()]), ..Flags::default() };
     let config = resolve(flags, file).expect("it is good");
-    assert_eq!((config.listeners[0].address.port(), config.picking.strategy), (2, Strategy::StickySessions));
+    assert_eq!(
+        (config.listeners[0].address.port(), config.load_balancing.strategy),
+        (2, Strategy::StickySessions)
+    );
     assert_eq!((config.name.as_str(), config.registry[0].as_str()), ("file", "http://x:1"));
 }
 
@@ -164,10 +167,13 @@ outlierDetection:
     .expect("it is good");
     assert_eq!(config.probe_method, Probe::Grpc);
     assert_eq!(config.probe_statuses, [204, 503]);
-    let picking = &config.picking;
-    assert_eq!(picking.hash_on, picker::HashOn::Header("x-cart".into()));
-    assert_eq!((picking.balance_percent(), picking.requests_max, picking.queue.size), (125, 8, 20));
-    assert!(picking.signer.is_some() && config.limits.gateway_failures);
+    let load_balancing = &config.load_balancing;
+    assert_eq!(load_balancing.hash_on, picker::HashOn::Header("x-cart".into()));
+    assert_eq!(
+        (load_balancing.balance_percent(), load_balancing.requests_max, load_balancing.queue.size),
+        (125, 8, 20)
+    );
+    assert!(load_balancing.signer.is_some() && config.limits.gateway_failures);
     let (health, outlier) = (&config.health, &config.health.outlier);
     assert_eq!((health.rise, health.fall), (4, 5));
     assert_eq!((health.slow_start, outlier.window), (Duration::from_secs(30), Duration::from_secs(30)));
@@ -175,7 +181,7 @@ outlierDetection:
     assert_eq!(outlier.share_min_percent, 20);
     assert_eq!((outlier.base, outlier.max), (Duration::from_secs(10), Duration::from_secs(300)));
     assert_eq!((outlier.ejected_max_percent, health.rules.panic_percent), (30, 40));
-    assert_eq!(health.rules.zones.as_ref().map(|z| (&*z.own, z.fit_min_percent)), Some(("a", 50)));
+    assert_eq!(health.rules.zones.as_ref().map(|z| (&*z.own, z.healthy_min_percent)), Some(("a", 50)));
 }
 
 #[test]

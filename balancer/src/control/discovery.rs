@@ -1,6 +1,6 @@
 //! From flux's words to ours: the only file that knows what an update of the registry looks like.
 
-use super::record::{Change, Event, Intent, Probe, Record};
+use super::record::{Change, Event, InstanceStatus, Probe, Record};
 use crate::pool::Protocol;
 
 /// The key of an instance's metadata that says how it is probed: `http`, `tcp` or `grpc`.
@@ -49,9 +49,9 @@ fn record(instance: &flux::Instance) -> Record {
         probe_service: said(HEALTH_CHECK_SERVICE).unwrap_or_default().to_owned(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {
-            flux::Status::Up => Intent::Serve,
-            flux::Status::Draining => Intent::Drain,
-            flux::Status::Maintenance => Intent::Maintain,
+            flux::Status::Up => InstanceStatus::Serve,
+            flux::Status::Draining => InstanceStatus::Drain,
+            flux::Status::Maintenance => InstanceStatus::Maintain,
         },
         incarnation: instance.reg_rev,
     }

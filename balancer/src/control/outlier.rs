@@ -123,12 +123,12 @@ impl Outlier {
 
     /// Ends an ejection that is over by `now`. Returns whether one ended.
     pub fn readmit(&mut self, now: Instant) -> bool {
-        self.ejected_until.is_some_and(|until| until <= now) && self.pardon()
+        self.ejected_until.is_some_and(|until| until <= now) && self.uneject()
     }
 
     /// Ends an ejection whenever it would be over. Returns whether there was one. The window starts afresh: neither what led to
     /// the ejection nor what was still on its way then ejects twice.
-    pub fn pardon(&mut self) -> bool {
+    pub fn uneject(&mut self) -> bool {
         self.buckets.fill(Bucket::default());
         self.ejected_until.take().is_some()
     }

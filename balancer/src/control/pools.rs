@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::member::{Member, Policy};
-use super::members::Members;
+use super::endpoint_set::EndpointSet;
+use super::endpoint_state::{EndpointState, Policy};
 use crate::pool::Pool;
 use crate::route::{Routes, Selector};
 use crate::table::Table;
@@ -21,7 +21,7 @@ pub struct Pools {
     /// The last one, with the routes in force. It has no pools of theirs if they are newer.
     table: Table,
     /// Whether nothing has changed since but the catalog's revision.
-    is_true: bool,
+    is_current: bool,
     /// Services with a member that has changed since.
     touched: BTreeSet<Arc<str>>,
     /// Until when the selectors of the routes before are followed.
@@ -35,8 +35,8 @@ impl Pools {
     /// Nobody is known, and requests go to all.
     pub fn new() -> Pools {
         Pools {
-            table: Table::of_none(Table::default().routes),
-            is_true: false,
+            table: Table::without_pools(Table::default().routes),
+            is_current: false,
             touched: BTreeSet::new(),
             former_until: None,
             spares: BTreeMap::new(),
@@ -49,13 +49,13 @@ impl Pools {
     }
 
     /// They go by other `routes` from now on.
-    pub fn lead(&mut self, routes: Arc<Routes>, now: Instant) {
+    pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
         let Table { routes: before, pools, former, .. } = &mut self.table;
         let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
         *former = selectors.filter(|(selector, _)| !routes.selectors().contains(selector)).collect();
         *before = routes;
         self.former_until = Some(now + FORMER_FOR);
-        self.is_true = false;
+        self.is_current = false;
         self.spares.clear();
     }
 
@@ -67,28 +67,28 @@ impl Pools {
     }
 
     /// `member` has come, gone or changed.
-    pub fn touch(&mut self, member: &Member) {
+    pub fn touch(&mut self, member: &EndpointState) {
         self.touched.insert(member.endpoint.service.clone());
-        self.is_true = false;
+        self.is_current = false;
         self.spares.clear();
     }
 
     /// Whether the table as of `revision` is another than the last.
     pub fn has_news(&self, revision: u64) -> bool {
-        !self.is_true || self.table.revision != revision
+        !self.is_current || self.table.revision != revision
     }
 
     /// The table as of `revision`. Builds what has changed, and shares the rest with the last.
-    pub fn table(&mut self, members: &Members, policy: &Policy, revision: u64) -> Table {
+    pub fn table(&mut self, members: &EndpointSet, policy: &Policy, revision: u64) -> Table {
         let touched = std::mem::take(&mut self.touched);
         let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
-            let entries = members.meant(selector).map(Member::entry).collect();
-            Arc::new(Pool::under(&policy.rules, revision, entries, before.map(|pool| &**pool)))
+            let entries = members.matching(selector).map(EndpointState::entry).collect();
+            Arc::new(Pool::with_rules(&policy.rules, revision, entries, before.map(|pool| &**pool)))
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {
             let whole = Selector { service: Some(service.clone()), version: None };
-            if members.meant(&whole).next().is_some() {
+            if members.matching(&whole).next().is_some() {
                 services.insert_mut(service.clone(), build(&whole, services.get(service)));
             } else {
                 services.remove_mut(service);
@@ -109,19 +109,19 @@ impl Pools {
         former.iter_mut().for_each(|(selector, before)| *before = pool(selector, Some(&*before)));
         self.table.revision = revision;
         self.table.changed = touched.into_iter().collect();
-        self.is_true = true;
+        self.is_current = true;
         self.table.clone()
     }
 
     /// Whether enough are left without `id`, wherever it is picked from: half of all endpoints may be the whole of a service.
     /// Where it is alone it goes on, ejected or not, and others must not have to bear it for that. Its peers are counted
     /// once for as long as nothing changes: who cannot be spared may fail thousands of requests a second.
-    pub fn can_spare(&mut self, id: &str, members: &Members, policy: &Policy) -> bool {
-        let Some(Member { record, .. }) = members.by_id().get(id) else { return false };
-        let is_meant = |s: &Selector| s.takes(&record.service, &record.version);
+    pub fn can_eject(&mut self, id: &str, members: &EndpointSet, policy: &Policy) -> bool {
+        let Some(EndpointState { record, .. }) = members.by_id().get(id) else { return false };
+        let is_meant = |s: &Selector| s.matches(&record.service, &record.version);
         let selectors = self.table.routes.selectors().iter().enumerate().filter(|(_, s)| is_meant(s));
         let spares = |selector: &Selector| {
-            let peers: Vec<&Member> = members.meant(selector).filter(|m| m.is_probed()).collect();
+            let peers: Vec<&EndpointState> = members.matching(selector).filter(|m| m.is_probed()).collect();
             let up = peers.iter().filter(|m| m.is_up()).count();
             let ejected = peers.iter().filter(|m| m.outlier.ejected_until().is_some()).count();
             (peers.len() > 1).then(|| up > 1 && ejected < policy.outlier.ejected_max(peers.len()))

@@ -63,7 +63,7 @@ enum Trouble {
 impl Prober {
     /// Carries out `order`.
     pub async fn probe(&self, order: &ProbeOrder) -> ProbeResult {
-        match tokio::time::timeout(self.timeout, self.ask(order)).await {
+        match tokio::time::timeout(self.timeout, self.request(order)).await {
             Err(_) => ProbeResult::Unhealthy(format!("no answer within {}", human(self.timeout))),
             Ok(Err(Trouble::Refused)) => ProbeResult::Refused,
             Ok(Err(Trouble::Other(why))) => ProbeResult::Unhealthy(why),
@@ -71,7 +71,7 @@ impl Prober {
         }
     }
 
-    async fn ask(&self, order: &ProbeOrder) -> Result<(), Trouble> {
+    async fn request(&self, order: &ProbeOrder) -> Result<(), Trouble> {
         let stream = connect(order).await?;
         match order.method.unwrap_or(self.method) {
             Probe::Tcp => Ok(()),

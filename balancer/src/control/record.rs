@@ -32,7 +32,7 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
     /// What its owner wants.
-    pub intent: Intent,
+    pub intent: InstanceStatus,
     /// Changes when the instance registers anew.
     pub incarnation: u64,
 }
@@ -40,7 +40,7 @@ pub struct Record {
 /// Whether an instance wants requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Intent {
+pub enum InstanceStatus {
     /// It does.
     Serve,
     /// It finishes what it has.

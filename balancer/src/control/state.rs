@@ -13,16 +13,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::member::{Member, Verdict};
-use super::members::Members;
+use super::endpoint_set::EndpointSet;
+use super::endpoint_state::{EndpointState, Verdict};
 use super::pools::Pools;
 use super::record::{Change, Event, Probe, Record};
-use crate::pool::{Endpoint, Gate, Protocol, Standing};
+use crate::pool::{Endpoint, HealthStatus, PendingQueue, Protocol};
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
 
-pub use super::member::{Policy, ProbeResult};
+pub use super::endpoint_state::{Policy, ProbeResult};
 
 #[cfg(test)]
 mod tests;
@@ -37,7 +37,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct ProbeOrder {
     /// Returned with the result.
-    pub ticket: Ticket,
+    pub ticket: ProbeTicket,
     /// Whom to probe.
     pub endpoint: Arc<Endpoint>,
     /// How, if that is said of the instance.
@@ -50,7 +50,7 @@ pub struct ProbeOrder {
 
 /// Ties a probe's result to the order it answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ticket {
+pub struct ProbeTicket {
     id: String,
     number: u64,
 }
@@ -63,7 +63,7 @@ pub struct Notice {
     /// Its address.
     pub authority: Arc<str>,
     /// What it stands as now.
-    pub standing: Standing,
+    pub health: HealthStatus,
     /// Why.
     pub why: String,
 }
@@ -71,11 +71,11 @@ pub struct Notice {
 /// Everything the control side knows.
 pub struct State {
     policy: Policy,
-    members: Members,
+    members: EndpointSet,
     /// When requests were last counted.
     counted: Option<Instant>,
     pools: Pools,
-    gate: Arc<Gate>,
+    pending_queue: Arc<PendingQueue>,
     revision: u64,
     next_key: u64,
     next_ticket: u64,
@@ -87,11 +87,11 @@ impl State {
     /// Knows nobody.
     pub fn new(policy: Policy) -> State {
         State {
-            members: Members::new(policy.slow_start),
+            members: EndpointSet::new(policy.slow_start),
             pools: Pools::new(),
             policy,
             counted: None,
-            gate: Arc::default(),
+            pending_queue: Arc::default(),
             revision: 0,
             next_key: 1,
             next_ticket: 1,
@@ -100,21 +100,21 @@ impl State {
         }
     }
 
-    /// The same, with endpoints that tell those who wait at `gate` of slots that become free.
-    pub fn behind(self, gate: Arc<Gate>) -> State {
-        State { gate, ..self }
+    /// The same, with endpoints that tell those who wait at `pending_queue` of slots that become free.
+    pub fn with_queue(self, pending_queue: Arc<PendingQueue>) -> State {
+        State { pending_queue, ..self }
     }
 
     /// Other routes need other pools, and may have services spoken to in something else.
-    pub fn lead(&mut self, routes: Arc<Routes>, now: Instant) {
-        self.pools.lead(routes, now);
-        let differs = |m: &&Member| m.endpoint.protocol != self.protocol(&m.record);
-        let changed = self.members.by_id().values().filter(differs).map(|m| (m.record.clone(), m.doomed_at));
-        for (record, doomed_at) in changed.collect::<Vec<_>>() {
+    pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
+        self.pools.set_routes(routes, now);
+        let differs = |m: &&EndpointState| m.endpoint.protocol != self.protocol(&m.record);
+        let changed = self.members.by_id().values().filter(differs).map(|m| (m.record.clone(), m.expires_at));
+        for (record, expires_at) in changed.collect::<Vec<_>>() {
             let id = record.id.clone();
             self.put(record, now);
             // That says nothing new about whether it is still registered.
-            self.members.change(&id, |member| member.doomed_at = doomed_at);
+            self.members.change(&id, |member| member.expires_at = expires_at);
         }
     }
 
@@ -137,7 +137,13 @@ impl State {
     }
 
     /// A probe came back. Answers to anything but the latest order are ignored.
-    pub fn probed(&mut self, ticket: &Ticket, result: ProbeResult, now: Instant, rng: &mut fastrand::Rng) {
+    pub fn probed(
+        &mut self,
+        ticket: &ProbeTicket,
+        result: ProbeResult,
+        now: Instant,
+        rng: &mut fastrand::Rng,
+    ) {
         let policy = &self.policy;
         let turned = self.members.change(&ticket.id, |member| {
             if member.probe_running != Some(ticket.number) {
@@ -160,7 +166,7 @@ impl State {
         if turned {
             self.notice(&ticket.id);
         }
-        self.bury(&ticket.id);
+        self.remove_stale(&ticket.id);
     }
 
     /// A worker saw an endpoint fail.
@@ -178,7 +184,7 @@ impl State {
         if turned {
             self.notice(&id);
         }
-        self.bury(&id);
+        self.remove_stale(&id);
         self.consider_ejection(&id, now);
     }
 
@@ -190,7 +196,7 @@ impl State {
         }
         self.pools.tick(now);
         for id in self.members.to_turn(now).cloned().collect::<Vec<_>>() {
-            if self.members.by_id().get(&id).is_some_and(|m| m.doomed_at.is_some_and(|at| at <= now)) {
+            if self.members.by_id().get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
                 self.remove(&id);
                 continue;
             }
@@ -217,7 +223,7 @@ impl State {
                 member.probe_due = now;
                 member.probe_floor = now + PROBE_GAP;
                 ProbeOrder {
-                    ticket: Ticket { id: id.clone(), number },
+                    ticket: ProbeTicket { id: id.clone(), number },
                     endpoint: member.endpoint.clone(),
                     method: member.probe(),
                     path: member.probe_path(&self.policy.health_path),
@@ -278,7 +284,7 @@ impl State {
     fn reset(&mut self, records: Vec<Record>, now: Instant) {
         if records.is_empty() {
             let at = now + self.policy.hold;
-            return self.members.change_all(|m| m.doomed_at = m.doomed_at.or(Some(at)));
+            return self.members.change_all(|m| m.expires_at = m.expires_at.or(Some(at)));
         }
         let kept: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
         let gone: Vec<String> =
@@ -298,7 +304,8 @@ impl State {
             self.members.change(&id, |member| member.update(record, now));
         } else {
             self.remove(&id);
-            let member = Member::new(self.next_key, record, protocol, &self.gate, &self.policy, now);
+            let member =
+                EndpointState::new(self.next_key, record, protocol, &self.pending_queue, &self.policy, now);
             self.next_key += 1;
             self.members.insert(member);
         }
@@ -312,9 +319,10 @@ impl State {
     }
 
     /// Removes a doubted record once there is evidence against it too.
-    fn bury(&mut self, id: &str) {
-        let dead =
-            |m: &Member| m.doomed_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing);
+    fn remove_stale(&mut self, id: &str) {
+        let dead = |m: &EndpointState| {
+            m.expires_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing)
+        };
         if self.members.by_id().get(id).is_some_and(dead) {
             self.remove(id);
         }
@@ -328,8 +336,8 @@ impl State {
             member.count_requests(now);
             member.deserves_ejection(&self.policy.outlier)
         });
-        let can_spare = |_: &String| self.pools.can_spare(id, &self.members, &self.policy);
-        let Some(why) = why.flatten().filter(can_spare) else { return };
+        let can_eject = |_: &String| self.pools.can_eject(id, &self.members, &self.policy);
+        let Some(why) = why.flatten().filter(can_eject) else { return };
         self.members.change(id, |member| {
             let until = member.outlier.eject(&self.policy.outlier, now);
             let rest = until.saturating_duration_since(now).as_secs();
@@ -341,10 +349,10 @@ impl State {
 
     fn notice(&mut self, id: &str) {
         let Some(member) = self.members.by_id().get(id) else { return };
-        let (standing, why) = member.standing();
+        let (health, why) = member.health();
         let authority = member.endpoint.authority.clone();
         self.pools.touch(member);
-        self.notices.push(Notice { id: id.to_owned(), authority, standing, why });
+        self.notices.push(Notice { id: id.to_owned(), authority, health, why });
     }
 }
 

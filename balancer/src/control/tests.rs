@@ -13,7 +13,7 @@ fn control(store: Option<Store>) -> Control {
         store,
         table: Arc::new(ArcSwap::from_pointee(Table::default())),
         routes,
-        gate: Arc::default(),
+        pending_queue: Arc::default(),
         metrics,
     })
 }

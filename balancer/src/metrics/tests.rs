@@ -68,8 +68,8 @@ fn whoever_looks_sees_what_every_worker_has_counted_once() {
     let [one, other] =
         [(); 2].map(|()| metrics.request(table.routes.get(0), 0, 200, "a").expect("it is there"));
     let upstream = metrics.upstream("web").expect("it is there");
-    for tally in [&one, &other, &upstream] {
-        tally.observe(Duration::from_secs(3));
+    for local in [&one, &other, &upstream] {
+        local.observe(Duration::from_secs(3));
     }
     assert_eq!([scraped(), scraped()], [[2, 6, 3]; 2]);
 
@@ -86,7 +86,7 @@ fn whoever_looks_sees_what_every_worker_has_counted_once() {
 
     let last = metrics.request(table.routes.get(0), 0, 200, "b").expect("it is there");
     last.observe(Duration::ZERO);
-    state.lead(Arc::new(Routes::to_all(Strategy::Random, Limits::default())), Instant::now());
+    state.set_routes(Arc::new(Routes::catch_all(Strategy::Random, Limits::default())), Instant::now());
     metrics.follow(&state.take_table().expect("it changed"));
     assert_eq!(metrics.traffic().requests, 6, "of a route that has gone since");
 }

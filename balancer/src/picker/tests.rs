@@ -4,13 +4,13 @@ use std::sync::Arc;
 use clap::ValueEnum;
 
 use super::*;
-use crate::pool::{Address, InFlight, Rules, Standing, Zones};
+use crate::pool::{Address, HealthStatus, InFlight, RotationRules, Zones};
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 
 fn entry(i: u64, weight: u32) -> Entry {
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
     let endpoint = Arc::new(Endpoint::new(i, &format!("web-{i:04}"), "web", address));
-    Entry::new(endpoint, weight, Standing::Up, String::new())
+    Entry::new(endpoint, weight, HealthStatus::Up, String::new())
 }
 
 /// A pool of endpoints `0..n` with keys equal to their number and the given weights.
@@ -38,19 +38,19 @@ fn pick<'a>(
     tried: &[u64],
 ) -> Option<&'a Entry> {
     let key = session.map(|s| Key::of(s.as_bytes()));
-    super::pick(&strategy.into(), pool, &Ask { turn, draw, now: Instant::now(), key, tried }).ok()
+    super::pick(&strategy.into(), pool, &PickRequest { turn, draw, now: Instant::now(), key, tried }).ok()
 }
 
 /// Whom `key` leads to.
 fn hashed(settings: &Settings, pool: &Pool, key: u64, tried: &[u64]) -> Option<u64> {
     let key = Some(Key::Hash(mix(key)));
-    let ask = Ask { turn: 0, draw: 0, now: Instant::now(), key, tried };
-    super::pick(settings, pool, &ask).ok().map(|e| e.endpoint.key)
+    let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key, tried };
+    super::pick(settings, pool, &request).ok().map(|e| e.endpoint.key)
 }
 
 fn load(pool: &Pool, loads: &[u32]) -> Vec<InFlight> {
     let each = loads.iter().enumerate();
-    each.flat_map(|(i, &n)| (0..n).map(move |_| i)).map(|i| pool.rotated(i).endpoint.begin()).collect()
+    each.flat_map(|(i, &n)| (0..n).map(move |_| i)).map(|i| pool.rotation_entry(i).endpoint.begin()).collect()
 }
 
 #[test]
@@ -66,16 +66,16 @@ fn round_robin_goes_round_and_skips_the_tried() {
 
 #[test]
 fn a_spare_is_of_the_best_tier_left_and_never_of_the_rotation() {
-    use Standing::*;
+    use HealthStatus::*;
     let standings = [Up, Down, Ejected, Unproven, Failing, Draining, Maintenance, Unusable];
     let mut entries = pool(&[100; 8]).entries().to_vec();
-    entries.iter_mut().zip(standings).for_each(|(e, standing)| e.standing = standing);
+    entries.iter_mut().zip(standings).for_each(|(e, health)| e.health = health);
     let p = Pool::new(1, entries);
-    let spare = |turn, tried: &[u64]| key(spare(&Strategy::Random.into(), &p, turn, tried));
-    assert_eq!([spare(0, &[0]), spare(1, &[0])], [Some(3), Some(3)]);
-    assert_eq!([spare(0, &[0, 3]), spare(1, &[0, 3])], [Some(2), Some(4)]);
-    assert_eq!(spare(7, &[0, 3, 2, 4]), Some(1));
-    assert_eq!(spare(0, &[0, 1, 2, 3, 4]), None);
+    let pick_fallback = |turn, tried: &[u64]| key(pick_fallback(&Strategy::Random.into(), &p, turn, tried));
+    assert_eq!([pick_fallback(0, &[0]), pick_fallback(1, &[0])], [Some(3), Some(3)]);
+    assert_eq!([pick_fallback(0, &[0, 3]), pick_fallback(1, &[0, 3])], [Some(2), Some(4)]);
+    assert_eq!(pick_fallback(7, &[0, 3, 2, 4]), Some(1));
+    assert_eq!(pick_fallback(0, &[0, 1, 2, 3, 4]), None);
 }
 
 #[test]
@@ -121,14 +121,23 @@ fn the_hash_stays_what_it_is() {
 #[test]
 fn two_balancers_that_learn_of_endpoints_in_their_own_order_agree_on_every_key() {
     let one = pool(&[100, 300, 100, 50, 100]);
-    let rules = Rules { zones: Some(Zones { own: "far".into(), fit_min_percent: 70 }), ..Rules::default() };
+    let rules = RotationRules {
+        zones: Some(Zones { own: "far".into(), healthy_min_percent: 70 }),
+        ..RotationRules::default()
+    };
     // The other one knew of an endpoint that has gone, has others down for a moment, and is in another zone.
     let before = pool(&[1; 9]);
     before.owner(1);
-    let other = Pool::under(&rules, 7, one.entries().to_vec(), Some(&before));
+    let other = Pool::with_rules(&rules, 7, one.entries().to_vec(), Some(&before));
     let signed = |pool: &Pool, session| {
-        let ask = Ask { turn: 0, draw: 9, now: Instant::now(), key: Some(Key::Home(session)), tried: &[] };
-        key(super::pick(&Strategy::StickySessions.into(), pool, &ask).ok())
+        let request = PickRequest {
+            turn: 0,
+            draw: 9,
+            now: Instant::now(),
+            key: Some(Key::Sticky(session)),
+            tried: &[],
+        };
+        key(super::pick(&Strategy::StickySessions.into(), pool, &request).ok())
     };
     for i in 0..1000 {
         for strategy in [Strategy::ConsistentHash, Strategy::StickySessions] {
@@ -147,8 +156,8 @@ fn two_balancers_that_learn_of_endpoints_in_their_own_order_agree_on_every_key()
 fn keys_of_an_endpoint_that_is_down_spread_over_all_others_and_come_back() {
     let up = pool(&[100; 10]);
     let mut entries = up.entries().to_vec();
-    entries[3].standing = Standing::Down;
-    let down = Pool::under(&Rules::default(), 2, entries, Some(&up));
+    entries[3].health = HealthStatus::Down;
+    let down = Pool::with_rules(&RotationRules::default(), 2, entries, Some(&up));
     let settings = Strategy::ConsistentHash.into();
     let mut heirs = [0; 10];
     for i in 0..20_000 {
@@ -177,11 +186,11 @@ proptest! {
         let falls = 1 + falls % others.len();
         let mut entries = pool(&weights).entries().to_vec();
         for (entry, (_, is_down)) in entries[1..].iter_mut().zip(&others) {
-            entry.standing = if *is_down { Standing::Down } else { Standing::Up };
+            entry.health = if *is_down { HealthStatus::Down } else { HealthStatus::Up };
         }
-        entries[falls].standing = Standing::Up;
+        entries[falls].health = HealthStatus::Up;
         let before = Pool::new(1, entries.clone());
-        entries[falls].standing = Standing::Down;
+        entries[falls].health = HealthStatus::Down;
         let after = Pool::new(2, entries);
         let settings = Strategy::ConsistentHash.into();
         for i in 0..500 {
@@ -219,10 +228,10 @@ fn a_session_spills_while_its_endpoint_is_overloaded_and_returns() {
     let p = pool(&[100; 4]);
     let signed = Session { endpoint: p.entries()[2].endpoint.id_hash, issued: 5 };
     let hashed = (0..).map(mix).find(|&key| p.owner(key) == Some(2)).expect("a quarter of them");
-    for key in [Key::Home(signed), Key::Hash(hashed)] {
+    for key in [Key::Sticky(signed), Key::Hash(hashed)] {
         let picked = |settings: &Settings, tried: &[u64]| {
-            let ask = Ask { turn: 0, draw: 0, now: Instant::now(), key: Some(key), tried };
-            super::pick(settings, &p, &ask).map(|e| e.endpoint.key)
+            let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key: Some(key), tried };
+            super::pick(settings, &p, &request).map(|e| e.endpoint.key)
         };
         let plain = Strategy::StickySessions.into();
         let limited = Settings { requests_max: 6, ..Strategy::StickySessions.into() };
@@ -232,11 +241,11 @@ fn a_session_spills_while_its_endpoint_is_overloaded_and_returns() {
         }
         let held = load(&p, &[0, 0, 6, 0]);
         assert_eq!(picked(&plain, &[]), Ok(2));
-        let elsewhere = picked(&limited, &[]).unwrap();
+        let pick_standby = picked(&limited, &[]).unwrap();
         assert!(
-            elsewhere != 2
-                && picked(&balanced, &[]) == Ok(elsewhere)
-                && picked(&plain, &[2]) == Ok(elsewhere)
+            pick_standby != 2
+                && picked(&balanced, &[]) == Ok(pick_standby)
+                && picked(&plain, &[2]) == Ok(pick_standby)
         );
         drop(held);
         assert_eq!([picked(&limited, &[]), picked(&balanced, &[])], [Ok(2), Ok(2)]);
@@ -250,21 +259,22 @@ fn without_a_slot_left_it_says_so() {
     for &strategy in Strategy::value_variants() {
         let settings = Settings { requests_max: 2, ..strategy.into() };
         for key in [None, Some(Key::Hash(7))] {
-            let ask = Ask { turn: 1, draw: 5, now: Instant::now(), key, tried: &[] };
-            let missing = super::pick(&settings, &p, &ask).map(|e| e.endpoint.key);
-            assert_eq!(missing, Err(Missing::Full), "{strategy:?}");
-            let all = Ask { tried: &[0, 1, 2], ..ask };
-            assert_eq!(super::pick(&settings, &p, &all).map(|e| e.endpoint.key), Err(Missing::Nobody));
+            let request = PickRequest { turn: 1, draw: 5, now: Instant::now(), key, tried: &[] };
+            let pick_error = super::pick(&settings, &p, &request).map(|e| e.endpoint.key);
+            assert_eq!(pick_error, Err(PickError::Full), "{strategy:?}");
+            let all = PickRequest { tried: &[0, 1, 2], ..request };
+            assert_eq!(super::pick(&settings, &p, &all).map(|e| e.endpoint.key), Err(PickError::NoEndpoint));
         }
-        assert!(spare(&settings, &p, 0, &[]).is_none());
+        assert!(pick_fallback(&settings, &p, 0, &[]).is_none());
     }
     drop(held);
     let _held = load(&p, &[2, 1, 2]);
     for &strategy in Strategy::value_variants() {
         let settings = Settings { requests_max: 2, ..strategy.into() };
         for (turn, draw) in (0..9).zip([0, u64::MAX, 1 << 40, 7, 3 << 33, 9, 2, 4, 5]) {
-            let ask = Ask { turn, draw, now: Instant::now(), key: Some(Key::Hash(draw)), tried: &[] };
-            assert_eq!(key(super::pick(&settings, &p, &ask).ok()), Some(1), "{strategy:?}");
+            let request =
+                PickRequest { turn, draw, now: Instant::now(), key: Some(Key::Hash(draw)), tried: &[] };
+            assert_eq!(key(super::pick(&settings, &p, &request).ok()), Some(1), "{strategy:?}");
         }
     }
 }
@@ -275,14 +285,17 @@ fn the_other_zones_help_out_before_anybody_has_to_wait() {
     entries[0].zone = "a".into();
     entries[1].zone = "b".into();
     entries[2].zone = "b".into();
-    entries[2].standing = Standing::Failing;
-    let rules = Rules { zones: Some(Zones { own: "a".into(), fit_min_percent: 70 }), ..Rules::default() };
-    let p = Pool::under(&rules, 1, entries, None);
+    entries[2].health = HealthStatus::Failing;
+    let rules = RotationRules {
+        zones: Some(Zones { own: "a".into(), healthy_min_percent: 70 }),
+        ..RotationRules::default()
+    };
+    let p = Pool::with_rules(&rules, 1, entries, None);
     let settings = Settings { requests_max: 1, ..Strategy::RoundRobin.into() };
-    let ask = Ask { turn: 0, draw: 0, now: Instant::now(), key: None, tried: &[] };
+    let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key: None, tried: &[] };
     let mut held = Vec::new();
-    for want in [Ok(0), Ok(1), Err(Missing::Full)] {
-        let picked = super::pick(&settings, &p, &ask);
+    for want in [Ok(0), Ok(1), Err(PickError::Full)] {
+        let picked = super::pick(&settings, &p, &request);
         assert_eq!(picked.map(|e| e.endpoint.key), want);
         held.extend(picked.ok().map(|e| e.endpoint.begin()));
     }
@@ -293,11 +306,11 @@ fn the_faster_of_two_is_asked_until_it_has_as_much_to_do() {
     let (p, start) = (pool(&[100; 2]), Instant::now());
     let ms = |n| start + Duration::from_millis(n);
     let picked = |now| {
-        let ask = Ask { turn: 0, draw: 3, now, key: None, tried: &[] };
-        super::pick(&Strategy::PeakEwma.into(), &p, &ask).unwrap().endpoint.clone()
+        let request = PickRequest { turn: 0, draw: 3, now, key: None, tried: &[] };
+        super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint.clone()
     };
-    p.rotated(0).endpoint.observe(Duration::from_millis(40), false, ms(1));
-    p.rotated(1).endpoint.observe(Duration::from_millis(10), false, ms(1));
+    p.rotation_entry(0).endpoint.observe(Duration::from_millis(40), false, ms(1));
+    p.rotation_entry(1).endpoint.observe(Duration::from_millis(10), false, ms(1));
     let mut held = Vec::new();
     for _ in 0..50 {
         held.push(picked(ms(2)).begin());
@@ -314,8 +327,8 @@ fn an_endpoint_that_fails_fast_is_not_favoured() {
     let mut counts = [0; 3];
     for i in 0..2000u64 {
         let now = start + Duration::from_millis(i);
-        let ask = Ask { turn: 0, draw: rng.u64(..), now, key: None, tried: &[] };
-        let endpoint = &super::pick(&Strategy::PeakEwma.into(), &p, &ask).unwrap().endpoint;
+        let request = PickRequest { turn: 0, draw: rng.u64(..), now, key: None, tried: &[] };
+        let endpoint = &super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint;
         let fails = endpoint.key == 1;
         let took = if fails { Duration::from_micros(100) } else { Duration::from_millis(20) };
         endpoint.observe(took, fails, now + took);
@@ -328,10 +341,10 @@ fn an_endpoint_that_fails_fast_is_not_favoured() {
 #[test]
 fn an_unknown_endpoint_is_tried_once() {
     let (p, now) = (pool(&[100; 2]), Instant::now());
-    p.rotated(0).endpoint.observe(Duration::from_millis(5), false, now);
+    p.rotation_entry(0).endpoint.observe(Duration::from_millis(5), false, now);
     let picked = || {
-        let ask = Ask { turn: 0, draw: 3, now, key: None, tried: &[] };
-        super::pick(&Strategy::PeakEwma.into(), &p, &ask).unwrap().endpoint.clone()
+        let request = PickRequest { turn: 0, draw: 3, now, key: None, tried: &[] };
+        super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint.clone()
     };
     let first = picked();
     let _held = first.begin();
@@ -489,11 +502,11 @@ proptest! {
         let mut held = Vec::new();
         for (m, k) in (1u64..).zip(keys) {
             let picked = hashed(&settings, &p, k, &[]).expect("somebody takes it");
-            held.push(p.rotated(picked as usize).endpoint.begin());
+            held.push(p.rotation_entry(picked as usize).endpoint.begin());
             let share = (m as f64) * f64::from(weights[picked as usize]) / f64::from(total);
             // Counts are taken every so often: up to two picks are unknown here, and of so few nobody is overloaded.
             let bound = (f64::from(percent) / 100.0 * (share + 1.0)).ceil().max(4.0);
-            prop_assert!(f64::from(p.rotated(picked as usize).endpoint.in_flight()) <= bound, "{k}: {bound}");
+            prop_assert!(f64::from(p.rotation_entry(picked as usize).endpoint.in_flight()) <= bound, "{k}: {bound}");
         }
     }
 

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
-use super::gate::Gate;
 use super::latency::Latency;
+use super::pending_queue::PendingQueue;
 
 /// Where an endpoint is reached: the parsed form of an instance's URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Address {
         // One that cannot be read must not become the default: somebody else may be there.
         let port = match authority.rsplit('@').next().and_then(|place| place.strip_prefix(named)) {
             None | Some("" | ":") => Some(80),
-            Some(behind) => behind.strip_prefix(':').and_then(|port| port.parse().ok()),
+            Some(with_queue) => with_queue.strip_prefix(':').and_then(|port| port.parse().ok()),
         };
         Ok(Address {
             host: host.to_owned(),
@@ -137,7 +137,7 @@ pub struct Endpoint {
     /// A hash of `id`, the same in every balancer: what a signed session names.
     pub id_hash: u64,
     load: Load,
-    gate: Arc<Gate>,
+    pending_queue: Arc<PendingQueue>,
 }
 
 /// What every worker writes. In a cache line of its own, which also keeps the counts of the `Arc` out of those that are only read.
@@ -146,8 +146,8 @@ pub struct Endpoint {
 struct Load {
     in_flight: AtomicU32,
     served: AtomicU64,
-    reached: AtomicU64,
-    answered: AtomicU64,
+    connects: AtomicU64,
+    responses: AtomicU64,
     latency: Latency,
 }
 
@@ -165,17 +165,17 @@ impl Endpoint {
             authority,
             id_hash: mix(hash(id.as_bytes())),
             load: Load::default(),
-            gate: Arc::default(),
+            pending_queue: Arc::default(),
         }
     }
 
-    /// The same, telling those who wait at `gate` of slots that become free.
-    pub fn behind(self, gate: Arc<Gate>) -> Endpoint {
-        Endpoint { gate, ..self }
+    /// The same, telling those who wait at `pending_queue` of slots that become free.
+    pub fn with_queue(self, pending_queue: Arc<PendingQueue>) -> Endpoint {
+        Endpoint { pending_queue, ..self }
     }
 
     /// The same, spoken to in `protocol`.
-    pub fn speaking(self, protocol: Protocol) -> Endpoint {
+    pub fn with_protocol(self, protocol: Protocol) -> Endpoint {
         Endpoint { protocol, ..self }
     }
 
@@ -190,23 +190,23 @@ impl Endpoint {
     }
 
     /// How often it showed that it is there: a connection was made, or a response came.
-    pub fn times_reached(&self) -> u64 {
-        self.load.reached.load(Ordering::Relaxed) + self.times_answered()
+    pub fn contact_count(&self) -> u64 {
+        self.load.connects.load(Ordering::Relaxed) + self.response_count()
     }
 
     /// How often a response came.
-    pub fn times_answered(&self) -> u64 {
-        self.load.answered.load(Ordering::Relaxed)
+    pub fn response_count(&self) -> u64 {
+        self.load.responses.load(Ordering::Relaxed)
     }
 
     /// It showed that it is there.
-    pub fn reached(&self) {
-        self.load.reached.fetch_add(1, Ordering::Relaxed);
+    pub fn record_connect(&self) {
+        self.load.connects.fetch_add(1, Ordering::Relaxed);
     }
 
     /// It answered a request, which shows that it is there, too.
-    pub fn answered(&self) {
-        self.load.answered.fetch_add(1, Ordering::Relaxed);
+    pub fn record_response(&self) {
+        self.load.responses.fetch_add(1, Ordering::Relaxed);
     }
 
     /// How long it takes to answer as of `now`, in µs, as a peak EWMA has it; `None` if nobody has looked yet.
@@ -215,8 +215,8 @@ impl Endpoint {
     }
 
     /// Its [latency](Endpoint::latency) and that of `other`, up to a common factor: good for comparing them, at half the cost.
-    pub fn latency_beside(&self, other: &Endpoint, now: Instant) -> (Option<f32>, Option<f32>) {
-        self.load.latency.beside(&other.load.latency, clock_ms(now))
+    pub fn relative_latency(&self, other: &Endpoint, now: Instant) -> (Option<f32>, Option<f32>) {
+        self.load.latency.relative_to(&other.load.latency, clock_ms(now))
     }
 
     /// An attempt was answered, or failed, by `now` after `took`.
@@ -228,8 +228,8 @@ impl Endpoint {
     }
 
     /// An attempt was given up by `now`, unanswered after `took`.
-    pub fn given_up(&self, took: Duration, now: Instant) {
-        self.load.latency.observe_given_up(took, clock_ms(now));
+    pub fn observe_abandoned(&self, took: Duration, now: Instant) {
+        self.load.latency.observe_abandoned(took, clock_ms(now));
     }
 
     /// Counts one request in. It counts until the guard is dropped, however that comes about.
@@ -240,7 +240,7 @@ impl Endpoint {
     }
 
     /// The same, unless `limit` are in flight; whoever else begins at the same moment.
-    pub fn begin_within(self: &Arc<Self>, limit: u32) -> Option<InFlight> {
+    pub fn try_begin(self: &Arc<Self>, limit: u32) -> Option<InFlight> {
         if limit == u32::MAX {
             return Some(self.begin());
         }
@@ -280,7 +280,7 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let before = self.0.load.in_flight.fetch_sub(1, Ordering::SeqCst);
         assert!(before > 0, "in-flight count of {:?} fell below zero", self.0);
-        self.0.gate.freed(self.0.key);
+        self.0.pending_queue.slot_freed(self.0.key);
     }
 }
 

@@ -34,15 +34,16 @@ pub struct Latency {
 impl Latency {
     /// The average as of `now_ms`, in µs; `None` if nothing was observed.
     pub fn read(&self, now_ms: u32) -> Option<f32> {
-        unpack(self.packed.load(Ordering::Relaxed)).map(|(at, average)| average * faded(at, now_ms))
+        unpack(self.packed.load(Ordering::Relaxed)).map(|(at, average)| average * decay_since(at, now_ms))
     }
 
     /// This average and the `other`, up to a common factor: both fade alike, so only the time between them counts.
-    pub fn beside(&self, other: &Latency, now_ms: u32) -> (Option<f32>, Option<f32>) {
+    pub fn relative_to(&self, other: &Latency, now_ms: u32) -> (Option<f32>, Option<f32>) {
         match [self, other].map(|latency| unpack(latency.packed.load(Ordering::Relaxed))) {
-            [Some((at, average)), Some((other_at, other))] => {
-                (Some(average * left_after(past_ms(at, now_ms) - past_ms(other_at, now_ms))), Some(other))
-            }
+            [Some((at, average)), Some((other_at, other))] => (
+                Some(average * decay_factor(elapsed_ms(at, now_ms) - elapsed_ms(other_at, now_ms))),
+                Some(other),
+            ),
             [one, other] => (one.map(|(_, average)| average), other.map(|(_, average)| average)),
         }
     }
@@ -63,7 +64,7 @@ impl Latency {
     /// An attempt was given up after `took`, unanswered. It would have taken longer, so that one that was slow already says
     /// something: an endpoint that stalls must not keep the average of its better days. One that was not says nothing, and
     /// makes nobody fast who is unknown.
-    pub fn observe_given_up(&self, took: Duration, now_ms: u32) {
+    pub fn observe_abandoned(&self, took: Duration, now_ms: u32) {
         match self.read(now_ms) {
             Some(average) if micros(took) <= average => {}
             Some(_) => self.observe(took, now_ms),
@@ -73,7 +74,7 @@ impl Latency {
 
     fn update(&self, now_ms: u32, observed: impl Fn(Option<f32>) -> Observed) {
         let before = unpack(self.packed.load(Ordering::Relaxed));
-        let keeps = before.map_or(0.0, |(at, _)| faded(at, now_ms));
+        let keeps = before.map_or(0.0, |(at, _)| decay_since(at, now_ms));
         let average = before.map(|(_, average)| average);
         let after = match (observed(average.map(|a| a * keeps)), average) {
             (Observed::AtLeast(value), _) => value,
@@ -101,16 +102,16 @@ fn peak(average: Option<f32>, took: Duration) -> Observed {
 }
 
 /// What is left at `now_ms` of what was observed at `at`.
-fn faded(at: u32, now_ms: u32) -> f32 {
-    left_after(past_ms(at, now_ms))
+fn decay_since(at: u32, now_ms: u32) -> f32 {
+    decay_factor(elapsed_ms(at, now_ms))
 }
 
 /// None, if another thread was later.
-fn past_ms(at: u32, now_ms: u32) -> f32 {
+fn elapsed_ms(at: u32, now_ms: u32) -> f32 {
     (now_ms.wrapping_sub(at) as i32).max(0) as f32
 }
 
-fn left_after(ms: f32) -> f32 {
+fn decay_factor(ms: f32) -> f32 {
     (ms * (-1.0 / DECAY.as_millis() as f32)).exp()
 }
 
@@ -169,14 +170,14 @@ mod tests {
         let (old, new) = (observed(1000, 0), observed(100, 20_000));
         let ratio = |(a, b): (Option<f32>, Option<f32>)| a.expect("observed") / b.expect("observed");
         let alone = read(&old, 25_000) / read(&new, 25_000);
-        assert!((ratio(old.beside(&new, 25_000)) / alone - 1.0).abs() < 1e-3);
-        assert!((ratio(new.beside(&old, 25_000)) * alone - 1.0).abs() < 1e-3);
+        assert!((ratio(old.relative_to(&new, 25_000)) / alone - 1.0).abs() < 1e-3);
+        assert!((ratio(new.relative_to(&old, 25_000)) * alone - 1.0).abs() < 1e-3);
         let day_later = observed(1, 86_400_000);
         assert!(
-            ratio(old.beside(&day_later, 86_400_000)) < 1.0
-                && ratio(day_later.beside(&old, 86_400_000)) > 1.0
+            ratio(old.relative_to(&day_later, 86_400_000)) < 1.0
+                && ratio(day_later.relative_to(&old, 86_400_000)) > 1.0
         );
-        assert_eq!(Latency::default().beside(&new, 20_000), (None, Some(100_000.0)));
+        assert_eq!(Latency::default().relative_to(&new, 20_000), (None, Some(100_000.0)));
     }
 
     #[test]
@@ -201,13 +202,13 @@ mod tests {
         let latency = Latency::default();
         latency.observe(ms(100), 0);
         let before = read(&latency, 10_000);
-        latency.observe_given_up(ms(5), 10_000);
+        latency.observe_abandoned(ms(5), 10_000);
         assert_eq!(read(&latency, 10_000), before);
-        latency.observe_given_up(ms(3000), 10_000);
+        latency.observe_abandoned(ms(3000), 10_000);
         assert!((read(&latency, 10_000) - 3000.0).abs() < 1.0);
         for (took, known) in [(3000, 3000.0), (1, 10.0)] {
             let fresh = Latency::default();
-            fresh.observe_given_up(ms(took), 0);
+            fresh.observe_abandoned(ms(took), 0);
             assert!((read(&fresh, 0) - known).abs() < 1.0);
         }
     }

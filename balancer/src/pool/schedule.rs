@@ -24,15 +24,15 @@ fn smooth(weights: &[u64], total: u64) -> Vec<u16> {
     let mut credit = vec![0i64; weights.len()];
     (0..total)
         .map(|_| {
-            let mut best = 0;
+            let mut best_tier = 0;
             for i in 0..credit.len() {
                 credit[i] += weights[i] as i64;
-                if credit[i] > credit[best] {
-                    best = i;
+                if credit[i] > credit[best_tier] {
+                    best_tier = i;
                 }
             }
-            credit[best] -= total as i64;
-            best as u16
+            credit[best_tier] -= total as i64;
+            best_tier as u16
         })
         .collect()
 }

@@ -1,13 +1,13 @@
 use super::*;
 
-fn entry(id: &str, weight: u32, standing: Standing) -> Entry {
+fn entry(id: &str, weight: u32, health: HealthStatus) -> Entry {
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
-    Entry::new(Arc::new(Endpoint::new(0, id, "s", address)), weight, standing, String::new())
+    Entry::new(Arc::new(Endpoint::new(0, id, "s", address)), weight, health, String::new())
 }
 
-fn rotation(standings: &[Standing]) -> Vec<Standing> {
+fn rotation(standings: &[HealthStatus]) -> Vec<HealthStatus> {
     let entries = standings.iter().map(|&s| entry("a", 100, s)).collect();
-    Pool::new(1, entries).rotation().map(|e| e.standing).collect()
+    Pool::new(1, entries).rotation().map(|e| e.health).collect()
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_port_that_cannot_be_read_is_none_at_all() {
 
 #[test]
 fn only_the_best_tier_takes_requests() {
-    use Standing::*;
+    use HealthStatus::*;
     assert_eq!(rotation(&[Up, Unproven, Failing, Down, Draining]), [Up]);
     assert_eq!(rotation(&[Unproven, Failing, Down]), [Unproven]);
     assert_eq!(rotation(&[Failing, Ejected, Down]), [Failing, Ejected]);
@@ -47,7 +47,7 @@ fn only_the_best_tier_takes_requests() {
 
 #[test]
 fn in_flight_falls_with_its_guard() {
-    let e = entry("a", 1, Standing::Up).endpoint;
+    let e = entry("a", 1, HealthStatus::Up).endpoint;
     let (one, two) = (e.begin(), e.begin());
     assert_eq!(e.in_flight(), 2);
     drop(one);
@@ -63,10 +63,10 @@ fn in_flight_falls_with_its_guard() {
 
 #[test]
 fn a_limit_holds_whoever_begins_at_the_same_moment() {
-    let e = entry("a", 1, Standing::Up).endpoint;
+    let e = entry("a", 1, HealthStatus::Up).endpoint;
     let begin = |_| {
         let e = e.clone();
-        std::thread::spawn(move || (0..100).filter_map(|_| e.begin_within(70)).collect::<Vec<_>>())
+        std::thread::spawn(move || (0..100).filter_map(|_| e.try_begin(70)).collect::<Vec<_>>())
     };
     let threads: Vec<_> = (0..4).map(begin).collect();
     let held: Vec<InFlight> = threads.into_iter().flat_map(|t| t.join().unwrap()).collect();
@@ -77,12 +77,12 @@ fn a_limit_holds_whoever_begins_at_the_same_moment() {
 
 #[test]
 fn a_freed_slot_calls_who_waits_for_it() {
-    let gate = Arc::new(Gate::default());
+    let pending_queue = Arc::new(PendingQueue::default());
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
-    let e = Arc::new(Endpoint::new(7, "a", "s", address).behind(gate.clone()));
-    let held = e.begin_within(1).unwrap();
-    assert!(e.begin_within(1).is_none());
-    let mut ticket = gate.enter(0, &[], 1).unwrap();
+    let e = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
+    let held = e.try_begin(1).unwrap();
+    assert!(e.try_begin(1).is_none());
+    let mut ticket = pending_queue.enqueue(0, &[], 1).unwrap();
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     assert!(ticket.poll(&mut cx).is_pending());
     drop(held);
@@ -99,22 +99,22 @@ impl std::task::Wake for Parked {
 }
 
 /// Takes a slot as a request does: at once if nobody waits, else in turn.
-fn slot(endpoint: &Arc<Endpoint>, gate: &Arc<Gate>) -> InFlight {
-    let at_once = (!gate.is_waited_for(0)).then(|| endpoint.begin_within(2)).flatten();
+fn slot(endpoint: &Arc<Endpoint>, pending_queue: &Arc<PendingQueue>) -> InFlight {
+    let at_once = (!pending_queue.has_waiters(0)).then(|| endpoint.try_begin(2)).flatten();
     if let Some(slot) = at_once {
         return slot;
     }
-    let mut ticket = gate.enter(0, &[], 100).unwrap();
+    let mut ticket = pending_queue.enqueue(0, &[], 100).unwrap();
     let waker = Arc::new(Parked(std::thread::current())).into();
     let mut cx = std::task::Context::from_waker(&waker);
     let (began, mut looked) = (std::time::Instant::now(), false);
     loop {
-        let is_called = ticket.poll(&mut cx).is_ready();
+        let is_ready = ticket.poll(&mut cx).is_ready();
         let is_first = !std::mem::replace(&mut looked, true) && ticket.is_first();
-        if !is_called && !is_first {
+        if !is_ready && !is_first {
             std::thread::park_timeout(std::time::Duration::from_secs(30));
             assert!(began.elapsed().as_secs() < 30, "nobody called");
-        } else if let Some(slot) = endpoint.begin_within(2) {
+        } else if let Some(slot) = endpoint.try_begin(2) {
             return slot;
         }
     }
@@ -123,14 +123,14 @@ fn slot(endpoint: &Arc<Endpoint>, gate: &Arc<Gate>) -> InFlight {
 /// A call that got lost would leave a thread waiting although slots are free: for ever, once the others have ended.
 #[test]
 fn nobody_waits_for_ever_and_the_limit_holds_under_contention() {
-    let gate = Arc::new(Gate::default());
+    let pending_queue = Arc::new(PendingQueue::default());
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
-    let endpoint = Arc::new(Endpoint::new(7, "a", "s", address).behind(gate.clone()));
+    let endpoint = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
     let run = |_| {
-        let (endpoint, gate) = (endpoint.clone(), gate.clone());
+        let (endpoint, pending_queue) = (endpoint.clone(), pending_queue.clone());
         std::thread::spawn(move || {
             for _ in 0..500 {
-                let held = slot(&endpoint, &gate);
+                let held = slot(&endpoint, &pending_queue);
                 assert!(endpoint.in_flight() <= 2);
                 std::thread::yield_now();
                 drop(held);
@@ -139,27 +139,27 @@ fn nobody_waits_for_ever_and_the_limit_holds_under_contention() {
     };
     let threads: Vec<_> = (0..6).map(run).collect();
     threads.into_iter().for_each(|thread| thread.join().unwrap());
-    assert_eq!((endpoint.in_flight(), endpoint.served(), gate.waiting()), (0, 3000, 0));
+    assert_eq!((endpoint.in_flight(), endpoint.served(), pending_queue.waiting()), (0, 3000, 0));
 }
 
 #[test]
 fn below_the_panic_threshold_all_that_may_serve_do() {
-    use Standing::*;
-    let rotates = |standings: &[Standing]| {
+    use HealthStatus::*;
+    let in_rotation = |standings: &[HealthStatus]| {
         let entries = standings.iter().map(|&s| entry("a", 100, s)).collect();
-        let rules = Rules { panic_percent: 50, ..Rules::default() };
-        Pool::under(&rules, 1, entries, None).rotation().map(|e| e.standing).collect::<Vec<_>>()
+        let rules = RotationRules { panic_percent: 50, ..RotationRules::default() };
+        Pool::with_rules(&rules, 1, entries, None).rotation().map(|e| e.health).collect::<Vec<_>>()
     };
-    assert_eq!(rotates(&[Up, Failing]), [Up]);
-    assert_eq!(rotates(&[Up, Failing, Down]), [Up, Failing, Down]);
-    assert_eq!(rotates(&[Up, Draining, Maintenance, Unusable]), [Up]);
-    assert_eq!(rotates(&[Failing, Down, Draining]), [Failing, Down]);
+    assert_eq!(in_rotation(&[Up, Failing]), [Up]);
+    assert_eq!(in_rotation(&[Up, Failing, Down]), [Up, Failing, Down]);
+    assert_eq!(in_rotation(&[Up, Draining, Maintenance, Unusable]), [Up]);
+    assert_eq!(in_rotation(&[Failing, Down, Draining]), [Failing, Down]);
 }
 
 #[test]
 fn an_endpoint_that_starts_slowly_has_its_share_of_turns_and_no_more() {
-    let slow = Entry { ramp: 2, ..entry("a", 100, Standing::Up) };
-    let pool = Pool::new(1, vec![slow, entry("b", 100, Standing::Up)]);
+    let slow = Entry { ramp: 2, ..entry("a", 100, HealthStatus::Up) };
+    let pool = Pool::new(1, vec![slow, entry("b", 100, HealthStatus::Up)]);
     let turns = (0..600).filter(|&turn| pool.scheduled(turn) == Some(0)).count();
     assert_eq!(turns, 100);
     let shares: Vec<f64> = pool.shares().map(|(_, share)| share).collect();
@@ -169,26 +169,26 @@ fn an_endpoint_that_starts_slowly_has_its_share_of_turns_and_no_more() {
 /// A table takes a millisecond: it is made only for those who need it, and kept for as long as it is true.
 #[test]
 fn a_table_is_kept_while_the_same_endpoints_share_in_it() {
-    let entries = |standing, weight| vec![entry("a", 100, standing), entry("b", weight, Standing::Up)];
+    let entries = |health, weight| vec![entry("a", 100, health), entry("b", weight, HealthStatus::Up)];
     let built = |pool: &Pool| pool.maglev.get().is_some();
-    let first = Pool::new(1, entries(Standing::Up, 100));
-    let next = Pool::under(&Rules::default(), 2, entries(Standing::Up, 7), Some(&first));
+    let first = Pool::new(1, entries(HealthStatus::Up, 100));
+    let next = Pool::with_rules(&RotationRules::default(), 2, entries(HealthStatus::Up, 7), Some(&first));
     assert!(!built(&first) && !built(&next));
     next.owner(1);
-    let down = Pool::under(&Rules::default(), 3, entries(Standing::Down, 7), Some(&next));
+    let down = Pool::with_rules(&RotationRules::default(), 3, entries(HealthStatus::Down, 7), Some(&next));
     assert!(Arc::ptr_eq(&down.maglev, &next.maglev));
-    for changed in [entries(Standing::Draining, 7), entries(Standing::Up, 8)] {
-        let after = Pool::under(&Rules::default(), 4, changed, Some(&down));
+    for changed in [entries(HealthStatus::Draining, 7), entries(HealthStatus::Up, 8)] {
+        let after = Pool::with_rules(&RotationRules::default(), 4, changed, Some(&down));
         assert!(built(&after) && !Arc::ptr_eq(&after.maglev, &down.maglev));
     }
 }
 
 #[test]
 fn a_home_is_found_by_the_hash_of_its_id() {
-    let pool = Pool::new(1, ["a", "b", "c"].map(|id| entry(id, 1, Standing::Down)).to_vec());
+    let pool = Pool::new(1, ["a", "b", "c"].map(|id| entry(id, 1, HealthStatus::Down)).to_vec());
     for (i, e) in pool.entries().iter().enumerate() {
-        assert_eq!(pool.home(e.endpoint.id_hash), Some(i));
+        assert_eq!(pool.index_of(e.endpoint.id_hash), Some(i));
     }
-    assert_eq!(pool.home(1), None);
-    assert_eq!(Pool::default().home(1), None);
+    assert_eq!(pool.index_of(1), None);
+    assert_eq!(Pool::default().index_of(1), None);
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant, SystemTime};
 use super::http1::Request;
 use super::trail::{self, Trail};
 use super::worker::Spares;
-use crate::access::line::{Fields, Stamp};
+use crate::access::line::{JsonObject, TimestampCache};
 use crate::access::reason::Reason;
-use crate::access::{FLUSH_EVERY, Pen};
+use crate::access::{FLUSH_INTERVAL, LogBuffer};
 use crate::pool::Endpoint;
 use crate::trace::Tracer;
 use crate::trace::context::TraceId;
@@ -21,15 +21,15 @@ pub const TEXT_BYTES_MAX: usize = 256;
 
 /// What a worker tells of requests with.
 pub struct Sight {
-    pen: Option<RefCell<Pen>>,
+    pen: Option<RefCell<LogBuffer>>,
     tracer: Option<Tracer>,
-    stamp: RefCell<Stamp>,
+    stamp: RefCell<TimestampCache>,
     spares: Spares<Account>,
 }
 
 impl Sight {
     /// Writes with `pen` and traces with `tracer`; `None` if there is neither.
-    pub fn new(pen: Option<Pen>, tracer: Option<Tracer>) -> Option<Sight> {
+    pub fn new(pen: Option<LogBuffer>, tracer: Option<Tracer>) -> Option<Sight> {
         let any = pen.is_some() || tracer.is_some();
         any.then(|| Sight {
             pen: pen.map(RefCell::new),
@@ -83,7 +83,7 @@ impl Sight {
     /// Hands lines over now and then, for ever.
     pub async fn flush(&self) {
         let Some(pen) = &self.pen else { return };
-        let mut ticks = tokio::time::interval(FLUSH_EVERY);
+        let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
         loop {
             ticks.tick().await;
             pen.borrow_mut().flush();
@@ -159,16 +159,16 @@ impl Account {
     fn write_head(&mut self, time: &str, request: &Request, from: &Sender<'_>, request_id: &str) {
         let trace = self.trail.as_ref().map(Trail::trace).or_else(|| trail::parent(request).map(|p| p.trace));
         let agent = request.fields.called(b"user-agent").next();
-        Fields::begin(&mut self.line)
+        JsonObject::begin(&mut self.line)
             .json("time", time)
             .text("client", from.address.as_bytes(), TEXT_BYTES_MAX)
             .text("method", request.method.as_str().as_bytes(), TEXT_BYTES_MAX)
-            .maybe("host", request.host(), TEXT_BYTES_MAX)
+            .optional_text("host", request.host(), TEXT_BYTES_MAX)
             .text("path", request.path().as_bytes(), PATH_BYTES_MAX)
             .text("protocol", from.protocol.as_bytes(), TEXT_BYTES_MAX)
             .text("request_id", request_id.as_bytes(), TEXT_BYTES_MAX)
-            .maybe("user_agent", agent, TEXT_BYTES_MAX);
-        let mut fields = Fields::go_on(&mut self.line);
+            .optional_text("user_agent", agent, TEXT_BYTES_MAX);
+        let mut fields = JsonObject::resume(&mut self.line);
         match trace {
             Some(TraceId(id)) => fields.json("trace_id", &format!("\"{id:032x}\"")),
             None => fields.null("trace_id"),
@@ -177,7 +177,7 @@ impl Account {
 
     fn write_refused(&mut self, time: &str, client: &str, status: Option<u16>, reason: Reason, why: &str) {
         self.line.clear();
-        Fields::begin(&mut self.line)
+        JsonObject::begin(&mut self.line)
             .json("time", time)
             .text("client", client.as_bytes(), TEXT_BYTES_MAX)
             .json("status", &status.map_or("null".to_owned(), |status| status.to_string()))
@@ -203,7 +203,7 @@ impl Account {
     }
 
     fn write_end(&mut self, end: &End<'_>) {
-        Fields::go_on(&mut self.line)
+        JsonObject::resume(&mut self.line)
             .number("status", end.status)
             .number("bytes_in", self.carried.0)
             .number("bytes_out", self.carried.1)
@@ -211,9 +211,9 @@ impl Account {
             .millis("connect_ms", self.connect)
             .millis("first_byte_ms", self.first_byte)
             .text("route", end.route.as_bytes(), TEXT_BYTES_MAX)
-            .maybe("endpoint", end.endpoint.map(|endpoint| endpoint.id.as_bytes()), TEXT_BYTES_MAX)
+            .optional_text("endpoint", end.endpoint.map(|endpoint| endpoint.id.as_bytes()), TEXT_BYTES_MAX)
             .array("failed_attempts", &self.failed)
-            .maybe("reason", self.reason.map(|reason| reason.name().as_bytes()), TEXT_BYTES_MAX)
+            .optional_text("reason", self.reason.map(|reason| reason.name().as_bytes()), TEXT_BYTES_MAX)
             .number("revision", end.revision)
             .end();
         self.line.push(b'\n');
@@ -248,7 +248,7 @@ impl Account {
         if !self.failed.is_empty() {
             self.failed.push(b',');
         }
-        Fields::begin(&mut self.failed)
+        JsonObject::begin(&mut self.failed)
             .text("endpoint", endpoint.id.as_bytes(), TEXT_BYTES_MAX)
             .text("why", what.as_bytes(), TEXT_BYTES_MAX)
             .millis("duration_ms", Some(took))

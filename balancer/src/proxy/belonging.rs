@@ -23,9 +23,9 @@ pub struct Belonging {
 impl Belonging {
     /// Of a request that takes `route`, from the address `client`.
     pub fn of(route: &Route, request: &Request, client: &str) -> Belonging {
-        match route.picking.strategy {
+        match route.load_balancing.strategy {
             Strategy::ConsistentHash => {
-                Belonging { key: hashed(&route.picking.hash_on, request, client), cookie: None }
+                Belonging { key: hashed(&route.load_balancing.hash_on, request, client), cookie: None }
             }
             Strategy::StickySessions => session(route, request),
             _ => Belonging::default(),
@@ -45,15 +45,15 @@ impl Belonging {
     /// The request goes to `entry` of `pool`: a client without a signed session, or with one whose endpoint is gone for
     /// good, is told to come back to it. One whose endpoint is only down or overloaded keeps its session.
     pub fn settle(&mut self, route: &Route, pool: &Pool, entry: &Entry) {
-        let Some(signer) = route.picking.signer.as_deref() else { return };
-        if route.picking.strategy != Strategy::StickySessions {
+        let Some(signer) = route.load_balancing.signer.as_deref() else { return };
+        if route.load_balancing.strategy != Strategy::StickySessions {
             return;
         }
         let home = match self.key {
-            Some(Key::Home(session)) => pool.home(session.endpoint).map(|i| &pool.entries()[i]),
+            Some(Key::Sticky(session)) => pool.index_of(session.endpoint).map(|i| &pool.entries()[i]),
             _ => None,
         };
-        if home.is_none_or(|home| home.standing.tier().is_none()) {
+        if home.is_none_or(|home| home.health.tier().is_none()) {
             self.cookie = Some(format!("{}={}", route.session, signer.issue(entry.endpoint.id_hash, now())));
         }
     }
@@ -72,13 +72,13 @@ fn hashed(on: &HashOn, request: &Request, client: &str) -> Option<Key> {
 /// With a signer: the session that is signed, else whatever a client from before brings, else none yet. Without: the
 /// client's own, or a new one.
 fn session(route: &Route, request: &Request) -> Belonging {
-    let signer: Option<&Signer> = route.picking.signer.as_deref();
+    let signer: Option<&Signer> = route.load_balancing.signer.as_deref();
     let brought = || headers::cookie(&request.fields, SESSION);
     let hashed = |key: &str| Some(Key::of(key.as_bytes()));
     match (signer, brought()) {
         (Some(signer), brought) => {
             let signed = headers::cookie(&request.fields, &route.session).and_then(|c| signer.read(c, now()));
-            Belonging { key: signed.map(Key::Home).or_else(|| brought.and_then(hashed)), cookie: None }
+            Belonging { key: signed.map(Key::Sticky).or_else(|| brought.and_then(hashed)), cookie: None }
         }
         (None, Some(key)) => Belonging { key: hashed(key), cookie: None },
         (None, None) => {

@@ -23,9 +23,9 @@ use super::retry::{self, Fault, Plan, Step};
 use super::worker::{Here, Worker};
 use crate::access::line::write;
 use crate::access::reason::Reason;
-use crate::picker::{Key, Missing, Strategy};
-use crate::pool::{Endpoint, InFlight, Ticket};
-use crate::route::{Asked, Limits, Mirror, Route};
+use crate::picker::{Key, PickError, Strategy};
+use crate::pool::{Endpoint, InFlight, QueueTicket};
+use crate::route::{Limits, MatchInput, Mirror, Route};
 
 mod answer;
 mod attempt;
@@ -68,7 +68,7 @@ pub struct Course {
 
 /// A request's place in the queue.
 struct Turn {
-    ticket: Ticket,
+    ticket: QueueTicket,
     deadline: Deadline,
     until: Instant,
     /// Whether it has looked for a slot since it queued up.
@@ -88,10 +88,10 @@ impl Course {
         let here = worker.here();
         let routes = &here.table.routes;
         let found = asked(request, |asked| routes.find(request.path(), asked));
-        let index = found.unwrap_or_else(|_| routes.nowhere());
+        let index = found.unwrap_or_else(|_| routes.no_route_index());
         let route = routes.get(index);
         let belonging = Belonging::of(route, request, from.address);
-        let has_home = route.picking.strategy == Strategy::StickySessions && belonging.key().is_some();
+        let has_home = route.load_balancing.strategy == Strategy::StickySessions && belonging.key().is_some();
         let fresh_id = headers::request_id(&request.fields).is_none().then(|| {
             let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
             random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
@@ -102,9 +102,9 @@ impl Course {
             (_, false) => 0,
             (None, true) => fastrand::u64(..),
             (Some(Key::Hash(key)), true) => route.draw(key),
-            (Some(Key::Home(session)), true) => route.draw(session.key()),
+            (Some(Key::Sticky(session)), true) => route.draw(session.key()),
         };
-        let is_copied = |mirror: &Mirror| mirror.takes(fastrand::u64(..));
+        let is_copied = |mirror: &Mirror| mirror.samples(fastrand::u64(..));
         let mut course = Course {
             mirror: route.mirror.filter(is_copied).map(|mirror| mirror.selector),
             until: route.limits.total.map(|total| meter.began() + total),
@@ -183,9 +183,9 @@ impl Course {
 
     /// Whom to send the request to; `None` if it has to wait for its turn, see [`Course::poll_turn`].
     pub fn first(&mut self) -> Option<Result<Arc<Endpoint>, Answer>> {
-        let gate = &self.worker.gate;
-        let is_waited_for = gate.waiting() > 0 && gate.is_waited_for(self.pool_key());
-        let picked = if is_waited_for { Err(Missing::Full) } else { self.pick() };
+        let pending_queue = &self.worker.pending_queue;
+        let has_waiters = pending_queue.waiting() > 0 && pending_queue.has_waiters(self.pool_key());
+        let picked = if has_waiters { Err(PickError::Full) } else { self.pick() };
         self.go(picked)
     }
 
@@ -257,7 +257,7 @@ impl Course {
         fault: Fault,
         left: retry::Upload,
         endpoint: &Arc<Endpoint>,
-    ) -> Option<Result<InFlight, Missing>> {
+    ) -> Option<Result<InFlight, PickError>> {
         self.tried.push(endpoint.key);
         let step = self.plan.after(fault, left);
         let next = match step {
@@ -266,7 +266,7 @@ impl Course {
             Step::Elsewhere | Step::ElsewhereOrAgain => Some(self.pick()),
         };
         let next = match (next, step) {
-            (Some(Err(Missing::Nobody)), Step::Elsewhere) => Some(Ok(self.spare()?)),
+            (Some(Err(PickError::NoEndpoint)), Step::Elsewhere) => Some(Ok(self.spare()?)),
             (Some(Err(_)), Step::ElsewhereOrAgain) => None,
             (next, _) => next,
         };
@@ -280,7 +280,7 @@ impl Course {
     }
 
     /// Begins an attempt; queues up if there is no slot for it.
-    fn go(&mut self, picked: Result<InFlight, Missing>) -> Option<Result<Arc<Endpoint>, Answer>> {
+    fn go(&mut self, picked: Result<InFlight, PickError>) -> Option<Result<Arc<Endpoint>, Answer>> {
         match picked {
             Ok(in_flight) => {
                 if self.tried.is_empty() {
@@ -290,19 +290,19 @@ impl Course {
                 self.attempt(in_flight);
                 Some(Ok(endpoint))
             }
-            Err(Missing::Nobody) => {
+            Err(PickError::NoEndpoint) => {
                 self.refuse(Reason::NoEndpoint);
                 Some(Err(Answer::plain(StatusCode::SERVICE_UNAVAILABLE, NO_BACKEND)))
             }
-            Err(Missing::Full) => self.queue_up(),
+            Err(PickError::Full) => self.queue_up(),
         }
     }
 
     fn queue_up(&mut self) -> Option<Result<Arc<Endpoint>, Answer>> {
         // An attempt that failed needs no slot any more.
         drop(self.meter.release());
-        let queue = self.route().picking.queue;
-        let Ok(ticket) = self.worker.gate.enter(self.pool_key(), &self.tried, queue.size) else {
+        let queue = self.route().load_balancing.queue;
+        let Ok(ticket) = self.worker.pending_queue.enqueue(self.pool_key(), &self.tried, queue.size) else {
             self.refuse(Reason::Full);
             return Some(Err(Answer::plain(StatusCode::SERVICE_UNAVAILABLE, ALL_BUSY)));
         };
@@ -334,7 +334,7 @@ impl Course {
                 return Poll::Ready(Err(Answer::plain(StatusCode::SERVICE_UNAVAILABLE, ALL_BUSY)));
             }
             match self.pick() {
-                Err(Missing::Full) => {}
+                Err(PickError::Full) => {}
                 picked => {
                     self.turn = None;
                     let gone = self.go(picked);
@@ -357,10 +357,10 @@ impl Course {
 
     /// Fields that tell the client about the way of its request, whole; none unless that is switched on.
     pub fn facts(&self, request: &Request) -> Vec<u8> {
-        let telling = self.worker.telling;
-        let debug = telling.debug_headers && asks_for_facts(request);
+        let debug_config = self.worker.debug_config;
+        let debug = debug_config.debug_headers && asks_for_facts(request);
         let mut out = Vec::new();
-        if debug || telling.server_timing {
+        if debug || debug_config.server_timing {
             let ms = |took: Duration| took.as_secs_f64() * 1e3;
             let (total, attempt) = self.meter.took();
             write(&mut out, format_args!("server-timing: total;dur={:.3}", ms(total)));
@@ -396,10 +396,10 @@ impl Course {
 }
 
 /// What is asked of `request` to find its route.
-pub fn asked<T>(request: &Request, then: impl FnOnce(&Asked<'_>) -> T) -> T {
+pub fn asked<T>(request: &Request, then: impl FnOnce(&MatchInput<'_>) -> T) -> T {
     let any_field =
         |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.called(name.as_bytes()).any(allows);
-    then(&Asked {
+    then(&MatchInput {
         host: request.host(),
         method: &request.method,
         query: request.target().split_once('?').map(|(_, query)| query),

@@ -298,7 +298,7 @@ impl Exchange<'_> {
     fn expect_one_write(&mut self, keep_alive: bool) {
         let socket = stream::socket(&mut self.client.stream);
         // Where slots are limited, the client's next request must not find this one still in flight.
-        if self.course.route().picking.requests_max == u32::MAX {
+        if self.course.route().load_balancing.requests_max == u32::MAX {
             socket.batch_next();
         }
         if !keep_alive {
@@ -338,7 +338,7 @@ impl Exchange<'_> {
             Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
             Poll::Ready(Err(Broken::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
             Poll::Ready(Err(Broken::Endpoint)) => {
-                self.course.meter.blame(Failure::Broke);
+                self.course.meter.blame(Failure::Aborted);
                 return Poll::Ready(Err(Reason::UpstreamBroke));
             }
             // Its end leaves in a moment, whatever else happens.
@@ -366,7 +366,7 @@ impl Exchange<'_> {
         let (at, whose) = match (download.waiting, uploads && self.upload.waiting) {
             // While the endpoint waits for the client, so may the client for it.
             (true, true) => (progress + rest, None),
-            (true, false) => (progress + rest, Some(Failure::Silent)),
+            (true, false) => (progress + rest, Some(Failure::Timeout)),
             (false, _) => (progress + limits.body_idle, None),
         };
         let (at, whose) = match self.course.until() {
@@ -387,7 +387,7 @@ impl Exchange<'_> {
         let Some(protocol) = asked.filter(|asked| self.response.is_switch_to(asked)) else {
             let what = if asked.is_some() { "to what was not asked for" } else { "unasked" };
             let text = format!("Bad gateway: backend {} switched protocols {what}", endpoint.id);
-            self.course.meter.blame(Failure::Broke);
+            self.course.meter.blame(Failure::Aborted);
             return self.answer_by_itself(Answer::plain(StatusCode::BAD_GATEWAY, text)).await;
         };
         self.course.answered(self.response.status);

@@ -10,8 +10,8 @@ use serde::Serialize;
 use super::belonging::Belonging;
 use super::course::{asked, is_scrape};
 use super::http1::Request;
-use crate::picker::{self, Ask, Key, Missing, Queue, Settings, Strategy};
-use crate::pool::{Entry, Pool, Standing};
+use crate::picker::{self, Key, PickError, PickRequest, Queue, Settings, Strategy};
+use crate::pool::{Entry, HealthStatus, Pool};
 use crate::route::{Action, Route, Selector};
 use crate::table::Table;
 
@@ -119,13 +119,13 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
     }
     let routes = &table.routes;
     let found = asked(&request, |asked| routes.find(request.path(), asked));
-    let index = found.unwrap_or_else(|_| routes.nowhere());
+    let index = found.unwrap_or_else(|_| routes.no_route_index());
     if is_scrape(&request, routes) {
         let why = "the balancer answers with its own metrics".to_owned();
         return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
     }
     let route = routes.get(index);
-    let others = asked(&request, |asked| routes.others(index, request.path(), asked));
+    let others = asked(&request, |asked| routes.explain_unmatched(index, request.path(), asked));
     let passed_over =
         others.into_iter().map(|(route, why)| PassedOver { name: route.name.to_string(), why }).collect();
     let mut explanation = match &route.action {
@@ -134,22 +134,22 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
             let why = format!("the route redirects with {}", redirect.status);
             Explanation::without_endpoint(table, Outcome::AnsweredHere, why)
         }
-        Action::Answer(own) => Explanation::without_endpoint(
+        Action::Respond(own) => Explanation::without_endpoint(
             table,
             Outcome::AnsweredHere,
             format!("the route answers {}", own.status),
         ),
-        Action::Forward(_) | Action::Nowhere => {
-            Explanation::without_endpoint(table, Outcome::Refused, routes.because(found))
+        Action::Forward(_) | Action::NoRoute => {
+            Explanation::without_endpoint(table, Outcome::Refused, routes.explain_match(found))
         }
     };
     let chosen = || Chosen {
         name: route.name.to_string(),
-        why: routes.because(found),
-        strategy: route.picking.strategy.name(),
+        why: routes.explain_match(found),
+        strategy: route.load_balancing.strategy.name(),
     };
     if let Some(rate) = &route.rate {
-        explanation.why += &format!("; but 429 beyond {}", rate.allowance);
+        explanation.why += &format!("; but 429 beyond {}", rate.limit);
     }
     explanation.route = found.is_ok().then(chosen);
     explanation.routes_passed_over = passed_over;
@@ -158,12 +158,12 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
 
 /// What a request of `route` meets.
 fn forwarded(table: &Table, route: &Route, question: &Question, request: &Request) -> Explanation {
-    let picking = &route.picking;
+    let load_balancing = &route.load_balancing;
     let tried = |e: &&Entry| question.tried.iter().any(|id| **id == *e.endpoint.id);
     let tried: Vec<u64> = table.entries().filter(tried).map(|e| e.endpoint.key).collect();
     let belonging = Belonging::of(route, request, &question.client);
     let key = belonging.key();
-    let ask = |pool: &Pool| Ask {
+    let ask = |pool: &Pool| PickRequest {
         turn: pool.turn(),
         draw: fastrand::u64(..),
         now: Instant::now(),
@@ -173,28 +173,32 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
     let draw = match key {
         None => fastrand::u64(..),
         Some(Key::Hash(key)) => route.draw(key),
-        Some(Key::Home(session)) => route.draw(session.key()),
+        Some(Key::Sticky(session)) => route.draw(session.key()),
     };
     // From the target that has its turn, or from the next that has anybody.
     let mut selectors: Vec<usize> = route.targets(draw).map(|target| target.selector).collect();
-    if let Some(Key::Home(session)) = key {
+    if let Some(Key::Sticky(session)) = key {
         // A session that names its endpoint goes where that is.
-        selectors.sort_by_key(|&n| table.pools[n].home(session.endpoint).is_none());
+        selectors.sort_by_key(|&n| table.pools[n].index_of(session.endpoint).is_none());
     }
     let mut picks =
-        selectors.iter().map(|&n| (n, picker::pick(picking, &table.pools[n], &ask(&table.pools[n]))));
-    let picked = picks.find(|(_, picked)| !matches!(picked, Err(Missing::Nobody)));
+        selectors.iter().map(|&n| (n, picker::pick(load_balancing, &table.pools[n], &ask(&table.pools[n]))));
+    let picked = picks.find(|(_, picked)| !matches!(picked, Err(PickError::NoEndpoint)));
     let spare = || {
-        let spare =
-            |&n: &usize| Some((n, picker::spare(picking, &table.pools[n], table.pools[n].turn(), &tried)?));
+        let spare = |&n: &usize| {
+            Some((n, picker::pick_fallback(load_balancing, &table.pools[n], table.pools[n].turn(), &tried)?))
+        };
         selectors.iter().find_map(spare)
     };
     let (target, picked, outcome, mut why) = match picked {
-        Some((n, Ok(entry))) => {
-            (n, Some(entry), Outcome::Forwarded, how(picking.strategy, &belonging, &table.pools[n], entry))
-        }
+        Some((n, Ok(entry))) => (
+            n,
+            Some(entry),
+            Outcome::Forwarded,
+            how(load_balancing.strategy, &belonging, &table.pools[n], entry),
+        ),
         Some((n, Err(_))) => {
-            let queue = match picking.queue {
+            let queue = match load_balancing.queue {
                 Queue { size: 0, .. } => "there is no queue".to_owned(),
                 Queue { size, timeout } => {
                     let patience = humantime::format_duration(timeout);
@@ -221,7 +225,7 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
         why = format!("of the route's targets {takes} have their turn{chance}; there: {why}");
     }
     let (pool, selector) = (&table.pools[target], &table.routes.selectors()[target]);
-    let judge = Judge::new(pool, selector, picking, &tried, picked, &why);
+    let judge = Judge::new(pool, selector, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| judge.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));
     let picked = picked.map(|entry| entry.endpoint.id.to_string());
@@ -269,7 +273,7 @@ fn how(strategy: Strategy, belonging: &Belonging, pool: &Pool, entry: &Entry) ->
         (Strategy::ConsistentHash | Strategy::StickySessions, Some(key)) => {
             let owner = match key {
                 Key::Hash(hash) => pool.owner(hash),
-                Key::Home(session) => pool.home(session.endpoint),
+                Key::Sticky(session) => pool.index_of(session.endpoint),
             };
             match owner.map(|i| &pool.entries()[i]) {
                 Some(owner) if owner.endpoint.key == entry.endpoint.key => {
@@ -278,7 +282,7 @@ fn how(strategy: Strategy, belonging: &Belonging, pool: &Pool, entry: &Entry) ->
                 Some(owner) => format!(
                     "what the request brings belongs to {}, which is passed over ({}, {} in flight); this one is next",
                     owner.endpoint.id,
-                    owner.standing.name(),
+                    owner.health.name(),
                     owner.endpoint.in_flight()
                 ),
                 None => "what the request brings belongs to an endpoint that has gone; this one is next"
@@ -295,7 +299,7 @@ struct Judge<'a> {
     peers: Vec<u64>,
     spares: Vec<u64>,
     selector: &'a Selector,
-    picking: &'a Settings,
+    load_balancing: &'a Settings,
     tried: &'a [u64],
     picked: Option<&'a Entry>,
     how: &'a str,
@@ -305,7 +309,7 @@ impl<'a> Judge<'a> {
     fn new(
         pool: &'a Pool,
         selector: &'a Selector,
-        picking: &'a Settings,
+        load_balancing: &'a Settings,
         tried: &'a [u64],
         picked: Option<&'a Entry>,
         how: &'a str,
@@ -313,10 +317,10 @@ impl<'a> Judge<'a> {
         Judge {
             here: pool.shares().map(|(entry, share)| (entry.endpoint.key, share)).collect(),
             known: pool.entries().iter().map(|entry| (entry.endpoint.key, entry)).collect(),
-            peers: pool.peers().map(|entry| entry.endpoint.key).collect(),
-            spares: pool.spares().map(|entry| entry.endpoint.key).collect(),
+            peers: pool.standbys().map(|entry| entry.endpoint.key).collect(),
+            spares: pool.fallbacks().map(|entry| entry.endpoint.key).collect(),
             selector,
-            picking,
+            load_balancing,
             tried,
             picked,
             how,
@@ -342,26 +346,26 @@ impl<'a> Judge<'a> {
         let Some(entry) = self.known.get(&key).copied() else {
             return (Verdict::LeftOut, format!("the request goes to {}", named(self.selector)));
         };
-        let stands = format!("it is {}: {}", entry.standing.name(), entry.why);
+        let stands = format!("it is {}: {}", entry.health.name(), entry.why);
         if self.picked.is_some_and(|picked| picked.endpoint.key == key) {
             return (Verdict::Picked, self.how.to_owned());
         }
         if self.tried.contains(&key) {
             return (Verdict::LeftOut, "it was tried already".to_owned());
         }
-        if entry.standing.tier().is_none() {
+        if entry.health.tier().is_none() {
             return (Verdict::LeftOut, stands);
         }
         let in_flight = entry.endpoint.in_flight();
-        if in_flight >= self.picking.requests_max {
+        if in_flight >= self.load_balancing.requests_max {
             return (
                 Verdict::LeftOut,
                 format!("it has {in_flight} requests in flight, as many as it may have"),
             );
         }
         if self.here.contains_key(&key) {
-            return match entry.standing {
-                Standing::Up => (Verdict::Candidate, "it takes requests".to_owned()),
+            return match entry.health {
+                HealthStatus::Up => (Verdict::Candidate, "it takes requests".to_owned()),
                 _ => (Verdict::Candidate, format!("{stands}; it takes requests, as nobody is better")),
             };
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::http1::{Fields, Framing, Name, Request, Response, members};
 use super::trail::{self, Trail};
 
-use crate::route::rewrite::Edits;
+use crate::route::rewrite::HeaderEdits;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ pub struct Arrival<'a> {
     /// The host that the endpoint is told instead of the request's.
     pub told_host: Option<&'a str>,
     /// Changes to its fields.
-    pub edits: &'a Edits,
+    pub edits: &'a HeaderEdits,
     /// The path in front of the request's own: empty or `/segment...`.
     pub base_path: &'a str,
     /// The host of a request that names none, as HTTP/1.0 allows; HTTP/1.1, which endpoints are spoken to in, does not.
@@ -53,7 +53,7 @@ pub fn to_upstream(request: &Request, arrival: &Arrival<'_>, out: &mut Vec<u8>) 
     field(out, b"host", arrival.told_host.map_or(host, str::as_bytes));
     let edits = (!arrival.edits.is_empty()).then_some(arrival.edits);
     // What a route sets must have no double there.
-    let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_however_spelt(name));
+    let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_any_spelling(name));
     let nominated = Nominated::by(&request.fields);
     let (mut named_host, mut named_proto) = (drops(b"x-forwarded-host"), drops(b"x-forwarded-proto"));
     for f in request.fields.iter() {
@@ -97,7 +97,7 @@ pub fn to_upstream(request: &Request, arrival: &Arrival<'_>, out: &mut Vec<u8>) 
         field(out, b"x-forwarded-proto", arrival.scheme.as_bytes());
     }
     field(out, b"x-request-id", arrival.id.as_bytes());
-    out.extend_from_slice(arrival.edits.written());
+    out.extend_from_slice(arrival.edits.added_lines());
     if let Some(protocol) = request.upgrade() {
         switch(out, protocol);
     }
@@ -123,7 +123,7 @@ pub struct Return<'a> {
     /// A session to give to the client, as `NAME=VALUE`.
     pub session: Option<&'a str>,
     /// Changes to its fields.
-    pub edits: &'a Edits,
+    pub edits: &'a HeaderEdits,
     /// The protocol that both sides switch to.
     pub upgrade: Option<&'a [u8]>,
     /// Now, for a response without a date.
@@ -150,7 +150,7 @@ pub fn to_downstream(response: &Response, to: &Return<'_>, out: &mut Vec<u8>) {
         }
         field(out, f.text, f.value);
     }
-    out.extend_from_slice(to.edits.written());
+    out.extend_from_slice(to.edits.added_lines());
     if !dated && !response.status.is_informational() {
         field(out, b"date", to.date.as_bytes());
     }
@@ -178,7 +178,7 @@ pub fn interim(response: &Response, out: &mut Vec<u8>) {
         keep_alive: true,
         session: None,
         upgrade: None,
-        edits: &Edits::NONE,
+        edits: &HeaderEdits::NONE,
         date: "",
     };
     to_downstream(response, &to, out);

@@ -89,7 +89,7 @@ impl Meter {
     /// The endpoint of the current attempt failed it. Says so to the control side.
     pub fn blame(&self, failure: Failure) {
         let Some(attempt) = &self.attempt else { return };
-        self.worker.reporter.report(Report::of(attempt.in_flight.endpoint(), failure, attempt.began));
+        self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), failure, attempt.began));
         if failure != Failure::Reset {
             self.observe(attempt, Some(true));
         }
@@ -105,10 +105,10 @@ impl Meter {
             status => status,
         };
         if self.worker.limits.gateway_failures && matches!(status.as_u16(), 502..=504) {
-            endpoint.reached();
+            endpoint.record_connect();
             return self.blame(Failure::Gateway);
         }
-        endpoint.answered();
+        endpoint.record_response();
         let failed = status.is_server_error() || status == http::StatusCode::TOO_MANY_REQUESTS;
         self.observe(attempt, Some(failed));
     }
@@ -122,13 +122,13 @@ impl Meter {
 
     /// Adds an attempt to its endpoint's latency, where that decides anything: whether it failed, unless it was given up.
     fn observe(&self, attempt: &Attempt, failed: Option<bool>) {
-        let picking = &self.here.table.routes.get(self.route).picking;
-        if picking.strategy == Strategy::PeakEwma && !attempt.observed.replace(true) {
+        let load_balancing = &self.here.table.routes.get(self.route).load_balancing;
+        if load_balancing.strategy == Strategy::PeakEwma && !attempt.observed.replace(true) {
             let now = Instant::now();
             let (endpoint, took) = (attempt.in_flight.endpoint(), now.duration_since(attempt.began));
             match failed {
                 Some(failed) => endpoint.observe(took, failed, now),
-                None => endpoint.given_up(took, now),
+                None => endpoint.observe_abandoned(took, now),
             }
         }
     }

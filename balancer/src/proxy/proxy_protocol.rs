@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::config::listeners::Trust;
+use crate::config::listeners::TrustedPeers;
 
 #[cfg(test)]
 mod tests;
@@ -35,10 +35,10 @@ pub enum Bad {
 }
 
 /// Whether headers of a connection from `peer` count.
-pub fn is_trusted(trust: &Trust, peer: IpAddr) -> bool {
+pub fn is_trusted(trust: &TrustedPeers, peer: IpAddr) -> bool {
     match trust {
-        Trust::All => true,
-        Trust::Only(list) => list.iter().any(|ip| ip.to_canonical() == peer.to_canonical()),
+        TrustedPeers::All => true,
+        TrustedPeers::Only(list) => list.iter().any(|ip| ip.to_canonical() == peer.to_canonical()),
     }
 }
 

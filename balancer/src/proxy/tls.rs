@@ -92,7 +92,7 @@ impl Certificates {
 
     /// What handshakes go by.
     pub fn acceptor(&self) -> tokio_rustls::TlsAcceptor {
-        let versions: &[&rustls::SupportedProtocolVersion] = match self.settings.takes_1_2 {
+        let versions: &[&rustls::SupportedProtocolVersion] = match self.settings.allow_tls12 {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
         };

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use super::account::{End, PATH_BYTES_MAX, Sender, TEXT_BYTES_MAX};
 use super::http1::Request;
-use crate::access::line::bounded;
+use crate::access::line::truncate;
 use crate::pool::Endpoint;
-use crate::trace::context::{Parent, SpanId, TraceId, state};
+use crate::trace::context::{SpanId, TraceId, TraceParent, join_tracestate};
 use crate::trace::{Kind, Span, Tracer, Value};
 
 /// Whether a field says what this file writes anew.
@@ -16,10 +16,10 @@ pub fn is_ours(name: &[u8]) -> bool {
 }
 
 /// The parent that a request names; two are none (§3.2.2 of the recommendation).
-pub fn parent(request: &Request) -> Option<Parent> {
+pub fn parent(request: &Request) -> Option<TraceParent> {
     let mut all = request.fields.called(b"traceparent");
     match (all.next(), all.next()) {
-        (Some(one), None) => Parent::parse(one),
+        (Some(one), None) => TraceParent::parse(one),
         _ => None,
     }
 }
@@ -27,7 +27,7 @@ pub fn parent(request: &Request) -> Option<Parent> {
 /// See the file's head.
 pub struct Trail {
     /// The step that the balancer is.
-    here: Parent,
+    here: TraceParent,
     came_from: Option<SpanId>,
     state: Vec<u8>,
     began: SystemTime,
@@ -45,18 +45,18 @@ impl Trail {
     pub fn begin(request: &Request, from: &Sender<'_>, tracer: &Tracer) -> Trail {
         let came = parent(request);
         let here = match came {
-            Some(parent) => Parent { span: SpanId::fresh(), ..parent },
-            None => Parent {
-                trace: TraceId::fresh(),
-                span: SpanId::fresh(),
-                is_sampled: tracer.samples(),
+            Some(parent) => TraceParent { span: SpanId::random(), ..parent },
+            None => TraceParent {
+                trace: TraceId::random(),
+                span: SpanId::random(),
+                is_sampled: tracer.should_sample(),
                 is_random: true,
             },
         };
         let values = request.fields.called(b"tracestate");
         Trail {
             // Without a parent it belongs to nobody (§3.3).
-            state: if came.is_some() { state(values) } else { Vec::new() },
+            state: if came.is_some() { join_tracestate(values) } else { Vec::new() },
             came_from: came.map(|parent| parent.span),
             began: SystemTime::now(),
             attempt: here.span,
@@ -75,14 +75,14 @@ impl Trail {
 
     /// An attempt begins.
     pub fn attempt(&mut self) {
-        self.attempt = SpanId::fresh();
+        self.attempt = SpanId::random();
         self.attempts += 1;
     }
 
     /// Writes the fields that tell an endpoint of the current attempt.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"traceparent: ");
-        Parent { span: self.attempt, ..self.here }.write(out);
+        TraceParent { span: self.attempt, ..self.here }.write(out);
         out.extend_from_slice(b"\r\n");
         if !self.state.is_empty() {
             out.extend_from_slice(b"tracestate: ");
@@ -143,8 +143,8 @@ impl Trail {
         };
         let name = format!("{} {}", self.method, end.route);
         let step = self.step(self.here.span, Kind::Server);
-        tracer.ended(Span { parent: self.came_from, name, took, attributes, error, ..step });
-        self.spans.into_iter().for_each(|span| tracer.ended(span));
+        tracer.submit(Span { parent: self.came_from, name, took, attributes, error, ..step });
+        self.spans.into_iter().for_each(|span| tracer.submit(span));
     }
 
     /// A step of this trace about which nothing else is known yet.
@@ -165,7 +165,7 @@ impl Trail {
 }
 
 fn facts(request: &Request, from: &Sender<'_>) -> Vec<(&'static str, Value)> {
-    let text = |bytes: &[u8], max| Value::Text(String::from_utf8_lossy(bounded(bytes, max)).into_owned());
+    let text = |bytes: &[u8], max| Value::Text(String::from_utf8_lossy(truncate(bytes, max)).into_owned());
     let mut facts = vec![
         ("http.request.method", Value::Text(request.method.to_string())),
         ("url.path", text(request.path().as_bytes(), PATH_BYTES_MAX)),

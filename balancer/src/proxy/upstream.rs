@@ -194,7 +194,7 @@ async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectE
     let address = (endpoint.address.host.as_str(), endpoint.address.port);
     let connected = tokio::time::timeout(limit, TcpStream::connect(address));
     let stream = connected.await.map_err(|_| ConnectError::Timeout(limit))?.map_err(classify)?;
-    endpoint.reached();
+    endpoint.record_connect();
     // Failing to switch off Nagle's algorithm costs latency, nothing else.
     let _ = stream.set_nodelay(true);
     Ok(stream)

@@ -28,11 +28,11 @@ use super::listeners::{Arrival, Event, Leaving, Sockets};
 use super::retry::Budget;
 use super::socket::{Outbox, Ring, Socket};
 use super::upstream::Upstreams;
-use crate::access::Pens;
+use crate::access::LogHandle;
 use crate::access::reason::Reason;
-use crate::config::{Limits, Telling};
-use crate::metrics::{Metrics, Tally};
-use crate::pool::{Endpoint, Gate, hash};
+use crate::config::{DebugHeaders, Limits};
+use crate::metrics::{LocalSeries, Metrics};
+use crate::pool::{Endpoint, PendingQueue, hash};
 use crate::report::Reporter;
 use crate::route::Route;
 use crate::table::Table;
@@ -76,7 +76,7 @@ pub struct Shared {
     /// The latest table.
     pub table: Arc<ArcSwap<Table>>,
     /// Where requests wait for a slot.
-    pub gate: Arc<Gate>,
+    pub pending_queue: Arc<PendingQueue>,
     /// Limits of the data path.
     pub limits: Limits,
     /// To the control side.
@@ -86,11 +86,11 @@ pub struct Shared {
     /// What `/metrics` answers.
     pub exposition: Exposition,
     /// What clients are told about the way of their requests.
-    pub telling: Telling,
+    pub debug_config: DebugHeaders,
     /// How old the catalog behind the table may be.
     pub age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
     /// Where finished requests are told of.
-    pub access: Option<Pens>,
+    pub access: Option<LogHandle>,
     /// Where steps of traces are told of.
     pub tracer: Option<Tracer>,
     /// Whether the kernel is asked for io_uring.
@@ -149,7 +149,7 @@ impl Here {
     pub fn lasting(&self) -> Rc<Here> {
         let without_pools = || {
             let Table { revision, routes, .. } = &*self.table;
-            Here::new(Arc::new(Table { revision: *revision, ..Table::of_none(routes.clone()) }))
+            Here::new(Arc::new(Table { revision: *revision, ..Table::without_pools(routes.clone()) }))
         };
         self.lasting.get_or_init(without_pools).clone()
     }
@@ -160,7 +160,7 @@ pub struct Worker {
     latest: RefCell<Cache<Arc<ArcSwap<Table>>, Arc<Table>>>,
     here: RefCell<Rc<Here>>,
     /// Where requests wait for a slot.
-    pub gate: Arc<Gate>,
+    pub pending_queue: Arc<PendingQueue>,
     /// Limits of the data path.
     pub limits: Limits,
     /// To the control side.
@@ -170,7 +170,7 @@ pub struct Worker {
     /// What `/metrics` answers.
     pub exposition: Exposition,
     /// What clients are told about the way of their requests.
-    pub telling: Telling,
+    pub debug_config: DebugHeaders,
     /// How old the catalog behind the table may be.
     pub age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
     /// Who looks at requests.
@@ -195,9 +195,9 @@ pub struct Worker {
     date: RefCell<Option<(Instant, String)>>,
     /// Every task of this worker that serves a client.
     pub tasks: TaskTracker,
-    series: RefCell<HashMap<SeriesKey, Option<Arc<Tally>>, RandomState>>,
+    series: RefCell<HashMap<SeriesKey, Option<Arc<LocalSeries>>, RandomState>>,
     /// By the keys of endpoints.
-    upstream: RefCell<HashMap<u64, Option<Arc<Tally>>, RandomState>>,
+    upstream: RefCell<HashMap<u64, Option<Arc<LocalSeries>>, RandomState>>,
 }
 
 impl Worker {
@@ -208,7 +208,7 @@ impl Worker {
         Worker {
             latest: RefCell::new(Cache::new(shared.table.clone())),
             here: RefCell::new(Here::new(shared.table.load_full())),
-            gate: shared.gate.clone(),
+            pending_queue: shared.pending_queue.clone(),
             upstreams: Upstreams::new(&shared.limits, buffers.clone(), outbox.clone()),
             buffers,
             outbox,
@@ -223,9 +223,9 @@ impl Worker {
             reporter: shared.reporter.clone(),
             metrics: shared.metrics.clone(),
             exposition: shared.exposition.clone(),
-            telling: shared.telling,
+            debug_config: shared.debug_config,
             age: shared.age.clone(),
-            sight: Sight::new(shared.access.as_ref().map(Pens::pen), shared.tracer.clone()),
+            sight: Sight::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             tasks: TaskTracker::new(),
             series: RefCell::default(),
             upstream: RefCell::default(),

@@ -19,7 +19,6 @@ use governor::state::keyed::ShrinkableKeyedStateStore;
 use governor::{Quota, RateLimiter};
 
 #[cfg(test)]
-#[path = "limit_tests.rs"]
 mod tests;
 
 /// Clients that are told apart, about 100 bytes each. Those with a full bucket are forgotten when there are as many; those
@@ -35,7 +34,7 @@ const FORGET_EVERY: Duration = Duration::from_secs(1);
 
 /// What is counted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum By {
+pub enum RateLimitKey {
     /// All requests of the route.
     Route,
     /// The requests of one address; of an IPv6 address the first 64 bits, which one customer has.
@@ -46,7 +45,7 @@ pub enum By {
 
 /// What is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Allowance {
+pub struct RateLimit {
     /// Requests ...
     pub requests: NonZeroU32,
     /// ... in this time.
@@ -54,23 +53,23 @@ pub struct Allowance {
     /// At once, after a rest.
     pub burst: NonZeroU32,
     /// What is counted together.
-    pub by: By,
+    pub by: RateLimitKey,
 }
 
 /// For people.
-impl std::fmt::Display for Allowance {
+impl std::fmt::Display for RateLimit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let per = humantime::format_duration(self.per);
         write!(f, "{} requests in {per}, {} at once, ", self.requests, self.burst)?;
         match &self.by {
-            By::Route => write!(f, "from all together"),
-            By::Client => write!(f, "from each client"),
-            By::Field(name) => write!(f, "with the same {name}"),
+            RateLimitKey::Route => write!(f, "from all together"),
+            RateLimitKey::Client => write!(f, "from each client"),
+            RateLimitKey::Field(name) => write!(f, "with the same {name}"),
         }
     }
 }
 
-impl Allowance {
+impl RateLimit {
     /// `None` if that is more than one request in a nanosecond, or none in centuries.
     fn quota(&self) -> Option<Quota> {
         Some(Quota::with_period(self.per / self.requests.get())?.allow_burst(self.burst))
@@ -80,7 +79,7 @@ impl Allowance {
 /// The counts of one allowance.
 pub struct Limiter<C: Clock + Clone = DefaultClock> {
     /// What is counted.
-    pub allowance: Allowance,
+    pub limit: RateLimit,
     counts: RateLimiter<u64, Buckets, C, NoOpMiddleware<C::Instant>>,
     hasher: RandomState,
     clock: C,
@@ -91,26 +90,26 @@ pub struct Limiter<C: Clock + Clone = DefaultClock> {
 
 impl Limiter {
     /// Nothing counted yet. `None` if the rate cannot be counted.
-    pub fn new(allowance: Allowance) -> Option<Limiter> {
-        Limiter::with_clock(allowance, DefaultClock::default(), KEYS_MAX)
+    pub fn new(limit: RateLimit) -> Option<Limiter> {
+        Limiter::with_clock(limit, DefaultClock::default(), KEYS_MAX)
     }
 }
 
 impl<C: Clock + Clone> Limiter<C> {
-    fn with_clock(allowance: Allowance, clock: C, keys_max: usize) -> Option<Limiter<C>> {
+    fn with_clock(limit: RateLimit, clock: C, keys_max: usize) -> Option<Limiter<C>> {
         let buckets = Buckets { keys_max, all: Mutex::default() };
-        let counts = RateLimiter::new(allowance.quota()?, buckets, clock.clone());
+        let counts = RateLimiter::new(limit.quota()?, buckets, clock.clone());
         let (began, hasher, forgot_at) = (clock.now(), RandomState::new(), AtomicU64::new(0));
-        Some(Limiter { allowance, counts, hasher, clock, began, forgot_at, keys_max })
+        Some(Limiter { limit, counts, hasher, clock, began, forgot_at, keys_max })
     }
 
     /// Counts a request of `client`, whose field is `value`. If there are too many already it is not counted, and the
     /// error says when there will be room.
     pub fn take(&self, client: &str, value: Option<&[u8]>) -> Result<(), Duration> {
-        let key = match (&self.allowance.by, value) {
-            (By::Route, _) => 0,
-            (By::Field(_), Some(value)) => self.hasher.hash_one(value),
-            (By::Client | By::Field(_), _) => self.hasher.hash_one(network(client)),
+        let key = match (&self.limit.by, value) {
+            (RateLimitKey::Route, _) => 0,
+            (RateLimitKey::Field(_), Some(value)) => self.hasher.hash_one(value),
+            (RateLimitKey::Client | RateLimitKey::Field(_), _) => self.hasher.hash_one(network(client)),
         };
         self.forget_if_full();
         self.counts.check_key(&key).map_err(|until| until.wait_time_from(self.clock.now()))
@@ -189,7 +188,7 @@ impl ShrinkableKeyedStateStore<u64> for Buckets {
 
 impl<C: Clock + Clone> std::fmt::Debug for Limiter<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?}, {} keys", self.allowance, self.counts.len())
+        write!(f, "{:?}, {} keys", self.limit, self.counts.len())
     }
 }
 

@@ -15,11 +15,10 @@ use std::collections::HashMap;
 
 use regex::bytes::Regex;
 
-use super::path::{self, Misread};
-use super::rules::{Asked, HOST_BYTES_MAX, Host, PathRule, Rules, host_name};
+use super::path::{self, AmbiguousPath};
+use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, host_name};
 
 #[cfg(test)]
-#[path = "matcher_tests.rs"]
 mod tests;
 
 /// See the file's head. Routes are numbers: their places in the list that it was made of.
@@ -44,13 +43,13 @@ struct Paths {
 
 /// Why a request belongs to no route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unmatched {
+pub enum MatchError {
     /// There is none for it.
     #[error("no route for this request")]
     None,
     /// Its path cannot be read.
     #[error("{0}")]
-    Misread(#[from] Misread),
+    AmbiguousPath(#[from] AmbiguousPath),
     /// Its path can be read in ways that belong to different routes.
     #[error("a path that can be read in ways that belong to different routes")]
     Ambiguous,
@@ -64,7 +63,7 @@ impl Matcher {
             for host in &of.hosts {
                 match host {
                     Host::Exact(name) => matcher.exact.entry(name.clone()).or_default().add(of, route),
-                    Host::Under(name) => matcher.under.entry(name.clone()).or_default().add(of, route),
+                    Host::Wildcard(name) => matcher.under.entry(name.clone()).or_default().add(of, route),
                 }
             }
             if of.hosts.is_empty() {
@@ -82,13 +81,13 @@ impl Matcher {
     }
 
     /// The route of a request for `path`, which comes without its query.
-    pub fn find(&self, path: &str, asked: &Asked<'_>) -> Result<usize, Unmatched> {
+    pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         let read = path::read(path)?;
-        let found = self.look_up(&read.normal, asked);
-        if read.others.iter().any(|other| self.look_up(other, asked) != found) {
-            return Err(Unmatched::Ambiguous);
+        let found = self.look_up(&read.normal, input);
+        if read.others.iter().any(|other| self.look_up(other, input) != found) {
+            return Err(MatchError::Ambiguous);
         }
-        found.ok_or(Unmatched::None)
+        found.ok_or(MatchError::None)
     }
 
     /// Routes that no request can belong to, each with the one that takes them all.
@@ -106,11 +105,11 @@ impl Matcher {
         by.iter().enumerate().filter(|(n, _)| !open[*n]).filter_map(|(n, by)| Some((n, (*by)?))).collect()
     }
 
-    fn look_up(&self, path: &str, asked: &Asked<'_>) -> Option<usize> {
-        let fits = |route: usize| self.rules[route].allow(asked);
+    fn look_up(&self, path: &str, input: &MatchInput<'_>) -> Option<usize> {
+        let fits = |route: usize| self.rules[route].allow(input);
         if !(self.exact.is_empty() && self.under.is_empty()) {
             let mut room = [0; HOST_BYTES_MAX];
-            let name = asked.host.and_then(|host| host_name(host, &mut room));
+            let name = input.host.and_then(|host| host_name(host, &mut room));
             if let Some(found) = name.and_then(|name| self.by_host(name, path, &fits)) {
                 return Some(found);
             }

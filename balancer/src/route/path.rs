@@ -10,17 +10,16 @@
 //! Some servers take an encoded slash or a backslash for a slash, decode twice, or drop what follows a semicolon;
 //! others do not. Such paths are fine as long as it makes no difference: [`Path::others`] are all the ways in which
 //! they can be read, and whoever routes them refuses those whose readings belong to different routes. Where readers
-//! would not even agree on what `..` leaves, there is no reading at all: see [`Misread`].
+//! would not even agree on what `..` leaves, there is no reading at all: see [`AmbiguousPath`].
 
 use std::borrow::Cow;
 
 #[cfg(test)]
-#[path = "path_tests.rs"]
 mod tests;
 
 /// Why a path is not read at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misread {
+pub enum AmbiguousPath {
     /// A dot segment to some readers and none to others.
     #[error("a path in which not everybody sees the same dot segments")]
     Dots,
@@ -42,7 +41,7 @@ pub struct Path<'a> {
 }
 
 /// Reads `path`, which has no query. What is in normal form already costs one look at each byte.
-pub fn read(path: &str) -> Result<Path<'_>, Misread> {
+pub fn read(path: &str) -> Result<Path<'_>, AmbiguousPath> {
     if is_plain(path) {
         return Ok(Path { normal: Cow::Borrowed(path), others: Vec::new() });
     }
@@ -109,7 +108,7 @@ fn is_plain(path: &str) -> bool {
 }
 
 /// The segments of `path` without empty ones and dot segments. A trailing slash is an empty last segment.
-fn resolve(path: &str) -> Result<Vec<&str>, Misread> {
+fn resolve(path: &str) -> Result<Vec<&str>, AmbiguousPath> {
     let mut segments = Vec::new();
     let (mut skipped, mut ends_in_directory) = (false, false);
     for segment in path.split('/').skip(1) {
@@ -118,12 +117,12 @@ fn resolve(path: &str) -> Result<Vec<&str>, Misread> {
             "" => skipped = true,
             "." => {}
             // Some count an empty segment as one to go back over.
-            ".." if skipped => return Err(Misread::Dots),
+            ".." if skipped => return Err(AmbiguousPath::Dots),
             ".." => {
-                let left: &str = segments.pop().ok_or(Misread::Above)?;
+                let left: &str = segments.pop().ok_or(AmbiguousPath::Above)?;
                 // Some see more than one segment in it, or none.
                 if is_several(left) {
-                    return Err(Misread::Dots);
+                    return Err(AmbiguousPath::Dots);
                 }
             }
             _ => {
@@ -147,16 +146,16 @@ fn is_several(segment: &str) -> bool {
 }
 
 /// Refuses segments that hide what changes the meaning of the whole path.
-fn check(segments: &[&str]) -> Result<(), Misread> {
+fn check(segments: &[&str]) -> Result<(), AmbiguousPath> {
     for segment in segments.iter().filter(|s| s.contains(['%', ';', '\\'])) {
         let once = decoded(segment, wholly);
         let deep = decoded(&once, wholly);
         if ["%00", "%C0", "%C1"].iter().any(|byte| deep.contains(byte)) {
-            return Err(Misread::Byte);
+            return Err(AmbiguousPath::Byte);
         }
         let mut parts = deep.split(['/', '\\']).map(|part| part.split(';').next().unwrap_or_default());
         if parts.any(|part| matches!(part, "." | "..")) {
-            return Err(Misread::Dots);
+            return Err(AmbiguousPath::Dots);
         }
     }
     Ok(())

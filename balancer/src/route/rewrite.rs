@@ -6,7 +6,6 @@ use http::StatusCode;
 use super::path;
 
 #[cfg(test)]
-#[path = "rewrite_tests.rs"]
 mod tests;
 
 /// How the target of a request changes on its way to an endpoint.
@@ -87,7 +86,7 @@ impl Redirect {
 
 /// An answer that needs no endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct DirectResponse {
     /// Its status.
     pub status: StatusCode,
     /// The type of its text.
@@ -96,18 +95,18 @@ pub struct Answer {
     pub text: Bytes,
 }
 
-/// Changes to the fields of a head: of any that were there, those in `dropped` go; then `written` is added.
+/// Changes to the fields of a head: of any that were there, those in `dropped` go; then `added_lines` is added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Edits {
+pub struct HeaderEdits {
     /// Names, in small letters.
     dropped: Vec<String>,
     /// Whole lines.
-    written: Vec<u8>,
+    added_lines: Vec<u8>,
 }
 
-impl Edits {
+impl HeaderEdits {
     /// Nothing changes.
-    pub const NONE: Edits = Edits { dropped: Vec::new(), written: Vec::new() };
+    pub const NONE: HeaderEdits = HeaderEdits { dropped: Vec::new(), added_lines: Vec::new() };
 
     /// Of fields called `name`, only this one is left.
     pub fn set(&mut self, name: &str, value: &str) {
@@ -118,7 +117,7 @@ impl Edits {
     /// A field more.
     pub fn add(&mut self, name: &str, value: &str) {
         for part in [name, ": ", value, "\r\n"] {
-            self.written.extend_from_slice(part.as_bytes());
+            self.added_lines.extend_from_slice(part.as_bytes());
         }
     }
 
@@ -129,7 +128,7 @@ impl Edits {
 
     /// Whether nothing changes.
     pub fn is_empty(&self) -> bool {
-        self.dropped.is_empty() && self.written.is_empty()
+        self.dropped.is_empty() && self.added_lines.is_empty()
     }
 
     /// Whether a field called `name` goes.
@@ -139,14 +138,14 @@ impl Edits {
 
     /// The same, whether there are hyphens or underscores in either name: behind a gateway interface (CGI, WSGI) there is no
     /// difference.
-    pub fn drops_however_spelt(&self, name: &[u8]) -> bool {
+    pub fn drops_any_spelling(&self, name: &[u8]) -> bool {
         let plain = |b: u8| if b == b'_' { b'-' } else { b.to_ascii_lowercase() };
         self.dropped.iter().any(|d| d.bytes().map(plain).eq(name.iter().copied().map(plain)))
     }
 
     /// The lines that are added, each with its end.
-    pub fn written(&self) -> &[u8] {
-        &self.written
+    pub fn added_lines(&self) -> &[u8] {
+        &self.added_lines
     }
 }
 

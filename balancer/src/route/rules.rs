@@ -11,7 +11,7 @@ const REGEX_BYTES_MAX: usize = 1 << 20;
 pub type AnyField<'a> = &'a dyn Fn(&str, &dyn Fn(&[u8]) -> bool) -> bool;
 
 /// What is asked of a request's head.
-pub struct Asked<'a> {
+pub struct MatchInput<'a> {
     /// The host, with its port if there is one; `None` if the request names none.
     pub host: Option<&'a [u8]>,
     /// The method.
@@ -44,7 +44,7 @@ pub enum Host {
     /// This one.
     Exact(String),
     /// Every name that ends with a dot and this: `*.example.com`.
-    Under(String),
+    Wildcard(String),
 }
 
 /// A path, in normal form.
@@ -93,7 +93,7 @@ impl Host {
             _ if name.is_empty() || name.len() > HOST_BYTES_MAX || !name.bytes().all(is_plain) => Err(
                 "a host is a name such as shop.example.com, *.example.com or an address; others in punycode",
             ),
-            _ if wild => Ok(Host::Under(name.to_owned())),
+            _ if wild => Ok(Host::Wildcard(name.to_owned())),
             _ => Ok(Host::Exact(name.to_owned())),
         }
     }
@@ -138,10 +138,10 @@ impl ValueRule {
 
 impl Rules {
     /// Whether method, fields and query are as they should be.
-    pub fn allow(&self, asked: &Asked<'_>) -> bool {
-        (self.methods.is_empty() || self.methods.contains(asked.method))
-            && self.fields.iter().all(|(name, rule)| (asked.any_field)(name, &|value| rule.allows(value)))
-            && (self.query.is_empty() || self.allow_query(asked.query.unwrap_or_default()))
+    pub fn allow(&self, input: &MatchInput<'_>) -> bool {
+        (self.methods.is_empty() || self.methods.contains(input.method))
+            && self.fields.iter().all(|(name, rule)| (input.any_field)(name, &|value| rule.allows(value)))
+            && (self.query.is_empty() || self.allow_query(input.query.unwrap_or_default()))
     }
 
     fn allow_query(&self, query: &str) -> bool {

@@ -40,9 +40,9 @@ fn sessions_are_divided_alike_everywhere_and_by_weight() {
 fn counts_outlive_a_reload_that_allows_the_same() {
     let limiter = |requests: u32| {
         let number = |n| std::num::NonZeroU32::new(n).expect("not 0");
-        let (per, by) = (Duration::from_secs(3600), limit::By::Route);
-        let allowance = limit::Allowance { requests: number(requests), per, burst: number(1), by };
-        Limiter::new(allowance).map(Arc::new)
+        let (per, by) = (Duration::from_secs(3600), limit::RateLimitKey::Route);
+        let limit = limit::RateLimit { requests: number(requests), per, burst: number(1), by };
+        Limiter::new(limit).map(Arc::new)
     };
     let routes = |requests| {
         let route = Route { rate: limiter(requests), ..split(&[1]) };

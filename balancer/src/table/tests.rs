@@ -1,18 +1,18 @@
 use super::*;
-use crate::pool::{Address, Endpoint, Standing};
+use crate::pool::{Address, Endpoint, HealthStatus};
 
 /// With a route to `leads_to`, and an endpoint for each of `services`, called like it.
 fn table(leads_to: &str, services: &[&str]) -> Table {
     let pool = |name: &&str| -> (Arc<str>, Arc<Pool>) {
         let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
         let endpoint = Arc::new(Endpoint::new(1, name, name, address));
-        let entry = Entry::new(endpoint, 100, Standing::Up, String::new());
+        let entry = Entry::new(endpoint, 100, HealthStatus::Up, String::new());
         ((*name).into(), Arc::new(Pool::new(1, vec![entry])))
     };
     let services: Services = services.iter().map(pool).collect();
     let pools = vec![services.get(leads_to).cloned().unwrap_or_default()];
     let selector = Selector { service: Some(leads_to.into()), version: None };
-    Table { pools, services, ..Table::of_none(Arc::new(Routes::over(vec![selector]))) }
+    Table { pools, services, ..Table::without_pools(Arc::new(Routes::over(vec![selector]))) }
 }
 
 #[test]

@@ -32,21 +32,21 @@ impl fmt::Display for SpanId {
 
 impl TraceId {
     /// A fresh one. The right half is random, as level 2 wants it for sampling.
-    pub fn fresh() -> TraceId {
+    pub fn random() -> TraceId {
         TraceId(fastrand::u128(1..))
     }
 }
 
 impl SpanId {
     /// A fresh one.
-    pub fn fresh() -> SpanId {
+    pub fn random() -> SpanId {
         SpanId(fastrand::u64(1..))
     }
 }
 
 /// What a `traceparent` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Parent {
+pub struct TraceParent {
     /// The trace.
     pub trace: TraceId,
     /// The step that this request was made in.
@@ -57,10 +57,10 @@ pub struct Parent {
     pub is_random: bool,
 }
 
-impl Parent {
+impl TraceParent {
     /// Reads a `traceparent`: `00-<32 digits>-<16 digits>-<2 digits>`. Of a later version, which may say more behind that, what
     /// is known. `None` for whatever breaks the rules, letters in upper case included (§3.2.2).
-    pub fn parse(value: &[u8]) -> Option<Parent> {
+    pub fn parse(value: &[u8]) -> Option<TraceParent> {
         let (known, more) = value.split_at_checked(55)?;
         let at = |range: std::ops::Range<usize>| hex(&known[range]);
         let version = at(0..2)?;
@@ -71,7 +71,7 @@ impl Parent {
             _ => more.is_empty() || more[0] == b'-',
         };
         let (trace, span, flags) = (at(3..35)?, at(36..52)? as u64, at(53..55)?);
-        (has_dashes && ends && trace != 0 && span != 0).then_some(Parent {
+        (has_dashes && ends && trace != 0 && span != 0).then_some(TraceParent {
             trace: TraceId(trace),
             span: SpanId(span),
             is_sampled: flags & 1 == 1,
@@ -98,7 +98,7 @@ fn hex(digits: &[u8]) -> Option<u128> {
 
 /// Joins the `tracestate` fields of a request; empty if there is none, or one that breaks the rules (§3.3): then it is as if it
 /// had not come, and the trace goes on all the same.
-pub fn state<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub fn join_tracestate<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut joined = Vec::new();
     let mut keys: Vec<&[u8]> = Vec::new();
     for member in values.flat_map(|value| value.split(|&b| b == b',')).map(<[u8]>::trim_ascii) {
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_traceparent_is_read_to_the_letter() {
-        let parent = Parent::parse(GOOD.as_bytes()).expect("the one of the recommendation");
+        let parent = TraceParent::parse(GOOD.as_bytes()).expect("the one of the recommendation");
         assert_eq!(parent.trace.to_string(), "4bf92f3577b34da6a3ce929d0e0e4736");
         assert_eq!(parent.span.to_string(), "00f067aa0ba902b7");
         assert!(parent.is_sampled && !parent.is_random);
@@ -158,7 +158,7 @@ mod tests {
             with("00-4", "cc-4") + "-what.the-future-will-be.like",
         ];
         for text in good {
-            assert!(Parent::parse(text.as_bytes()).is_some(), "{text}");
+            assert!(TraceParent::parse(text.as_bytes()).is_some(), "{text}");
         }
         let bad = [
             String::new(),
@@ -180,14 +180,15 @@ mod tests {
             GOOD[..54].to_owned(),
         ];
         for text in bad {
-            assert_eq!(Parent::parse(text.as_bytes()), None, "{text}");
+            assert_eq!(TraceParent::parse(text.as_bytes()), None, "{text}");
         }
     }
 
     #[test]
     fn a_tracestate_is_joined_or_nothing() {
-        let joined =
-            |values: &[&str]| String::from_utf8(state(values.iter().map(|v| v.as_bytes()))).expect("ASCII");
+        let joined = |values: &[&str]| {
+            String::from_utf8(join_tracestate(values.iter().map(|v| v.as_bytes()))).expect("ASCII")
+        };
         assert_eq!(joined(&[]), "");
         assert_eq!(
             joined(&["congo=t61rcWkgMzE,rojo=00f067aa0ba902b7"]),
@@ -217,15 +218,15 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_written_reads_the_same(trace in 1u128.., span in 1u64.., is_sampled: bool, is_random: bool) {
-            let parent = Parent { trace: TraceId(trace), span: SpanId(span), is_sampled, is_random };
+            let parent = TraceParent { trace: TraceId(trace), span: SpanId(span), is_sampled, is_random };
             let mut out = Vec::new();
             parent.write(&mut out);
-            prop_assert_eq!(Parent::parse(&out), Some(parent));
+            prop_assert_eq!(TraceParent::parse(&out), Some(parent));
         }
 
         #[test]
         fn nothing_panics(value: Vec<u8>) {
-            let _ = (Parent::parse(&value), state(std::iter::once(value.as_slice())));
+            let _ = (TraceParent::parse(&value), join_tracestate(std::iter::once(value.as_slice())));
         }
     }
 }

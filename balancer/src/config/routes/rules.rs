@@ -3,12 +3,12 @@
 use http::{HeaderName, Method};
 
 use super::super::schema::{MatchFile, PathFile, ValueFile};
-use super::{Flaw, at, flaw, some};
+use super::{ConfigError, at, flaw, some};
 use crate::route::path;
 use crate::route::rules::{self, Host, PathRule, Rules, ValueRule};
 
 /// Compiles `file`.
-pub fn compile(file: &MatchFile) -> Result<Rules, Flaw> {
+pub fn compile(file: &MatchFile) -> Result<Rules, ConfigError> {
     let mut rules = Rules::default();
     if let Some(hosts) = &file.host {
         for text in some(hosts, &hosts.value.0)? {

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::control::record::{Change, Event, Intent, Record};
+use crate::control::record::{Change, Event, InstanceStatus, Record};
 use crate::control::state::{Policy, State};
 
 /// Nothing here takes as long, unless it hangs.
@@ -24,7 +24,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         probe: method,
         probe_service: "shop.Cart".into(),
         protocol: None,
-        intent: Intent::Serve,
+        intent: InstanceStatus::Serve,
         incarnation: 1,
     };
     let mut state = State::new(Policy::default());

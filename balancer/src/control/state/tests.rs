@@ -6,7 +6,7 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, 
 use super::*;
 use crate::control::outlier;
 use crate::control::pools::FORMER_FOR;
-use crate::control::record::Intent;
+use crate::control::record::InstanceStatus;
 use crate::pool::{Entry, Pool, RAMP_FULL};
 use crate::report::Failure;
 use crate::route::Selector;
@@ -24,7 +24,7 @@ struct Script {
     state: State,
     start: Instant,
     rng: fastrand::Rng,
-    tickets: BTreeMap<String, Ticket>,
+    tickets: BTreeMap<String, ProbeTicket>,
     revision: u64,
 }
 
@@ -50,7 +50,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         probe: None,
         probe_service: String::new(),
         protocol: None,
-        intent: Intent::Serve,
+        intent: InstanceStatus::Serve,
         incarnation: 1,
     }
 }
@@ -76,7 +76,7 @@ impl Script {
         let notices: Vec<String> = self.state.take_notices().iter().map(|n| n.why.clone()).collect();
         let mut out = format!("{line:<24} |");
         for e in self.state.table().entries() {
-            out += &format!(" {}={}", e.endpoint.id, e.standing.name());
+            out += &format!(" {}={}", e.endpoint.id, e.health.name());
         }
         if !probes.is_empty() {
             out += &format!("; probe {}", probes.join(" "));
@@ -101,7 +101,9 @@ impl Script {
             ["reborn", id] => {
                 self.state.apply(put(Record { incarnation: revision, ..record(id, None) }), now);
             }
-            ["drain", id] => self.state.apply(put(Record { intent: Intent::Drain, ..record(id, None) }), now),
+            ["drain", id] => {
+                self.state.apply(put(Record { intent: InstanceStatus::Drain, ..record(id, None) }), now)
+            }
             ["gone", id] => {
                 let events = vec![Event::Gone(id.into())];
                 self.state.apply(Change::Events { revision, events }, now);
@@ -111,8 +113,8 @@ impl Script {
             ["refused", id] => self.answer(id, ProbeResult::Refused, now),
             ["fail", id, kind] => self.fail(id, kind, 1, now),
             ["fail", id, kind, times] => self.fail(id, kind, times.parse().expect("a number"), now),
-            ["reach", id] => self.state.members.by_id()[id].endpoint.reached(),
-            ["answer", id] => self.state.members.by_id()[id].endpoint.answered(),
+            ["reach", id] => self.state.members.by_id()[id].endpoint.record_connect(),
+            ["answer", id] => self.state.members.by_id()[id].endpoint.record_response(),
             ["tick"] => {}
             _ => panic!("no such command: {words:?}"),
         }
@@ -133,12 +135,12 @@ impl Script {
         let failure = match kind {
             "refused" => Failure::Refused,
             "unreachable" => Failure::Unreachable,
-            "broke" => Failure::Broke,
+            "broke" => Failure::Aborted,
             "reset" => Failure::Reset,
             "gateway" => Failure::Gateway,
             _ => panic!("no such failure: {kind}"),
         };
-        let report = Report::of(&self.state.members.by_id()[id].endpoint, failure, now);
+        let report = Report::new(&self.state.members.by_id()[id].endpoint, failure, now);
         for _ in 0..times {
             self.state.report(report, now);
         }
@@ -319,10 +321,10 @@ fn an_answer_between_two_resets_counts_though_it_overtakes_the_first() {
     script.line("1 ok a");
     let (start, endpoint) = (script.start, script.state.members.by_id()["a"].endpoint.clone());
     let at = |ms| start + Duration::from_millis(ms);
-    let first = Report::of(&endpoint, Failure::Reset, at(1000));
-    endpoint.answered();
+    let first = Report::new(&endpoint, Failure::Reset, at(1000));
+    endpoint.record_response();
     script.state.report(first, at(1001));
-    let second = Report::of(&endpoint, Failure::Reset, at(1002));
+    let second = Report::new(&endpoint, Failure::Reset, at(1002));
     script.state.report(second, at(1003));
     assert_eq!(script.state.members.by_id()["a"].verdict, Verdict::Up);
 }
@@ -506,7 +508,7 @@ fn who_else_is_there_is_not_counted_for_each_failure_of_one_that_cannot_be_spare
         script.line(line);
     }
     // Nobody is told: whoever counts again finds that `b` can be spared.
-    script.state.members.change("a", |member| member.outlier.pardon());
+    script.state.members.change("a", |member| member.outlier.uneject());
     script.line("300 fail b broke 9");
     assert_eq!(script.state.ejections(), 1);
     script.line("400 put c");
@@ -518,7 +520,7 @@ fn who_else_is_there_is_not_counted_for_each_failure_of_one_that_cannot_be_spare
 #[test]
 fn the_instances_of_routes_that_were_replaced_are_followed_for_a_while() {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
-    state.lead(Arc::new(routes()), now);
+    state.set_routes(Arc::new(routes()), now);
     let reset =
         |ids: &[u8]| Change::Reset { revision: 1, records: ids.iter().map(|&id| placed(id)).collect() };
     state.apply(reset(&[0, 1, 2, 4]), now);
@@ -527,7 +529,7 @@ fn the_instances_of_routes_that_were_replaced_are_followed_for_a_while() {
         older.pool(selector, now).entries().iter().map(|e| e.endpoint.id.to_string()).collect()
     };
     let only = Selector { service: Some("s1".into()), version: None };
-    state.lead(Arc::new(Routes::over(vec![only])), now);
+    state.set_routes(Arc::new(Routes::over(vec![only])), now);
     state.apply(reset(&[1, 4, 8]), now);
     let newer = state.table();
     assert_eq!(ids(0, &newer), ["i1", "i4", "i8"], "all");
@@ -540,18 +542,18 @@ fn the_instances_of_routes_that_were_replaced_are_followed_for_a_while() {
 fn up_and_ejected(ids: &[u8], failing: &[&str]) -> Vec<(usize, usize)> {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
     let mut rng = fastrand::Rng::with_seed(1);
-    state.lead(Arc::new(routes()), now);
+    state.set_routes(Arc::new(routes()), now);
     let records = ids.iter().map(|&id| placed(id)).collect();
     state.apply(Change::Reset { revision: 1, records }, now);
     for order in state.due(now, usize::MAX) {
         state.probed(&order.ticket, ProbeResult::Healthy, now, &mut rng);
     }
     for &id in failing {
-        let report = Report::of(&state.members.by_id()[id].endpoint, Failure::Broke, now);
+        let report = Report::new(&state.members.by_id()[id].endpoint, Failure::Aborted, now);
         (0..5).for_each(|_| state.report(report, now));
     }
-    let count = |pool: &Pool, how: Standing| pool.entries().iter().filter(|e| e.standing == how).count();
-    let both = |pool: &Arc<Pool>| (count(pool, Standing::Up), count(pool, Standing::Ejected));
+    let count = |pool: &Pool, how: HealthStatus| pool.entries().iter().filter(|e| e.health == how).count();
+    let both = |pool: &Arc<Pool>| (count(pool, HealthStatus::Up), count(pool, HealthStatus::Ejected));
     state.table().pools.iter().map(both).collect()
 }
 
@@ -717,12 +719,12 @@ fn routes_say_what_services_are_spoken_to_in() {
     ];
     for (protocols, want) in cases {
         let protocols = protocols.iter().map(|(service, protocol)| ((*service).to_owned(), *protocol));
-        let routes = Routes::over(vec![Selector::default()]).speaking(protocols.collect());
-        state.lead(Arc::new(routes), now);
+        let routes = Routes::over(vec![Selector::default()]).with_protocols(protocols.collect());
+        state.set_routes(Arc::new(routes), now);
         let text = |e: &Endpoint| format!("{}#{} {}", e.id, e.key, e.protocol.name());
         let told: Vec<String> = state.members.by_id().values().map(|m| text(&m.endpoint)).collect();
         assert_eq!(told.join(", "), want);
-        assert!(state.members.by_id().values().all(|m| m.doomed_at.is_some()));
+        assert!(state.members.by_id().values().all(|m| m.expires_at.is_some()));
     }
     let orders = state.due(now, usize::MAX);
     let probes: BTreeMap<&str, _> = orders.iter().map(|o| (&*o.endpoint.id, o.method)).collect();
@@ -736,18 +738,18 @@ fn who_has_been_due_for_longest_is_probed_first() {
     let mut rng = fastrand::Rng::with_seed(1);
     let put = |id| Event::Put(record(id, None));
     state.apply(Change::Events { revision: 1, events: ["a", "b", "c"].map(put).to_vec() }, now);
-    let mut asked = Vec::new();
+    let mut input = Vec::new();
     for _ in 0..6 {
         let orders = state.due(now, 1);
         assert_eq!(orders.len(), 1);
-        asked.push(orders[0].endpoint.id.to_string());
+        input.push(orders[0].endpoint.id.to_string());
         // As a black hole does; then it is due again after 300 ms.
         now += Duration::from_secs(2);
         state.probed(&orders[0].ticket, ProbeResult::Unhealthy("no answer".into()), now, &mut rng);
     }
-    asked[..3].sort();
-    asked[3..].sort();
-    assert_eq!(asked.join(" "), "a b c a b c");
+    input[..3].sort();
+    input[3..].sort();
+    assert_eq!(input.join(" "), "a b c a b c");
 }
 
 #[derive(Clone, Debug)]
@@ -796,21 +798,24 @@ fn is_built_whole(state: &State, table: &Table) -> Result<(), proptest::test_run
     let text = |entries: Vec<Entry>| format!("{entries:?}");
     for (selector, pool) in table.routes.selectors().iter().zip(&table.pools) {
         let taken =
-            state.members.by_id().values().filter(|m| selector.takes(&m.record.service, &m.record.version));
-        prop_assert_eq!(text(pool.entries().to_vec()), text(taken.map(Member::entry).collect()));
+            state.members.by_id().values().filter(|m| selector.matches(&m.record.service, &m.record.version));
+        prop_assert_eq!(text(pool.entries().to_vec()), text(taken.map(EndpointState::entry).collect()));
     }
     let mut everybody: Vec<Entry> = table.entries().cloned().collect();
     everybody.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
-    prop_assert_eq!(text(everybody), text(state.members.by_id().values().map(Member::entry).collect()));
+    prop_assert_eq!(
+        text(everybody),
+        text(state.members.by_id().values().map(EndpointState::entry).collect())
+    );
     Ok(())
 }
 
 /// Whoever was counted would be counted so again.
 fn is_counted_right(State { members, pools, policy, .. }: &mut State) -> bool {
     let mut afresh = Pools::new();
-    afresh.lead(pools.routes().clone(), Instant::now());
+    afresh.set_routes(pools.routes().clone(), Instant::now());
     let mut ids = members.by_id().keys();
-    ids.all(|id| pools.can_spare(id, members, policy) == afresh.can_spare(id, members, policy))
+    ids.all(|id| pools.can_eject(id, members, policy) == afresh.can_eject(id, members, policy))
 }
 
 /// Whoever follows only the services that a table names misses nothing.
@@ -830,16 +835,16 @@ proptest! {
     fn the_pool_is_what_is_registered(ops in prop::collection::vec(op(), 1..120)) {
         let slow_start = Duration::from_secs(2);
         let mut state = State::new(Policy { slow_start, ..Policy::default() });
-        state.lead(Arc::new(routes()), Instant::now());
+        state.set_routes(Arc::new(routes()), Instant::now());
         let mut model: BTreeMap<String, bool> = BTreeMap::new();
-        let mut tickets: BTreeMap<String, Ticket> = BTreeMap::new();
+        let mut tickets: BTreeMap<String, ProbeTicket> = BTreeMap::new();
         let (mut rng, mut now) = (fastrand::Rng::with_seed(1), Instant::now());
         let name = |id: u8| format!("i{id}");
         let mut before = Services::new_sync();
         for (revision, op) in (1u64..).zip(ops) {
             match op {
                 Op::Put(id, drains) => {
-                    let intent = if drains { Intent::Drain } else { Intent::Serve };
+                    let intent = if drains { InstanceStatus::Drain } else { InstanceStatus::Serve };
                     let put = Event::Put(Record { intent, ..placed(id) });
                     state.apply(Change::Events { revision, events: vec![put] }, now);
                     model.insert(name(id), drains);
@@ -865,9 +870,9 @@ proptest! {
                     }
                 }
                 Op::Fail(id, kind) => {
-                    let kinds = [Failure::Refused, Failure::Unreachable, Failure::Broke, Failure::Reset];
+                    let kinds = [Failure::Refused, Failure::Unreachable, Failure::Aborted, Failure::Reset];
                     if let Some(member) = state.members.by_id().get(&name(id)) {
-                        let report = Report::of(&member.endpoint, kinds[usize::from(kind)], now);
+                        let report = Report::new(&member.endpoint, kinds[usize::from(kind)], now);
                         state.report(report, now);
                     }
                 }

@@ -4,7 +4,7 @@ use expect_test::expect;
 
 use super::*;
 use crate::control::discovery;
-use crate::control::record::{Change, Intent, Probe};
+use crate::control::record::{Change, InstanceStatus, Probe};
 
 fn record() -> Record {
     Record {
@@ -18,7 +18,7 @@ fn record() -> Record {
         probe: Some(Probe::Grpc),
         probe_service: "shop.Cart".into(),
         protocol: Some(Protocol::H2c),
-        intent: Intent::Drain,
+        intent: InstanceStatus::Drain,
         incarnation: 9,
     }
 }

@@ -11,8 +11,8 @@ use crate::access::reason::Reason;
 use crate::proxy::account::Sender;
 use crate::proxy::headers::PLAIN;
 use crate::proxy::http1::Request;
-use crate::route::limit::By;
-use crate::route::{Action, Routes, Unmatched};
+use crate::route::limit::RateLimitKey;
+use crate::route::{Action, MatchError, Routes};
 
 /// The balancer's own metrics, on the data port because that is where old scrape configurations look.
 const METRICS: &str = "/metrics";
@@ -20,7 +20,9 @@ const METRICS: &str = "/metrics";
 /// Whether `request` is for the balancer's metrics. None is once a route names their path, whichever requests that is for: a
 /// more specific route must not bring back what was to be hidden.
 pub fn is_scrape(request: &Request, routes: &Routes) -> bool {
-    request.path() == METRICS && matches!(request.method, Method::GET | Method::HEAD) && !routes.name(METRICS)
+    request.path() == METRICS
+        && matches!(request.method, Method::GET | Method::HEAD)
+        && !routes.has_path(METRICS)
 }
 
 /// An answer of the balancer's own.
@@ -55,7 +57,7 @@ impl Course {
     pub(super) fn by_itself(
         &mut self,
         request: &Request,
-        unmatched: Option<Unmatched>,
+        unmatched: Option<MatchError>,
         from: &Sender<'_>,
     ) -> Option<Answer> {
         match request.method {
@@ -73,10 +75,10 @@ impl Course {
     }
 
     /// There is no route.
-    fn lost(&mut self, why: Unmatched) -> Answer {
+    fn lost(&mut self, why: MatchError) -> Answer {
         let (reason, status) = match why {
-            Unmatched::None => (Reason::NoRoute, StatusCode::NOT_FOUND),
-            Unmatched::Misread(_) | Unmatched::Ambiguous => (Reason::Path, StatusCode::BAD_REQUEST),
+            MatchError::None => (Reason::NoRoute, StatusCode::NOT_FOUND),
+            MatchError::AmbiguousPath(_) | MatchError::Ambiguous => (Reason::Path, StatusCode::BAD_REQUEST),
         };
         self.refuse(reason);
         match status {
@@ -88,9 +90,9 @@ impl Course {
     /// How long the client has to wait if there have been too many requests.
     fn too_soon(&self, request: &Request, from: &Sender<'_>) -> Option<Duration> {
         let rate = self.route().rate.as_ref()?;
-        let value = match &rate.allowance.by {
-            By::Field(name) => request.fields.called(name.as_bytes()).next(),
-            By::Route | By::Client => None,
+        let value = match &rate.limit.by {
+            RateLimitKey::Field(name) => request.fields.called(name.as_bytes()).next(),
+            RateLimitKey::Route | RateLimitKey::Client => None,
         };
         rate.take(from.address, value).err()
     }
@@ -103,16 +105,16 @@ impl Course {
         }
         let route = self.route();
         match &route.action {
-            Action::Forward(_) | Action::Nowhere => None,
-            Action::Answer(own) => {
-                let fields = route.response.written().to_vec();
+            Action::Forward(_) | Action::NoRoute => None,
+            Action::Respond(own) => {
+                let fields = route.response.added_lines().to_vec();
                 let (kind, text) = (own.kind.clone().into(), own.text.clone());
                 Some(Answer { kind, fields, ..Answer::plain(own.status, text) })
             }
             Action::Redirect(redirect) => {
                 let host = request.host().and_then(|host| std::str::from_utf8(host).ok()).unwrap_or_default();
                 let location = redirect.location(from.scheme, host, request.target());
-                let mut fields = route.response.written().to_vec();
+                let mut fields = route.response.added_lines().to_vec();
                 fields.extend_from_slice(format!("location: {location}\r\n").as_bytes());
                 let text = format!("See {location}");
                 Some(Answer { fields, ..Answer::plain(redirect.status, text) })

@@ -101,7 +101,7 @@ impl Course {
         }
         // A failed upgrade says nothing about the endpoint.
         if request.upgrade().is_none() {
-            self.meter.blame(if fault == Fault::Broke { Failure::Broke } else { Failure::Reset });
+            self.meter.blame(if fault == Fault::Broke { Failure::Aborted } else { Failure::Reset });
         }
         Failed::Fault(fault, why.to_string())
     }
@@ -126,7 +126,7 @@ impl Course {
     /// request may take.
     pub fn silent(&self, asked: Instant, limit: Duration) -> Failed {
         if self.had_time(deadline::now().duration_since(asked)) {
-            self.meter.blame(Failure::Silent);
+            self.meter.blame(Failure::Timeout);
         }
         self.unanswered(limit)
     }
@@ -150,7 +150,7 @@ impl Course {
 
     /// The endpoint answered what is no answer.
     pub fn nonsense(&self, what: String) -> Failed {
-        self.meter.blame(Failure::Broke);
+        self.meter.blame(Failure::Aborted);
         Failed::Fault(Fault::Broke, what)
     }
 }

@@ -12,8 +12,8 @@ use http::{Method, StatusCode};
 use tokio::io::AsyncWriteExt;
 
 use super::Course;
-use crate::metrics::Copied;
-use crate::picker::{self, Ask, Missing, Settings, Strategy};
+use crate::metrics::MirrorResult;
+use crate::picker::{self, PickError, PickRequest, Settings, Strategy};
 use crate::pool::{Endpoint, InFlight};
 use crate::proxy::account::Sender;
 use crate::proxy::http1::{Body, Framing, Pieces, Request, Response};
@@ -32,11 +32,11 @@ impl Course {
     /// Sends a copy of `request`, if it is to be copied. Its `body` is framed as its head says; none if not all of it is at hand.
     pub fn mirror(&self, request: &Request, from: &Sender<'_>, body: impl FnOnce() -> Option<Vec<u8>>) {
         let Some(selector) = self.mirror.filter(|_| request.upgrade().is_none()) else { return };
-        let Some(body) = body() else { return self.worker.metrics.copied(Copied::Incomplete) };
+        let Some(body) = body() else { return self.worker.metrics.count_mirror(MirrorResult::Incomplete) };
         let slot = match self.slot_for_copy(selector) {
             Ok(slot) => slot,
-            Err(Missing::Nobody) => return self.worker.metrics.copied(Copied::NoEndpoint),
-            Err(Missing::Full) => return self.worker.metrics.copied(Copied::Full),
+            Err(PickError::NoEndpoint) => return self.worker.metrics.count_mirror(MirrorResult::NoEndpoint),
+            Err(PickError::Full) => return self.worker.metrics.count_mirror(MirrorResult::Full),
         };
         let mut bytes = Vec::new();
         self.write_request(request, from, slot.endpoint(), &mut bytes);
@@ -47,23 +47,23 @@ impl Course {
 
     /// By load, whatever the route's strategy: copies take nobody's turn, and begin no session. Where slots are limited they
     /// leave half of them to clients, who may come to the same endpoint by another route.
-    fn slot_for_copy(&self, selector: usize) -> Result<InFlight, Missing> {
-        let requests_max = IN_FLIGHT_MAX.min(self.route().picking.requests_max / 2);
-        let picking = Settings { requests_max, ..Strategy::LeastRequest.into() };
+    fn slot_for_copy(&self, selector: usize) -> Result<InFlight, PickError> {
+        let requests_max = IN_FLIGHT_MAX.min(self.route().load_balancing.requests_max / 2);
+        let load_balancing = Settings { requests_max, ..Strategy::LeastRequest.into() };
         let (latest, draw) = (self.worker.here(), fastrand::u64(..));
-        let ask = Ask { turn: draw as usize, draw, now: self.meter.began(), key: None, tried: &[] };
-        let entry = picker::pick(&picking, self.here.table.pool(selector, &latest.table), &ask)?;
-        entry.endpoint.begin_within(requests_max).ok_or(Missing::Full)
+        let ask = PickRequest { turn: draw as usize, draw, now: self.meter.began(), key: None, tried: &[] };
+        let entry = picker::pick(&load_balancing, self.here.table.pool(selector, &latest.table), &ask)?;
+        entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)
     }
 }
 
 /// Sends the `bytes` of a request, and counts what has become of it within `limit`.
 async fn send(worker: Rc<Worker>, slot: InFlight, method: Method, bytes: Vec<u8>, limit: Duration) {
     let asked = tokio::time::timeout(limit, ask(&worker.upstreams, slot.endpoint(), &method, &bytes));
-    worker.metrics.copied(match asked.await {
-        Ok(Some(status)) if status.is_server_error() => Copied::ServerError,
-        Ok(Some(_)) => Copied::Answered,
-        Ok(None) | Err(_) => Copied::Failed,
+    worker.metrics.count_mirror(match asked.await {
+        Ok(Some(status)) if status.is_server_error() => MirrorResult::ServerError,
+        Ok(Some(_)) => MirrorResult::Answered,
+        Ok(None) | Err(_) => MirrorResult::Failed,
     });
 }
 

@@ -6,21 +6,24 @@ use expect_test::{Expect, expect};
 
 use super::*;
 use crate::picker::{HashOn, Signer};
-use crate::pool::{Address, Endpoint, Rules, Zones};
+use crate::pool::{Address, Endpoint, RotationRules, Zones};
 use crate::route::{Limits, Routes};
 
 /// One route to endpoints given as `ID ZONE STANDING`, by id, of a balancer in zone `a`.
-fn table(picking: impl Into<Settings>, endpoints: &[(&str, &str, Standing)]) -> Table {
-    let entries = endpoints.iter().zip(0..).map(|(&(id, zone, standing), key)| {
+fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthStatus)]) -> Table {
+    let entries = endpoints.iter().zip(0..).map(|(&(id, zone, health), key)| {
         let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
         let endpoint = Arc::new(Endpoint::new(key, id, "web", address));
-        Entry { zone: zone.into(), ..Entry::new(endpoint, 100, standing, "its reason".into()) }
+        Entry { zone: zone.into(), ..Entry::new(endpoint, 100, health, "its reason".into()) }
     });
-    let rules = Rules { zones: Some(Zones { own: "a".into(), fit_min_percent: 70 }), ..Rules::default() };
-    let pool = Arc::new(Pool::under(&rules, 1, entries.collect(), None));
-    let routes = Arc::new(Routes::to_all(picking, Limits::default()));
+    let rules = RotationRules {
+        zones: Some(Zones { own: "a".into(), healthy_min_percent: 70 }),
+        ..RotationRules::default()
+    };
+    let pool = Arc::new(Pool::with_rules(&rules, 1, entries.collect(), None));
+    let routes = Arc::new(Routes::catch_all(load_balancing, Limits::default()));
     let services = [("web".into(), pool.clone())].into_iter().collect();
-    Table { revision: 1, pools: vec![pool], services, ..Table::of_none(routes) }
+    Table { revision: 1, pools: vec![pool], services, ..Table::without_pools(routes) }
 }
 
 /// What `table` makes of a GET with this cookie, whose turn is the first.
@@ -43,7 +46,7 @@ fn check(table: &Table, want: Expect) {
 
 #[test]
 fn every_endpoint_is_told_of_with_its_reason() {
-    use Standing::*;
+    use HealthStatus::*;
     let settings = Settings { requests_max: 2, ..Strategy::RoundRobin.into() };
     let some_up = table(
         settings,
@@ -92,7 +95,7 @@ fn every_endpoint_is_told_of_with_its_reason() {
 
 #[test]
 fn every_strategy_says_why_it_picked() {
-    let both = [("here", "", Standing::Up), ("there", "", Standing::Up)];
+    let both = [("here", "", HealthStatus::Up), ("there", "", HealthStatus::Up)];
     let line = |strategy: &Strategy| {
         format!("{}: {}\n", strategy.name(), explained(&table(*strategy, &both), "SESSIONID=7").why)
     };
@@ -113,7 +116,7 @@ fn a_request_that_belongs_elsewhere_or_to_nobody_says_so() {
     let by_header = Settings { hash_on: HashOn::Header("x-cart".into()), ..Strategy::ConsistentHash.into() };
     let signer = Arc::new(Signer::new(&["a secret of thirty-two bytes ...".to_owned()]).unwrap());
     let signed = Settings { signer: Some(signer.clone()), ..Strategy::StickySessions.into() };
-    let one_up = [("away", "", Standing::Down), ("here", "", Standing::Up)];
+    let one_up = [("away", "", HealthStatus::Down), ("here", "", HealthStatus::Up)];
     let (by_header, signed) = (table(by_header, &one_up), table(signed, &one_up));
     let unsigned = table(Strategy::StickySessions, &one_up);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();

@@ -26,10 +26,10 @@ fn text(bytes: Vec<u8>) -> String {
 }
 
 fn upstream_of(start: &str, lines: &str) -> String {
-    edited(start, lines, &Edits::NONE)
+    edited(start, lines, &HeaderEdits::NONE)
 }
 
-fn edited(start: &str, lines: &str, edits: &Edits) -> String {
+fn edited(start: &str, lines: &str, edits: &HeaderEdits) -> String {
     let request = request(start, lines);
     let id = request_id(&request.fields).unwrap_or("fresh").to_owned();
     let arrival = Arrival {
@@ -62,7 +62,7 @@ fn downstream(lines: &str, want: Expect) {
         keep_alive: true,
         session,
         upgrade,
-        edits: &Edits::NONE,
+        edits: &HeaderEdits::NONE,
         date: "now",
     };
     let mut out = Vec::new();
@@ -89,7 +89,7 @@ fn a_plain_request_is_told_where_it_came_from() {
 /// Also behind a gateway interface, where underscores stand for hyphens.
 #[test]
 fn what_a_route_sets_is_there_once() {
-    let mut edits = Edits::default();
+    let mut edits = HeaderEdits::default();
     edits.set("x-user", "ours");
     edits.set("x_group", "ours");
     edits.remove("x_old");
@@ -287,7 +287,7 @@ fn each_client_is_told_what_becomes_of_its_connection() {
             keep_alive,
             session: None,
             upgrade: None,
-            edits: &Edits::NONE,
+            edits: &HeaderEdits::NONE,
             date: "now",
         };
         let mut out = Vec::new();
@@ -335,7 +335,7 @@ fn an_application_keeps_its_own_session_cookie() {
             keep_alive: true,
             session,
             upgrade: None,
-            edits: &Edits::NONE,
+            edits: &HeaderEdits::NONE,
             date: "now",
         };
         let mut out = Vec::new();
@@ -409,7 +409,7 @@ proptest! {
                 scheme: "http",
         target: request.target(),
                 told_host: None,
-                edits: &Edits::NONE,
+                edits: &HeaderEdits::NONE,
                 base_path: "",
                 host: "b",
                 id: "id",

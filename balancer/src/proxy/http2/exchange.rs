@@ -305,7 +305,7 @@ impl Exchange<'_> {
     /// Passes a response on, whose head has come over `link`.
     async fn answer(&mut self, endpoint: &Endpoint, mut link: Link) -> Result<(), Answer> {
         let Some(head) = self.write_response() else {
-            self.course.meter.blame(Failure::Broke);
+            self.course.meter.blame(Failure::Aborted);
             let text = format!("Bad gateway: backend {} sent a field that HTTP/2 cannot have", endpoint.id);
             return Err(Answer::plain(StatusCode::BAD_GATEWAY, text));
         };
@@ -368,7 +368,7 @@ impl Exchange<'_> {
             Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
             Poll::Ready(Err(Broken::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
             Poll::Ready(Err(Broken::Endpoint)) => {
-                self.course.meter.blame(Failure::Broke);
+                self.course.meter.blame(Failure::Aborted);
                 return Poll::Ready(Err(Reason::UpstreamBroke));
             }
             Poll::Pending => {}
@@ -389,7 +389,7 @@ impl Exchange<'_> {
         let (at, whose) = match (download.waiting, uploads && self.upload.waiting) {
             // While the endpoint waits for the client, so may the client for it.
             (true, true) => (progress + rest, None),
-            (true, false) => (progress + rest, Some(Failure::Silent)),
+            (true, false) => (progress + rest, Some(Failure::Timeout)),
             (false, _) => (progress + limits.body_idle, None),
         };
         let (at, whose) = match self.course.until() {

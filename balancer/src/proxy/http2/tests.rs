@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::frames::{Frames, Offence};
 use super::{Peer, heads, serve};
-use crate::config::{Limits, Telling};
+use crate::config::{DebugHeaders, Limits};
 use crate::metrics::Metrics;
 use crate::picker::{Queue, Settings, Strategy};
-use crate::pool::{Address, Endpoint, Entry, Pool, Standing};
+use crate::pool::{Address, Endpoint, Entry, HealthStatus, Pool};
 use crate::proxy::worker::{Exposition, Shared, Worker};
 use crate::proxy::{deadline, grpc};
 use crate::report;
@@ -246,12 +246,12 @@ fn worker(table: Table) -> Rc<Worker> {
         io_uring: false,
         open: CancellationToken::new(),
         table: Arc::new(ArcSwap::from_pointee(table)),
-        gate: Arc::default(),
+        pending_queue: Arc::default(),
         limits: Limits::default(),
         reporter,
         metrics,
         exposition: Exposition::new(|| "x".repeat(SCRAPE_BYTES)),
-        telling: Telling::default(),
+        debug_config: DebugHeaders::default(),
         age: Arc::new(|| None),
         access: None,
         tracer: None,
@@ -269,22 +269,25 @@ async fn a_client_that_answers_no_ping_is_gone_and_with_it_what_it_asked_for() {
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
     let endpoint = Arc::new(Endpoint::new(1, "busy", "web", address));
     let _held = endpoint.begin();
-    let entry = Entry::new(endpoint, 100, Standing::Up, String::new());
+    let entry = Entry::new(endpoint, 100, HealthStatus::Up, String::new());
     let queue = Queue { size: 1, timeout: Duration::from_secs(3600) };
-    let picking = Settings { requests_max: 1, queue, ..Strategy::RoundRobin.into() };
-    let routes = Arc::new(Routes::to_all(picking, route::Limits::default()));
+    let load_balancing = Settings { requests_max: 1, queue, ..Strategy::RoundRobin.into() };
+    let routes = Arc::new(Routes::catch_all(load_balancing, route::Limits::default()));
     let pools = vec![Arc::new(Pool::new(1, vec![entry]))];
-    let worker = worker(Table { pools, ..Table::of_none(routes) });
+    let worker = worker(Table { pools, ..Table::without_pools(routes) });
     let (_silent, stream) = tokio::io::duplex(64 * 1024);
     let peer = Peer { address: "192.0.2.1".into(), scheme: "http" };
     let silence = async {
         let mut served = Box::pin(serve(worker.clone(), stream, ASKS.to_vec(), peer));
         let early = timeout(Duration::from_secs(39), &mut served).await;
-        assert!(early.is_err() && worker.gate.waiting() == 1, "20 s until it is asked, and 20 s to answer");
+        assert!(
+            early.is_err() && worker.pending_queue.waiting() == 1,
+            "20 s until it is asked, and 20 s to answer"
+        );
         timeout(Duration::from_secs(20), served).await.expect("it is gone");
         worker.tasks.close();
         timeout(Duration::from_secs(1), worker.tasks.wait()).await.expect("nobody waits for its request");
-        assert_eq!(worker.gate.waiting(), 0);
+        assert_eq!(worker.pending_queue.waiting(), 0);
     };
     LocalSet::new().run_until(silence).await;
 }

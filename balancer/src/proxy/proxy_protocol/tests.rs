@@ -49,7 +49,7 @@ fn the_client_is_whom_the_header_names() {
 
 #[test]
 fn an_address_counts_in_either_notation() {
-    let trust = Trust::Only(vec!["127.0.0.1".parse().unwrap()]);
+    let trust = TrustedPeers::Only(vec!["127.0.0.1".parse().unwrap()]);
     assert!(is_trusted(&trust, "::ffff:127.0.0.1".parse().unwrap()));
     assert!(!is_trusted(&trust, "127.0.0.2".parse().unwrap()));
 }

@@ -51,7 +51,7 @@ fn what_cannot_be_used_is_named() {
 fn a_bad_file_leaves_the_certificate_before() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
-    let settings = Tls { certificates: vec![a.clone()], takes_1_2: true };
+    let settings = Tls { certificates: vec![a.clone()], allow_tls12: true };
     let certificates = Certificates::load(&settings).unwrap();
     let before = der(&certificates.chosen.0.load(), None);
     std::fs::write(&a.cert, "half of a").unwrap();
@@ -67,7 +67,7 @@ fn a_bad_file_leaves_the_certificate_before() {
 fn whoever_may_read_a_file_from_now_on_reads_it() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
-    let certificates = Certificates::load(&Tls { certificates: vec![a.clone()], takes_1_2: true }).unwrap();
+    let certificates = Certificates::load(&Tls { certificates: vec![a.clone()], allow_tls12: true }).unwrap();
     assert!(certificates.keep_up().is_none(), "nothing has changed");
     // The kernel's clock may stand still for some milliseconds.
     let deadline = Instant::now() + Duration::from_secs(15);

@@ -126,7 +126,7 @@ pub struct Queue {
 
 /// One pick, besides the pool.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
+pub struct PickRequest<'a> {
     /// Counts the pool's picks: see [`Pool::take_turn`].
     pub turn: usize,
     /// A random number.
@@ -146,7 +146,7 @@ pub enum Key {
     /// To whoever a good hash leads to.
     Hash(u64),
     /// To an endpoint that a signed session names.
-    Home(Session),
+    Sticky(Session),
 }
 
 impl Key {
@@ -158,21 +158,21 @@ impl Key {
 
 /// Why nobody was picked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Missing {
+pub enum PickError {
     /// There is nobody who takes requests and was not tried.
-    Nobody,
+    NoEndpoint,
     /// There is, but each has as many requests as it may have.
     Full,
 }
 
 /// Who is out of the question.
 #[derive(Clone, Copy)]
-struct Need<'a> {
+struct Filter<'a> {
     tried: &'a [u64],
     requests_max: u32,
 }
 
-impl Need<'_> {
+impl Filter<'_> {
     fn admits(&self, endpoint: &Endpoint) -> bool {
         // Nearly always nobody was, and the key would be one more cache line.
         (self.tried.is_empty() || !self.tried.contains(&endpoint.key))
@@ -181,54 +181,63 @@ impl Need<'_> {
 }
 
 /// Picks from `pool` an endpoint that takes requests, whose key is not among those tried.
-pub fn pick<'a>(settings: &Settings, pool: &'a Pool, ask: &Ask<'_>) -> Result<&'a Entry, Missing> {
-    let need = Need { tried: ask.tried, requests_max: settings.requests_max };
+pub fn pick<'a>(
+    settings: &Settings,
+    pool: &'a Pool,
+    request: &PickRequest<'_>,
+) -> Result<&'a Entry, PickError> {
+    let filter = Filter { tried: request.tried, requests_max: settings.requests_max };
     let percent = settings.balance_percent();
     let bound = || (percent > 0).then(|| pool.bound(percent));
     let picked = match settings.strategy {
-        Strategy::LeastConnections => load::least_connections(pool, ask.turn, &need),
-        Strategy::LeastRequest => load::least_request(pool, ask.draw, &need),
-        Strategy::PeakEwma => load::peak_ewma(pool, ask.draw, ask.now, &need),
-        Strategy::Random => round_robin(pool, ask.draw as usize, &need),
-        Strategy::RoundRobin => round_robin(pool, ask.turn, &need),
-        Strategy::ConsistentHash | Strategy::StickySessions => match ask.key {
-            Some(Key::Hash(key)) => hashed::pick(pool, key, bound(), &need),
-            Some(Key::Home(session)) => hashed::at_home(pool, session, bound(), &need),
-            None => load::least_request(pool, ask.draw, &need),
+        Strategy::LeastConnections => load::least_connections(pool, request.turn, &filter),
+        Strategy::LeastRequest => load::least_request(pool, request.draw, &filter),
+        Strategy::PeakEwma => load::peak_ewma(pool, request.draw, request.now, &filter),
+        Strategy::Random => round_robin(pool, request.draw as usize, &filter),
+        Strategy::RoundRobin => round_robin(pool, request.turn, &filter),
+        Strategy::ConsistentHash | Strategy::StickySessions => match request.key {
+            Some(Key::Hash(key)) => hashed::pick(pool, key, bound(), &filter),
+            Some(Key::Sticky(session)) => hashed::pick_sticky(pool, session, bound(), &filter),
+            None => load::least_request(pool, request.draw, &filter),
         },
     };
-    picked.or_else(|| elsewhere(pool, ask.turn, &need)).ok_or_else(|| missing(pool, &need))
+    picked.or_else(|| pick_standby(pool, request.turn, &filter)).ok_or_else(|| pick_error(pool, &filter))
 }
 
 /// An endpoint as good as those of the rotation, but of another zone: asked when the own zone has no slot left.
-fn elsewhere<'a>(pool: &'a Pool, turn: usize, need: &Need<'_>) -> Option<&'a Entry> {
-    if need.requests_max == u32::MAX {
+fn pick_standby<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
+    if filter.requests_max == u32::MAX {
         return None;
     }
-    let peers = || pool.peers().filter(|e| need.admits(&e.endpoint));
+    let peers = || pool.standbys().filter(|e| filter.admits(&e.endpoint));
     let n = peers().count();
     (n > 0).then(|| peers().nth(turn % n))?
 }
 
-fn missing(pool: &Pool, need: &Need<'_>) -> Missing {
-    let any = Need { requests_max: u32::MAX, ..*need };
+fn pick_error(pool: &Pool, filter: &Filter<'_>) -> PickError {
+    let any = Filter { requests_max: u32::MAX, ..*filter };
     let untried = pool.slots().iter().any(|slot| any.admits(&slot.endpoint));
-    if untried { Missing::Full } else { Missing::Nobody }
+    if untried { PickError::Full } else { PickError::NoEndpoint }
 }
 
 /// For a request that failed at all of the rotation: an untried endpoint outside of it, of the best tier left, which
 /// has a slot. `turn` spreads such requests over its endpoints.
-pub fn spare<'a>(settings: &Settings, pool: &'a Pool, turn: usize, tried: &[u64]) -> Option<&'a Entry> {
-    let need = Need { tried, requests_max: settings.requests_max };
-    let untried: Vec<&Entry> = pool.spares().filter(|e| need.admits(&e.endpoint)).collect();
-    let best = untried.first()?.standing.tier();
-    let peers = untried.iter().take_while(|e| e.standing.tier() == best).count();
+pub fn pick_fallback<'a>(
+    settings: &Settings,
+    pool: &'a Pool,
+    turn: usize,
+    tried: &[u64],
+) -> Option<&'a Entry> {
+    let filter = Filter { tried, requests_max: settings.requests_max };
+    let untried: Vec<&Entry> = pool.fallbacks().filter(|e| filter.admits(&e.endpoint)).collect();
+    let best = untried.first()?.health.tier();
+    let peers = untried.iter().take_while(|e| e.health.tier() == best).count();
     Some(untried[turn % peers])
 }
 
-fn round_robin<'a>(pool: &'a Pool, turn: usize, need: &Need<'_>) -> Option<&'a Entry> {
+fn round_robin<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
     let slots = pool.slots();
-    let admitted = |slot: &&Slot| need.admits(&slot.endpoint);
+    let admitted = |slot: &&Slot| filter.admits(&slot.endpoint);
     let own = Some(&slots[pool.scheduled(turn)?]).filter(admitted);
     // By weight, as it was its turn: the next in order would get all turns of one that is full. Not of `turn` itself, since
     // 0 mixes to 0.

@@ -1,6 +1,6 @@
 //! The access log: one line of JSON for each request that has ended, to standard output or a file.
 //!
-//! Nobody waits for it. A worker collects lines in a [`Pen`] of its own and hands them over in batches through a bounded
+//! Nobody waits for it. A worker collects lines in a [`LogBuffer`] of its own and hands them over in batches through a bounded
 //! queue; a thread of its own writes them. When that falls behind, whole batches are dropped and their lines counted
 //! (`balancer_access_log_dropped_total`). Batches go back to the worker they came from and are filled again, so a line costs
 //! no allocation.
@@ -33,7 +33,7 @@ const QUEUED_MAX: usize = 256;
 const SPARES_MAX: usize = 8;
 
 /// How long lines wait in a worker at most, so that whoever follows the log sees what happens now.
-pub const FLUSH_EVERY: Duration = Duration::from_millis(100);
+pub const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Where lines go.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,31 +58,31 @@ enum Message {
 }
 
 /// The log. Its thread ends when it, all its pens and what makes them are gone, and everything is written.
-pub struct Log {
-    pens: Pens,
+pub struct AccessLog {
+    handle: LogHandle,
     reopen: Arc<AtomicBool>,
     ended: tokio::sync::oneshot::Receiver<()>,
 }
 
 /// Makes pens.
 #[derive(Clone)]
-pub struct Pens {
+pub struct LogHandle {
     sender: SyncSender<Message>,
     dropped: IntCounter,
 }
 
-impl Pens {
+impl LogHandle {
     /// What a worker writes with.
-    pub fn pen(&self) -> Pen {
+    pub fn buffer(&self) -> LogBuffer {
         let (home, spares) = sync_channel(SPARES_MAX);
         let (to, dropped) = (self.sender.clone(), self.dropped.clone());
-        Pen { batch: Vec::new(), lines: 0, to, home, spares, dropped }
+        LogBuffer { batch: Vec::new(), lines: 0, to, home, spares, dropped }
     }
 }
 
-impl Log {
+impl AccessLog {
     /// Opens `sink` and starts the thread. `dropped` counts lines that could not be written.
-    pub fn start(sink: &Sink, dropped: IntCounter) -> io::Result<Log> {
+    pub fn start(sink: &Sink, dropped: IntCounter) -> io::Result<AccessLog> {
         let (sender, messages) = sync_channel(QUEUED_MAX);
         let (end, ended) = tokio::sync::oneshot::channel();
         let reopen = Arc::new(AtomicBool::new(false));
@@ -96,17 +96,17 @@ impl Log {
             writer.run(&messages);
             let _ = end.send(());
         })?;
-        Ok(Log { pens: Pens { sender, dropped }, reopen, ended })
+        Ok(AccessLog { handle: LogHandle { sender, dropped }, reopen, ended })
     }
 
     /// What makes pens for it.
-    pub fn pens(&self) -> Pens {
-        self.pens.clone()
+    pub fn handle(&self) -> LogHandle {
+        self.handle.clone()
     }
 
     /// What makes the log open its file again, under the same name: after somebody has moved it away.
     pub fn reopener(&self) -> impl Fn() + Send + use<> {
-        let (reopen, sender) = (self.reopen.clone(), self.pens.sender.clone());
+        let (reopen, sender) = (self.reopen.clone(), self.handle.sender.clone());
         move || {
             reopen.store(true, Ordering::Release);
             // If the queue is full the thread has enough to do, and looks after each.
@@ -117,7 +117,7 @@ impl Log {
     /// Waits until everything is written, for `patience` at most: a pipe that nobody reads takes nothing. Pens and reopeners
     /// have to be gone.
     pub async fn close(self, patience: Duration) {
-        drop(self.pens);
+        drop(self.handle);
         if tokio::time::timeout(patience, self.ended).await.is_err() {
             warn!("the access log takes no more; what waited for it is lost");
         }
@@ -125,7 +125,7 @@ impl Log {
 }
 
 /// One worker's end of the log.
-pub struct Pen {
+pub struct LogBuffer {
     batch: Vec<u8>,
     lines: u64,
     to: SyncSender<Message>,
@@ -134,7 +134,7 @@ pub struct Pen {
     dropped: IntCounter,
 }
 
-impl Pen {
+impl LogBuffer {
     /// Adds `line`, which ends with a line feed.
     pub fn write(&mut self, line: &[u8]) {
         self.batch.extend_from_slice(line);
@@ -164,7 +164,7 @@ impl Pen {
     }
 }
 
-impl Drop for Pen {
+impl Drop for LogBuffer {
     fn drop(&mut self) {
         self.flush();
     }

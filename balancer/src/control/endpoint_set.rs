@@ -7,44 +7,44 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::member::Member;
+use super::endpoint_state::EndpointState;
 use crate::route::Selector;
 
-/// Members by id. They change through [`Members::change`] alone, so that it is always known what is due when.
+/// Members by id. They change through [`EndpointSet::change`] alone, so that it is always known what is due when.
 #[derive(Default)]
-pub struct Members {
-    by_id: BTreeMap<String, Member>,
+pub struct EndpointSet {
+    by_id: BTreeMap<String, EndpointState>,
     /// Services, each with the ids of its members.
     by_service: BTreeSet<(Arc<str>, String)>,
     /// Ids by the keys of their endpoints.
     ids: HashMap<u64, String>,
     /// Keys of those that are probed next, and when.
     probes: BTreeSet<(Instant, u64)>,
-    /// The same for whatever else comes with time alone: see [`Member::due`].
+    /// The same for whatever else comes with time alone: see [`EndpointState::due`].
     turns: BTreeSet<(Instant, u64)>,
     slow_start: Duration,
 }
 
-impl Members {
+impl EndpointSet {
     /// Nobody yet.
-    pub fn new(slow_start: Duration) -> Members {
-        Members { slow_start, ..Members::default() }
+    pub fn new(slow_start: Duration) -> EndpointSet {
+        EndpointSet { slow_start, ..EndpointSet::default() }
     }
 
     /// To read.
-    pub fn by_id(&self) -> &BTreeMap<String, Member> {
+    pub fn by_id(&self) -> &BTreeMap<String, EndpointState> {
         &self.by_id
     }
 
     /// Whom `selector` means, by id. If it names a service, nobody else is looked at.
-    pub fn meant<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a Member> {
+    pub fn matching<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a EndpointState> {
         let everybody = selector.service.is_none().then(|| self.by_id.values());
         let of_service = selector.service.iter().flat_map(move |service| {
             let ids = self.by_service.range((service.clone(), String::new())..);
             ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.by_id.get(id))
         });
         let all = everybody.into_iter().flatten().chain(of_service);
-        all.filter(move |m| selector.takes(&m.record.service, &m.record.version))
+        all.filter(move |m| selector.matches(&m.record.service, &m.record.version))
     }
 
     /// Whose endpoint has this key.
@@ -53,7 +53,7 @@ impl Members {
     }
 
     /// Adds one, in place of none.
-    pub fn insert(&mut self, member: Member) {
+    pub fn insert(&mut self, member: EndpointState) {
         let (id, key) = (member.record.id.clone(), member.endpoint.key);
         self.requeue(key, [None; 2], member.due(self.slow_start));
         self.ids.insert(key, id.clone());
@@ -62,7 +62,7 @@ impl Members {
     }
 
     /// Takes one out.
-    pub fn remove(&mut self, id: &str) -> Option<Member> {
+    pub fn remove(&mut self, id: &str) -> Option<EndpointState> {
         let member = self.by_id.remove(id)?;
         let key = member.endpoint.key;
         self.requeue(key, member.due(self.slow_start), [None; 2]);
@@ -72,7 +72,7 @@ impl Members {
     }
 
     /// Changes one. Its endpoint stays the same.
-    pub fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Member) -> T) -> Option<T> {
+    pub fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut EndpointState) -> T) -> Option<T> {
         let member = self.by_id.get_mut(id)?;
         let key = member.endpoint.key;
         let before = member.due(self.slow_start);
@@ -82,7 +82,7 @@ impl Members {
         Some(result)
     }
 
-    /// What was due for `key` is due at other times: see [`Member::due`].
+    /// What was due for `key` is due at other times: see [`EndpointState::due`].
     fn requeue(&mut self, key: u64, before: [Option<Instant>; 2], after: [Option<Instant>; 2]) {
         for (nth, queue) in [&mut self.probes, &mut self.turns].into_iter().enumerate() {
             if before[nth] != after[nth] {
@@ -93,7 +93,7 @@ impl Members {
     }
 
     /// Changes all.
-    pub fn change_all(&mut self, mut change: impl FnMut(&mut Member)) {
+    pub fn change_all(&mut self, mut change: impl FnMut(&mut EndpointState)) {
         for id in self.by_id.keys().cloned().collect::<Vec<_>>() {
             self.change(&id, &mut change);
         }
@@ -110,7 +110,7 @@ impl Members {
         self.probes.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
-    /// Ids of those whose turn has come by `now`: see [`Member::due`].
+    /// Ids of those whose turn has come by `now`: see [`EndpointState::due`].
     pub fn to_turn(&self, now: Instant) -> impl Iterator<Item = &String> {
         self.turns.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }

@@ -17,19 +17,19 @@ use std::time::Duration;
 use crate::picker::{Settings, Strategy, hash, mix};
 use crate::pool::Protocol;
 
+mod explain;
 pub mod limit;
 pub mod matcher;
 pub mod path;
 pub mod rewrite;
 pub mod rules;
-mod why;
 
 pub use limit::Limiter;
-pub use matcher::Unmatched;
-pub use rules::Asked;
+pub use matcher::MatchError;
+pub use rules::MatchInput;
 
 use matcher::Matcher;
-use rewrite::{Answer, Edits, Redirect, Rewrite};
+use rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
 use rules::{PathRule, Rules};
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ pub struct Route {
     /// Its name in metrics and logs.
     pub name: Arc<str>,
     /// How endpoints are picked.
-    pub picking: Settings,
+    pub load_balancing: Settings,
     /// What becomes of a request.
     pub action: Action,
     /// Who gets copies of requests.
@@ -83,9 +83,9 @@ pub struct Route {
     /// How its target changes.
     pub rewrite: Rewrite,
     /// How its fields change.
-    pub request: Edits,
+    pub request: HeaderEdits,
     /// How its response's fields change.
-    pub response: Edits,
+    pub response: HeaderEdits,
     /// How many there may be.
     pub rate: Option<Arc<Limiter>>,
     /// The protocols that its clients may switch to.
@@ -103,9 +103,9 @@ pub enum Action {
     /// The client is sent elsewhere.
     Redirect(Redirect),
     /// It is answered here.
-    Answer(Answer),
+    Respond(DirectResponse),
     /// There is no route for it.
-    Nowhere,
+    NoRoute,
 }
 
 /// One of the places that a route's requests are divided among.
@@ -128,7 +128,7 @@ pub struct Mirror {
 
 impl Mirror {
     /// Whether a request is copied, as `draw`, a random number, has it.
-    pub fn takes(&self, draw: u64) -> bool {
+    pub fn samples(&self, draw: u64) -> bool {
         f64::from(draw as u32) < self.percent / 100.0 * (f64::from(u32::MAX) + 1.0)
     }
 }
@@ -188,7 +188,7 @@ pub struct Selector {
 
 impl Selector {
     /// Whether an instance of `service` in `version` is meant.
-    pub fn takes(&self, service: &str, version: &str) -> bool {
+    pub fn matches(&self, service: &str, version: &str) -> bool {
         self.service.as_deref().is_none_or(|s| s == service)
             && self.version.as_deref().is_none_or(|v| v == version)
     }
@@ -208,19 +208,19 @@ impl Selector {
 
 impl Route {
     /// Treats requests as the defaults have it.
-    pub fn new(name: &str, picking: impl Into<Settings>, action: Action, limits: Limits) -> Route {
+    pub fn new(name: &str, load_balancing: impl Into<Settings>, action: Action, limits: Limits) -> Route {
         static KEYS: AtomicU64 = AtomicU64::new(0);
         Route {
             key: KEYS.fetch_add(1, Ordering::Relaxed),
             name: name.into(),
-            picking: picking.into(),
+            load_balancing: load_balancing.into(),
             action,
             mirror: None,
             limits,
             retry: Retry::default(),
             rewrite: Rewrite::default(),
-            request: Edits::default(),
-            response: Edits::default(),
+            request: HeaderEdits::default(),
+            response: HeaderEdits::default(),
             rate: None,
             upgrades: vec![UPGRADE.to_owned()],
             session: SESSION.into(),
@@ -239,7 +239,7 @@ impl Route {
     fn all_targets(&self) -> &[Target] {
         match &self.action {
             Action::Forward(targets) => targets,
-            Action::Redirect(_) | Action::Answer(_) | Action::Nowhere => &[],
+            Action::Redirect(_) | Action::Respond(_) | Action::NoRoute => &[],
         }
     }
 
@@ -287,10 +287,10 @@ fn shared_out(targets: &[Target], draw: u64) -> usize {
 
 impl Routes {
     /// One route, over all instances.
-    pub fn to_all(picking: impl Into<Settings>, limits: Limits) -> Routes {
+    pub fn catch_all(load_balancing: impl Into<Settings>, limits: Limits) -> Routes {
         let all = Action::Forward(vec![Target { selector: 0, weight: 1 }]);
         Routes {
-            routes: vec![Route::new(ALL, picking, all, limits)],
+            routes: vec![Route::new(ALL, load_balancing, all, limits)],
             selectors: vec![Selector::default()],
             matcher: None,
             protocols: BTreeMap::new(),
@@ -301,7 +301,7 @@ impl Routes {
     /// of them has `limits`.
     pub fn new(routes: Vec<(Rules, Route)>, selectors: Vec<Selector>, limits: Limits) -> Routes {
         let (rules, mut routes): (Vec<Rules>, Vec<Route>) = routes.into_iter().unzip();
-        routes.push(Route::new(NONE, Strategy::RoundRobin, Action::Nowhere, limits));
+        routes.push(Route::new(NONE, Strategy::RoundRobin, Action::NoRoute, limits));
         routes.iter_mut().for_each(|route| route.session = route.session(&selectors));
         Routes { routes, selectors, matcher: Some(Matcher::new(rules)), protocols: BTreeMap::new() }
     }
@@ -309,11 +309,11 @@ impl Routes {
     /// One route, over the first of `selectors`.
     #[cfg(test)]
     pub fn over(selectors: Vec<Selector>) -> Routes {
-        Routes { selectors, ..Routes::to_all(Strategy::RoundRobin, Limits::default()) }
+        Routes { selectors, ..Routes::catch_all(Strategy::RoundRobin, Limits::default()) }
     }
 
     /// The same, with services spoken to in `protocols`, by their names; [`ALL_SERVICES`] are those that have none there.
-    pub fn speaking(self, protocols: BTreeMap<String, Protocol>) -> Routes {
+    pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
         Routes { protocols, ..self }
     }
 
@@ -338,39 +338,39 @@ impl Routes {
         &self.routes
     }
 
-    /// The route numbered `index`. Panics if neither [`Routes::find`] nor [`Routes::nowhere`] named it.
+    /// The route numbered `index`. Panics if neither [`Routes::find`] nor [`Routes::no_route_index`] named it.
     pub fn get(&self, index: usize) -> &Route {
         &self.routes[index]
     }
 
     /// Whether there is more than one route to choose from. If not, all belongs to the first.
-    pub fn are_many(&self) -> bool {
+    pub fn has_matcher(&self) -> bool {
         self.matcher.is_some()
     }
 
     /// The number of the route that takes a request for `path`, which comes without its query.
-    pub fn find(&self, path: &str, asked: &Asked<'_>) -> Result<usize, Unmatched> {
+    pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         match &self.matcher {
-            Some(matcher) => matcher.find(path, asked),
+            Some(matcher) => matcher.find(path, input),
             // What leads above the root would lead out of an instance's own path.
             None => Ok(path::read(path).map(|_| 0)?),
         }
     }
 
     /// Whether any route names this very `path`, as its own or as its prefix.
-    pub fn name(&self, path: &str) -> bool {
+    pub fn has_path(&self, path: &str) -> bool {
         let mut paths = self.matcher.iter().flat_map(Matcher::rules).flat_map(|rules| &rules.paths);
         paths.any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
     }
 
     /// The number of the route for requests that have none.
-    pub fn nowhere(&self) -> usize {
+    pub fn no_route_index(&self) -> usize {
         self.routes.len() - 1
     }
 
     /// How long things may take where no route says anything else.
     pub fn limits(&self) -> &Limits {
-        &self.get(self.nowhere()).limits
+        &self.get(self.no_route_index()).limits
     }
 
     /// Routes that no request can belong to, each with the one that takes them all.
@@ -385,7 +385,7 @@ impl Routes {
             let old =
                 before.routes.iter().find(|old| old.name == route.name).and_then(|old| old.rate.as_ref());
             if let (Some(old), Some(new)) = (old, &mut route.rate)
-                && old.allowance == new.allowance
+                && old.limit == new.limit
             {
                 *new = old.clone();
             }

@@ -9,7 +9,7 @@ use super::{Error, File, Flags, OneOrMany, Span, positive, within};
 use crate::control::outlier;
 use crate::control::record::Probe;
 use crate::picker::{HashOn, Queue, Settings, Signer, Strategy};
-use crate::pool::{Rules, Zones};
+use crate::pool::{RotationRules, Zones};
 
 /// Share of a zone that has to be fit for it to keep all of its traffic: about Envoy's 1/1.4.
 const ZONE_FIT_PERCENT: u32 = 70;
@@ -123,13 +123,13 @@ fn signer(flags: &Flags, file: &File) -> Result<Option<Arc<Signer>>, Error> {
 }
 
 /// Who is in rotation.
-pub fn rules(flags: &Flags, file: &File) -> Result<Rules, Error> {
+pub fn rules(flags: &Flags, file: &File) -> Result<RotationRules, Error> {
     let own = flags.zone.clone().or(file.zone.clone()).filter(|zone| !zone.is_empty());
     let fit = within("zoneHealthyMin", file.zone_healthy_min.unwrap_or(ZONE_FIT_PERCENT), 1, 100)?;
     let panic = file.outlier_detection.as_ref().and_then(|o| o.panic_threshold).unwrap_or(0);
-    Ok(Rules {
+    Ok(RotationRules {
         panic_percent: within("outlierDetection.panicThreshold", panic, 0, 100)?,
-        zones: own.map(|own| Zones { own, fit_min_percent: fit }),
+        zones: own.map(|own| Zones { own, healthy_min_percent: fit }),
     })
 }
 

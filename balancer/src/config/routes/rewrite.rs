@@ -4,9 +4,9 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde_saphyr::{Location, Spanned};
 
 use super::super::schema::{EditsFile, RedirectFile, RewriteFile};
-use super::{Flaw, at, flaw, status};
+use super::{ConfigError, at, flaw, status};
 use crate::route::path;
-use crate::route::rewrite::{Edits, Redirect, RedirectPath, Rewrite};
+use crate::route::rewrite::{HeaderEdits, Redirect, RedirectPath, Rewrite};
 use crate::route::rules::{PathRule, Rules};
 
 /// Fields that say how a message is framed, where it goes and whom it comes from. They are not a route's to change.
@@ -29,7 +29,7 @@ const OURS: [&str; 15] = [
 ];
 
 /// How many segments the prefix has that all paths of a route begin with.
-fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, Flaw> {
+fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, ConfigError> {
     let mut counts = rules.paths.iter().map(|path| match path {
         PathRule::Prefix(prefix) => Some(prefix.matches('/').count()),
         PathRule::Exact(_) | PathRule::Regex(_) => None,
@@ -47,12 +47,12 @@ fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, Flaw
 }
 
 /// A path to put in place of a prefix.
-fn replacement(text: &Spanned<String>) -> Result<String, Flaw> {
+fn replacement(text: &Spanned<String>) -> Result<String, ConfigError> {
     let path = at(text, path::configured(&text.value).map_err(|e| format!("{:?}: {e}", text.value)))?;
     Ok(path.trim_end_matches('/').to_owned())
 }
 
-pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Flaw> {
+pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, ConfigError> {
     let of = &file.value;
     let prefix = match (of.strip_prefix.unwrap_or_default(), &of.replace_prefix) {
         (true, Some(_)) => {
@@ -69,7 +69,7 @@ pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Fl
 }
 
 /// A host that may have a port.
-fn authority(text: &Spanned<String>) -> Result<String, Flaw> {
+fn authority(text: &Spanned<String>) -> Result<String, ConfigError> {
     let good = text.value.parse::<http::uri::Authority>();
     match good.ok().filter(|a| !a.as_str().contains('@')) {
         Some(authority) => Ok(authority.to_string()),
@@ -77,7 +77,7 @@ fn authority(text: &Spanned<String>) -> Result<String, Flaw> {
     }
 }
 
-pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect, Flaw> {
+pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect, ConfigError> {
     let of = &file.value;
     let code = of.status.as_ref().map_or(Ok(StatusCode::FOUND), |code| match code.value {
         301 | 302 | 303 | 307 | 308 => status(code, 301, 308),
@@ -118,7 +118,7 @@ pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect,
     }
 }
 
-fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, Flaw> {
+fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, ConfigError> {
     let uri: Option<http::Uri> = to.value.parse().ok();
     let uri =
         uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.authority().is_some());
@@ -140,8 +140,8 @@ fn visible(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub fn edits(file: &EditsFile) -> Result<Edits, Flaw> {
-    let mut edits = Edits::default();
+pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
+    let mut edits = HeaderEdits::default();
     for (fields, sets) in [(&file.set, true), (&file.add, false)] {
         let Some(fields) = fields else { continue };
         for (name, value) in &fields.value {
@@ -168,7 +168,7 @@ pub fn edits(file: &EditsFile) -> Result<Edits, Flaw> {
     Ok(edits)
 }
 
-fn changeable<T>(of: &Spanned<T>, name: &str) -> Result<HeaderName, Flaw> {
+fn changeable<T>(of: &Spanned<T>, name: &str) -> Result<HeaderName, ConfigError> {
     let known = at(of, HeaderName::try_from(name).map_err(|_| format!("{name:?} is no header's name")))?;
     match OURS.contains(&known.as_str()) {
         false => Ok(known),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::outlier::{self, Outlier};
-use super::record::{Intent, Probe, Record};
-use crate::pool::{Address, Endpoint, Entry, Gate, Protocol, RAMP_FULL, Rules, Standing};
+use super::record::{InstanceStatus, Probe, Record};
+use crate::pool::{Address, Endpoint, Entry, HealthStatus, PendingQueue, Protocol, RAMP_FULL, RotationRules};
 use crate::report::{Failure, Report};
 
 /// Knobs of probing and of passive judgement.
@@ -30,7 +30,7 @@ pub struct Policy {
     /// An endpoint that has become up takes its whole share only after so long; zero for at once.
     pub slow_start: Duration,
     /// Who is in rotation, beyond how endpoints stand.
-    pub rules: Rules,
+    pub rules: RotationRules,
 }
 
 impl Default for Policy {
@@ -45,7 +45,7 @@ impl Default for Policy {
             hold: Duration::from_secs(30),
             outlier: outlier::Policy::default(),
             slow_start: Duration::ZERO,
-            rules: Rules::default(),
+            rules: RotationRules::default(),
         }
     }
 }
@@ -71,7 +71,7 @@ pub enum Verdict {
 }
 
 /// What is believed about one instance.
-pub struct Member {
+pub struct EndpointState {
     pub record: Record,
     pub endpoint: Arc<Endpoint>,
     pub zone: Arc<str>,
@@ -85,14 +85,14 @@ pub struct Member {
     pub contrary: u32,
     /// Connects in vain since the endpoint was last reached.
     pub connect_failures: u32,
-    /// [`Endpoint::times_reached`] as of the last of them.
+    /// [`Endpoint::contact_count`] as of the last of them.
     pub reached_seen: u64,
     /// The first reset since it last answered a request, passed a probe or was believed to be something else: when that was
-    /// told of, and [`Endpoint::times_answered`] as of the reset.
+    /// told of, and [`Endpoint::response_count`] as of the reset.
     pub first_reset: Option<(Instant, u64)>,
     /// Failed requests since the endpoint last answered one.
     pub failures_in_a_row: u32,
-    /// [`Endpoint::times_answered`] as of the last of them.
+    /// [`Endpoint::response_count`] as of the last of them.
     pub answered_seen: u64,
     /// How much of its weight is in effect, in tenths.
     pub ramp: u8,
@@ -104,19 +104,19 @@ pub struct Member {
     pub probe_floor: Instant,
     pub probe_running: Option<u64>,
     /// Not in the last (empty) reset; gone at this time.
-    pub doomed_at: Option<Instant>,
+    pub expires_at: Option<Instant>,
 }
 
-impl Member {
+impl EndpointState {
     /// An instance that nobody has looked at, and that is spoken to in `protocol`.
     pub fn new(
         key: u64,
         record: Record,
         protocol: Protocol,
-        gate: &Arc<Gate>,
+        pending_queue: &Arc<PendingQueue>,
         policy: &Policy,
         now: Instant,
-    ) -> Member {
+    ) -> EndpointState {
         let (address, unusable) = match Address::parse(&record.url) {
             Ok(address) => (address, None),
             Err(e) => {
@@ -124,8 +124,8 @@ impl Member {
             }
         };
         let endpoint = Endpoint::new(key, &record.id, &record.service, address);
-        Member {
-            endpoint: Arc::new(endpoint.speaking(protocol).behind(gate.clone())),
+        EndpointState {
+            endpoint: Arc::new(endpoint.with_protocol(protocol).with_queue(pending_queue.clone())),
             zone: record.zone.as_str().into(),
             record,
             unusable,
@@ -144,7 +144,7 @@ impl Member {
             probe_due: now,
             probe_floor: now,
             probe_running: None,
-            doomed_at: None,
+            expires_at: None,
         }
     }
 
@@ -165,10 +165,10 @@ impl Member {
             self.zone = record.zone.as_str().into();
         }
         self.record = record;
-        self.doomed_at = None;
+        self.expires_at = None;
         if reborn {
             self.failures_in_a_row = 0;
-            if self.outlier.pardon() && self.verdict == Verdict::Up {
+            if self.outlier.uneject() && self.verdict == Verdict::Up {
                 self.turn(Verdict::Unproven, "registered anew, not probed yet".into(), now);
             }
         }
@@ -183,12 +183,12 @@ impl Member {
 
     /// What a pool says of it.
     pub fn entry(&self) -> Entry {
-        let (standing, why) = self.standing();
+        let (health, why) = self.health();
         let weight = self.record.weight.max(1);
         Entry {
             ramp: self.ramp,
             zone: self.zone.clone(),
-            ..Entry::new(self.endpoint.clone(), weight, standing, why)
+            ..Entry::new(self.endpoint.clone(), weight, health, why)
         }
     }
 
@@ -209,14 +209,14 @@ impl Member {
 
     /// Whether its health matters.
     pub fn is_probed(&self) -> bool {
-        self.unusable.is_none() && self.record.intent == Intent::Serve
+        self.unusable.is_none() && self.record.intent == InstanceStatus::Serve
     }
 
     /// When it is to be probed next; and when time alone next changes what is believed of it, as it readmits who was ejected,
     /// ends doubts and gives a newcomer more of its weight.
     pub fn due(&self, slow_start: Duration) -> [Option<Instant>; 2] {
         let awaits_probe = self.is_probed() && self.probe_running.is_none();
-        let turns = [self.outlier.ejected_until(), self.doomed_at, self.next_ramp(slow_start)];
+        let turns = [self.outlier.ejected_until(), self.expires_at, self.next_ramp(slow_start)];
         [awaits_probe.then(|| self.probe_due.max(self.probe_floor)), turns.into_iter().flatten().min()]
     }
 
@@ -232,26 +232,28 @@ impl Member {
     }
 
     /// How it stands, and why.
-    pub fn standing(&self) -> (Standing, String) {
+    pub fn health(&self) -> (HealthStatus, String) {
         if let Some(why) = &self.unusable {
-            return (Standing::Unusable, why.clone());
+            return (HealthStatus::Unusable, why.clone());
         }
         match self.record.intent {
-            Intent::Drain => return (Standing::Draining, "its owner drains it".into()),
-            Intent::Maintain => return (Standing::Maintenance, "its owner has it in maintenance".into()),
-            Intent::Serve => {}
+            InstanceStatus::Drain => return (HealthStatus::Draining, "its owner drains it".into()),
+            InstanceStatus::Maintain => {
+                return (HealthStatus::Maintenance, "its owner has it in maintenance".into());
+            }
+            InstanceStatus::Serve => {}
         }
-        let standing = match self.verdict {
-            Verdict::Up if self.outlier.ejected_until().is_some() => Standing::Ejected,
-            Verdict::Up => Standing::Up,
-            Verdict::Unproven => Standing::Unproven,
-            Verdict::Failing => Standing::Failing,
-            Verdict::Down => Standing::Down,
+        let health = match self.verdict {
+            Verdict::Up if self.outlier.ejected_until().is_some() => HealthStatus::Ejected,
+            Verdict::Up => HealthStatus::Up,
+            Verdict::Unproven => HealthStatus::Unproven,
+            Verdict::Failing => HealthStatus::Failing,
+            Verdict::Down => HealthStatus::Down,
         };
-        (standing, self.why.clone())
+        (health, self.why.clone())
     }
 
-    /// Whether it is [`Standing::Up`].
+    /// Whether it is [`HealthStatus::Up`].
     pub fn is_up(&self) -> bool {
         self.is_probed() && self.verdict == Verdict::Up && self.outlier.ejected_until().is_none()
     }
@@ -301,7 +303,7 @@ impl Member {
                     self.refuse("requests: cannot connect", now);
                 }
             }
-            Failure::Broke | Failure::Silent | Failure::Gateway => {
+            Failure::Aborted | Failure::Timeout | Failure::Gateway => {
                 self.count_failure(report.answered, now);
                 self.probe_due = self.probe_due.min(now);
             }

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::config::Reloader;
-use crate::control::Catalog;
+use crate::control::DiscoveryStatus;
 use crate::metrics::Metrics;
 use crate::table::Table;
 use api::Reply;
@@ -59,7 +59,7 @@ pub struct Admin {
     /// The latest table.
     pub table: Arc<ArcSwap<Table>>,
     /// Where it comes from.
-    pub catalog: Catalog,
+    pub catalog: DiscoveryStatus,
     /// Counts.
     pub metrics: Arc<Metrics>,
     /// Cancelled once requests are taken.

@@ -93,7 +93,7 @@ const TOLD_IN_WORDS: [&str; 6] =
 
 #[test]
 fn whoever_writes_a_default_of_the_readme_changes_nothing() {
-    let same = Arc::new(Routes::to_all(Strategy::RoundRobin, route::Limits::default()));
+    let same = Arc::new(Routes::catch_all(Strategy::RoundRobin, route::Limits::default()));
     // Each has routes of its own, with keys of their own.
     let resolved = |text: &str| {
         let config = parse("README", text).and_then(|file| resolve(Flags::default(), file));

@@ -11,15 +11,15 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 mod endpoint;
-mod gate;
 mod latency;
 mod maglev;
+mod pending_queue;
 mod schedule;
 mod zones;
 
 pub use endpoint::{Address, AddressError, Endpoint, InFlight, Protocol, hash, mix};
-pub use gate::{Crowded, Gate, Ticket};
 pub use maglev::{Maglev, SLOTS};
+pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
 pub use zones::Zones;
 
 #[cfg(test)]
@@ -30,7 +30,7 @@ pub const RAMP_FULL: u8 = 10;
 
 /// How an endpoint stands. The order is the order of preference: see [`Pool::new`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Standing {
+pub enum HealthStatus {
     /// Probed and healthy.
     Up,
     /// Known, not probed yet.
@@ -49,41 +49,41 @@ pub enum Standing {
     Unusable,
 }
 
-impl Standing {
+impl HealthStatus {
     /// Every standing, for metrics that name them all.
-    pub const ALL: [Standing; 8] = [
-        Standing::Up,
-        Standing::Unproven,
-        Standing::Ejected,
-        Standing::Failing,
-        Standing::Down,
-        Standing::Draining,
-        Standing::Maintenance,
-        Standing::Unusable,
+    pub const ALL: [HealthStatus; 8] = [
+        HealthStatus::Up,
+        HealthStatus::Unproven,
+        HealthStatus::Ejected,
+        HealthStatus::Failing,
+        HealthStatus::Down,
+        HealthStatus::Draining,
+        HealthStatus::Maintenance,
+        HealthStatus::Unusable,
     ];
 
     /// The name used in metrics, logs and the admin API.
     pub fn name(self) -> &'static str {
         match self {
-            Standing::Up => "up",
-            Standing::Unproven => "unproven",
-            Standing::Ejected => "ejected",
-            Standing::Failing => "failing",
-            Standing::Down => "down",
-            Standing::Draining => "draining",
-            Standing::Maintenance => "maintenance",
-            Standing::Unusable => "unusable",
+            HealthStatus::Up => "up",
+            HealthStatus::Unproven => "unproven",
+            HealthStatus::Ejected => "ejected",
+            HealthStatus::Failing => "failing",
+            HealthStatus::Down => "down",
+            HealthStatus::Draining => "draining",
+            HealthStatus::Maintenance => "maintenance",
+            HealthStatus::Unusable => "unusable",
         }
     }
 
     /// Which fallback an endpoint belongs to; `None` if it takes requests under no circumstances.
     pub fn tier(self) -> Option<u8> {
         match self {
-            Standing::Up => Some(0),
-            Standing::Unproven => Some(1),
-            Standing::Ejected | Standing::Failing => Some(2),
-            Standing::Down => Some(3),
-            Standing::Draining | Standing::Maintenance | Standing::Unusable => None,
+            HealthStatus::Up => Some(0),
+            HealthStatus::Unproven => Some(1),
+            HealthStatus::Ejected | HealthStatus::Failing => Some(2),
+            HealthStatus::Down => Some(3),
+            HealthStatus::Draining | HealthStatus::Maintenance | HealthStatus::Unusable => None,
         }
     }
 }
@@ -100,15 +100,15 @@ pub struct Entry {
     /// Where it runs; empty if it does not say.
     pub zone: Arc<str>,
     /// How it stands.
-    pub standing: Standing,
+    pub health: HealthStatus,
     /// Why it stands so, for people.
     pub why: String,
 }
 
 impl Entry {
     /// An endpoint that takes its whole share, in no zone.
-    pub fn new(endpoint: Arc<Endpoint>, weight: u32, standing: Standing, why: String) -> Entry {
-        Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), standing, why }
+    pub fn new(endpoint: Arc<Endpoint>, weight: u32, health: HealthStatus, why: String) -> Entry {
+        Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), health, why }
     }
 
     /// Its weight times its ramp.
@@ -119,7 +119,7 @@ impl Entry {
 
 /// Who is in rotation, beyond how endpoints stand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct RotationRules {
     /// If less than this share of those that may serve is up, in percent, all of them take requests: probes that fail
     /// everywhere say more about the probes. 0 for never.
     pub panic_percent: u32,
@@ -144,22 +144,22 @@ pub struct Pool {
     pub revision: u64,
     entries: Vec<Entry>,
     rotation: Vec<Slot>,
-    spares: Vec<usize>,
+    fallbacks: Vec<usize>,
     schedule: Vec<u16>,
     /// Picks so far, over all workers and the pools before this one. One count for several pools would leave endpoints out: of
     /// two that are asked by turns, each would only get to every other number.
     turns: Arc<AtomicUsize>,
     /// The fallback that takes requests; `None` if nobody does.
-    best: Option<u8>,
+    best_tier: Option<u8>,
     /// Whether all that may serve do, however they stand.
-    panics: bool,
-    /// The weights of those that [`Pool::takes`] names, together.
-    able_weight: u64,
+    panic_mode: bool,
+    /// The weights of those that [`Pool::is_eligible`] names, together.
+    eligible_weight: u64,
     weight_max: u32,
     maglev: Arc<OnceLock<Maglev>>,
     /// Entries by the hash of their ids.
-    homes: Arc<OnceLock<Vec<(u64, u32)>>>,
-    /// Upper half: requests in flight at those that [`Pool::takes`] names, counted now and then. Lower half, signed: picks until
+    id_index: Arc<OnceLock<Vec<(u64, u32)>>>,
+    /// Upper half: requests in flight at those that [`Pool::is_eligible`] names, counted now and then. Lower half, signed: picks until
     /// they are counted anew.
     load: AtomicU64,
 }
@@ -174,30 +174,37 @@ impl Pool {
     /// answer but fail; else to those that refuse, since a refusal costs little and one may just have come back.
     /// So probes alone never empty a rotation.
     pub fn new(revision: u64, entries: Vec<Entry>) -> Pool {
-        Pool::under(&Rules::default(), revision, entries, None)
+        Pool::with_rules(&RotationRules::default(), revision, entries, None)
     }
 
     /// The same under `rules`, and after a pool of which what is still true is kept: a table for hashing is built
     /// anew only if who shares in it has changed, and then here, not by the request that first needs it.
-    pub fn under(rules: &Rules, revision: u64, entries: Vec<Entry>, before: Option<&Pool>) -> Pool {
-        let able = || entries.iter().filter(|e| e.standing.tier().is_some());
-        let up = able().filter(|e| e.standing == Standing::Up).count() as u64;
-        let panics = up * 100 < able().count() as u64 * u64::from(rules.panic_percent);
-        let best = able().filter_map(|e| e.standing.tier()).min();
-        let mut pool = Pool { revision, entries, best, panics, ..Pool::default() };
-        let members: Vec<u32> = (0..pool.entries.len() as u32).filter(|&i| pool.takes(i as usize)).collect();
-        pool.able_weight = members.iter().map(|&i| u64::from(pool.entries[i as usize].weight.max(1))).sum();
+    pub fn with_rules(
+        rules: &RotationRules,
+        revision: u64,
+        entries: Vec<Entry>,
+        before: Option<&Pool>,
+    ) -> Pool {
+        let usable = || entries.iter().filter(|e| e.health.tier().is_some());
+        let up = usable().filter(|e| e.health == HealthStatus::Up).count() as u64;
+        let panic_mode = up * 100 < usable().count() as u64 * u64::from(rules.panic_percent);
+        let best_tier = usable().filter_map(|e| e.health.tier()).min();
+        let mut pool = Pool { revision, entries, best_tier, panic_mode, ..Pool::default() };
+        let members: Vec<u32> =
+            (0..pool.entries.len() as u32).filter(|&i| pool.is_eligible(i as usize)).collect();
+        pool.eligible_weight =
+            members.iter().map(|&i| u64::from(pool.entries[i as usize].weight.max(1))).sum();
         let weights = zones::weights(rules.zones.as_ref(), &pool.entries, &members);
         let slot = |(&index, weight): (&u32, u32)| {
             let endpoint = pool.entries[index as usize].endpoint.clone();
             (weight > 0).then_some(Slot { endpoint, weight, index })
         };
         pool.rotation = members.iter().zip(weights).filter_map(slot).collect();
-        let mut rotates = vec![false; pool.entries.len()];
-        pool.rotation.iter().for_each(|slot| rotates[slot.index as usize] = true);
-        let tier = |i: usize| pool.entries[i].standing.tier();
-        pool.spares = (0..pool.entries.len()).filter(|&i| tier(i).is_some() && !rotates[i]).collect();
-        pool.spares.sort_by_key(|&i| pool.entries[i].standing.tier());
+        let mut in_rotation = vec![false; pool.entries.len()];
+        pool.rotation.iter().for_each(|slot| in_rotation[slot.index as usize] = true);
+        let tier = |i: usize| pool.entries[i].health.tier();
+        pool.fallbacks = (0..pool.entries.len()).filter(|&i| tier(i).is_some() && !in_rotation[i]).collect();
+        pool.fallbacks.sort_by_key(|&i| pool.entries[i].health.tier());
         let weights: Vec<u32> = pool.rotation.iter().map(|slot| slot.weight).collect();
         pool.weight_max = weights.iter().copied().max().unwrap_or(1);
         pool.schedule = schedule::turns(&weights);
@@ -209,9 +216,9 @@ impl Pool {
 
     fn inherit(&mut self, before: &Pool) {
         self.turns = before.turns.clone();
-        let share = |e: &Entry| (e.endpoint.id_hash, e.weight, e.standing.tier().is_some());
+        let share = |e: &Entry| (e.endpoint.id_hash, e.weight, e.health.tier().is_some());
         if self.entries.iter().map(share).eq(before.entries.iter().map(share)) {
-            (self.maglev, self.homes) = (before.maglev.clone(), before.homes.clone());
+            (self.maglev, self.id_index) = (before.maglev.clone(), before.id_index.clone());
         } else if before.maglev.get().is_some() {
             self.table();
         }
@@ -249,17 +256,17 @@ impl Pool {
 
     /// The endpoints outside the rotation that could take a request if all of the rotation failed it, the
     /// likeliest to answer first.
-    pub fn spares(&self) -> impl Iterator<Item = &Entry> {
-        self.spares.iter().map(|&i| &self.entries[i])
+    pub fn fallbacks(&self) -> impl Iterator<Item = &Entry> {
+        self.fallbacks.iter().map(|&i| &self.entries[i])
     }
 
     /// Of these the ones that stand as well as the rotation, and are not needed there.
-    pub fn peers(&self) -> impl Iterator<Item = &Entry> {
-        self.spares.iter().filter(|&&i| self.takes(i)).map(|&i| &self.entries[i])
+    pub fn standbys(&self) -> impl Iterator<Item = &Entry> {
+        self.fallbacks.iter().filter(|&&i| self.is_eligible(i)).map(|&i| &self.entries[i])
     }
 
     /// The `n`th endpoint of the rotation. Panics if `n` is not below [`Pool::rotation_len`].
-    pub fn rotated(&self, n: usize) -> &Entry {
+    pub fn rotation_entry(&self, n: usize) -> &Entry {
         self.entry(&self.rotation[n])
     }
 
@@ -297,10 +304,10 @@ impl Pool {
 
     /// Whether new requests may go to the entry numbered `index`, of whatever zone: hashing has to come to the same
     /// endpoint in every zone.
-    pub fn takes(&self, index: usize) -> bool {
-        match self.entries[index].standing.tier() {
+    pub fn is_eligible(&self, index: usize) -> bool {
+        match self.entries[index].health.tier() {
             None => false,
-            tier => self.panics || tier == self.best,
+            tier => self.panic_mode || tier == self.best_tier,
         }
     }
 
@@ -312,21 +319,21 @@ impl Pool {
     /// Endpoints that are to take no more requests have no share in it, so that their keys move only once.
     fn table(&self) -> &Maglev {
         self.maglev.get_or_init(|| {
-            let able = self.entries.iter().enumerate().filter(|(_, e)| e.standing.tier().is_some());
-            Maglev::new(able.map(|(i, e)| (i, &*e.endpoint.id, e.weight)))
+            let usable = self.entries.iter().enumerate().filter(|(_, e)| e.health.tier().is_some());
+            Maglev::new(usable.map(|(i, e)| (i, &*e.endpoint.id, e.weight)))
         })
     }
 
     /// The number of the entry whose id has this hash.
-    pub fn home(&self, id_hash: u64) -> Option<usize> {
-        let homes = self.homes.get_or_init(|| {
+    pub fn index_of(&self, id_hash: u64) -> Option<usize> {
+        let id_index = self.id_index.get_or_init(|| {
             let hashes = self.entries.iter().zip(0u32..).map(|(e, i)| (e.endpoint.id_hash, i));
-            let mut homes: Vec<(u64, u32)> = hashes.collect();
-            homes.sort_unstable();
-            homes
+            let mut id_index: Vec<(u64, u32)> = hashes.collect();
+            id_index.sort_unstable();
+            id_index
         });
-        let at = homes.partition_point(|(hash, _)| *hash < id_hash);
-        homes.get(at).filter(|(hash, _)| *hash == id_hash).map(|&(_, index)| index as usize)
+        let at = id_index.partition_point(|(hash, _)| *hash < id_hash);
+        id_index.get(at).filter(|(hash, _)| *hash == id_hash).map(|&(_, index)| index as usize)
     }
 
     /// How many requests the endpoint of weight `weight` may have in flight, the one to come included, so that none has
@@ -336,32 +343,35 @@ impl Pool {
     /// All are counted anew after as many picks as there are eighths of them, and each pick between is taken to last:
     /// so the bound may be too high by an eighth of a request for each endpoint, and never too low for what this pool
     /// sent.
-    pub fn bound(&self, percent: u32) -> Bound {
+    pub fn bound(&self, percent: u32) -> LoadBound {
         let before = self.load.fetch_add(ONE_PICK, Ordering::Relaxed);
         let total = match before as i32 {
             1.. => (before >> 32) + 1,
             _ => {
-                let able =
-                    self.rotation.iter().map(|slot| &slot.endpoint).chain(self.peers().map(|e| &e.endpoint));
-                let total: u64 = able.map(|endpoint| u64::from(endpoint.in_flight())).sum();
+                let usable = self
+                    .rotation
+                    .iter()
+                    .map(|slot| &slot.endpoint)
+                    .chain(self.standbys().map(|e| &e.endpoint));
+                let total: u64 = usable.map(|endpoint| u64::from(endpoint.in_flight())).sum();
                 self.load.store((total << 32) | (self.entries.len() as u64 / 8), Ordering::Relaxed);
                 total
             }
         };
-        Bound { loads: (total + 1) * u64::from(percent), weights: self.able_weight }
+        LoadBound { loads: (total + 1) * u64::from(percent), weights: self.eligible_weight }
     }
 }
 
 /// See [`Pool::bound`].
 #[derive(Clone, Copy, Debug)]
-pub struct Bound {
+pub struct LoadBound {
     /// All requests, times the percentage.
     loads: u64,
     /// The sum of all weights.
     weights: u64,
 }
 
-impl Bound {
+impl LoadBound {
     /// Whether an endpoint of this weight may have no more than the `load` that it has.
     pub fn is_reached(&self, load: u32, weight: u32) -> bool {
         u128::from(load) * u128::from(self.weights * 100)

@@ -84,12 +84,12 @@ pub struct Tracer {
 
 impl Tracer {
     /// Whether a trace that begins here is recorded.
-    pub fn samples(&self) -> bool {
+    pub fn should_sample(&self) -> bool {
         fastrand::f64() < self.sample_ratio
     }
 
     /// A step is over. Dropped and counted if the queue is full.
-    pub fn ended(&self, span: Span) {
+    pub fn submit(&self, span: Span) {
         if self.spans.try_send(span).is_err() {
             self.dropped.inc();
         }

@@ -37,7 +37,7 @@ fn rules(text: &str) -> Rules {
 }
 
 /// One request: `METHOD host target name=value...`.
-fn with_asked<R>(request: &str, then: impl FnOnce(&str, &Asked<'_>) -> R) -> R {
+fn with_asked<R>(request: &str, then: impl FnOnce(&str, &MatchInput<'_>) -> R) -> R {
     let words: Vec<&str> = request.split_whitespace().collect();
     let method: http::Method = words[0].parse().expect("a method");
     let (path, query) = words[2].split_once('?').map_or((words[2], None), |(p, q)| (p, Some(q)));
@@ -45,45 +45,45 @@ fn with_asked<R>(request: &str, then: impl FnOnce(&str, &Asked<'_>) -> R) -> R {
     let any_field = |name: &str, allows: &dyn Fn(&[u8]) -> bool| {
         fields.iter().any(|(n, v)| n.eq_ignore_ascii_case(name) && allows(v.as_bytes()))
     };
-    then(path, &Asked { host: Some(words[1].as_bytes()), method: &method, query, any_field: &any_field })
+    then(path, &MatchInput { host: Some(words[1].as_bytes()), method: &method, query, any_field: &any_field })
 }
 
-fn check(table: &[&str], requests: &[(&str, Result<usize, Unmatched>)]) {
+fn check(table: &[&str], requests: &[(&str, Result<usize, MatchError>)]) {
     let all: Vec<Rules> = table.iter().map(|t| rules(t)).collect();
     let matcher = Matcher::new(all.clone());
     for (request, want) in requests {
-        let got = with_asked(request, |path, asked| matcher.find(path, asked));
+        let got = with_asked(request, |path, input| matcher.find(path, input));
         assert_eq!(got, *want, "{request}");
-        let slow = with_asked(request, |path, asked| naive(&all, path, asked));
+        let slow = with_asked(request, |path, input| naive(&all, path, input));
         assert_eq!(slow, *want, "{request}, one after the other");
     }
 }
 
 /// The rule in words, applied to every route.
-fn naive(all: &[Rules], path: &str, asked: &Asked<'_>) -> Result<usize, Unmatched> {
+fn naive(all: &[Rules], path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
     let read = path::read(path)?;
     let best = |path: &str| {
         let fitting = all
             .iter()
             .enumerate()
-            .filter_map(|(n, r)| Some((specificity(r, path, asked)?, std::cmp::Reverse(n))));
+            .filter_map(|(n, r)| Some((specificity(r, path, input)?, std::cmp::Reverse(n))));
         fitting.max().map(|(_, n)| n.0)
     };
     let found = best(&read.normal);
     match read.others.iter().all(|other| best(other) == found) {
-        true => found.ok_or(Unmatched::None),
-        false => Err(Unmatched::Ambiguous),
+        true => found.ok_or(MatchError::None),
+        false => Err(MatchError::Ambiguous),
     }
 }
 
 type Specificity = ((u8, usize), (u8, usize), (bool, usize, usize));
 
-fn specificity(rules: &Rules, path: &str, asked: &Asked<'_>) -> Option<Specificity> {
-    let name = String::from_utf8_lossy(asked.host.unwrap_or_default()).to_lowercase();
+fn specificity(rules: &Rules, path: &str, input: &MatchInput<'_>) -> Option<Specificity> {
+    let name = String::from_utf8_lossy(input.host.unwrap_or_default()).to_lowercase();
     let name = name.split(':').next().unwrap_or_default().trim_end_matches('.').to_owned();
     let host = rules.hosts.iter().filter_map(|h| match h {
         Host::Exact(want) => (*want == name).then_some((2, want.len())),
-        Host::Under(want) => name
+        Host::Wildcard(want) => name
             .strip_suffix(want.as_str())?
             .strip_suffix('.')
             .filter(|l| !l.is_empty())
@@ -100,7 +100,7 @@ fn specificity(rules: &Rules, path: &str, asked: &Asked<'_>) -> Option<Specifici
         }
     });
     let way = if rules.paths.is_empty() { Some((0, 0)) } else { way.max() };
-    rules.allow(asked).then_some(((host?), (way?), rules.rank()))
+    rules.allow(input).then_some(((host?), (way?), rules.rank()))
 }
 
 #[test]
@@ -150,18 +150,18 @@ fn no_spelling_gets_around_a_route() {
             ("GET a //admin//x", Ok(1)),
             ("GET a /files/../admin", Ok(1)),
             ("GET a /adm%69n/%2e/x", Ok(1)),
-            ("GET a /admin/..%2f", Err(Unmatched::Misread(Misread::Dots))),
-            ("GET a /files/..%2fadmin", Err(Unmatched::Misread(Misread::Dots))),
-            ("GET a /files/..;/admin", Err(Unmatched::Misread(Misread::Dots))),
-            ("GET a /files/..\\admin", Err(Unmatched::Misread(Misread::Dots))),
-            ("GET a /../admin", Err(Unmatched::Misread(Misread::Above))),
-            ("GET a /admin%00", Err(Unmatched::Misread(Misread::Byte))),
-            ("GET a /admin%2fx", Err(Unmatched::Ambiguous)),
-            ("GET a /%2fadmin", Err(Unmatched::Ambiguous)),
-            ("GET a /%252fadmin", Err(Unmatched::Ambiguous)),
-            ("GET a /%2561dmin", Err(Unmatched::Ambiguous)),
-            ("GET a /admin;x=1", Err(Unmatched::Ambiguous)),
-            ("GET a /admin\\x", Err(Unmatched::Ambiguous)),
+            ("GET a /admin/..%2f", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
+            ("GET a /files/..%2fadmin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
+            ("GET a /files/..;/admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
+            ("GET a /files/..\\admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
+            ("GET a /../admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Above))),
+            ("GET a /admin%00", Err(MatchError::AmbiguousPath(AmbiguousPath::Byte))),
+            ("GET a /admin%2fx", Err(MatchError::Ambiguous)),
+            ("GET a /%2fadmin", Err(MatchError::Ambiguous)),
+            ("GET a /%252fadmin", Err(MatchError::Ambiguous)),
+            ("GET a /%2561dmin", Err(MatchError::Ambiguous)),
+            ("GET a /admin;x=1", Err(MatchError::Ambiguous)),
+            ("GET a /admin\\x", Err(MatchError::Ambiguous)),
             ("GET a /files/group%2Fname;v=1", Ok(2)),
             ("GET a /files/100%25", Ok(2)),
         ],
@@ -172,11 +172,11 @@ fn no_spelling_gets_around_a_route() {
 fn without_a_route_there_is_none() {
     check(
         &["x.example /a/**"],
-        &[("GET y /a", Err(Unmatched::None)), ("GET x.example /b", Err(Unmatched::None))],
+        &[("GET y /a", Err(MatchError::None)), ("GET x.example /b", Err(MatchError::None))],
     );
-    check(&[], &[("GET y /a", Err(Unmatched::None))]);
+    check(&[], &[("GET y /a", Err(MatchError::None))]);
     check(&["-"], &[("OPTIONS y *", Ok(0))]);
-    check(&["/**"], &[("OPTIONS y *", Err(Unmatched::None))]);
+    check(&["/**"], &[("OPTIONS y *", Err(MatchError::None))]);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn routes_that_never_match_are_named() {
 fn a_long_path_costs_no_more_than_the_longest_prefix() {
     let matcher = Matcher::new(vec![rules("/a/b/**"), rules("/**")]);
     let long = format!("GET h {}", "/a".repeat(30_000));
-    assert_eq!(with_asked(&long, |path, asked| matcher.find(path, asked)), Ok(1));
+    assert_eq!(with_asked(&long, |path, input| matcher.find(path, input)), Ok(1));
     let borders: Vec<usize> = matcher.any.borders("/a/b/c/d/e").collect();
     assert_eq!(borders, [4, 2, 0]);
 }

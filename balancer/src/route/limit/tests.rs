@@ -2,17 +2,17 @@ use governor::clock::FakeRelativeClock;
 
 use super::*;
 
-fn limiter(requests: u32, burst: u32, by: By) -> (Limiter<FakeRelativeClock>, FakeRelativeClock) {
+fn limiter(requests: u32, burst: u32, by: RateLimitKey) -> (Limiter<FakeRelativeClock>, FakeRelativeClock) {
     let clock = FakeRelativeClock::default();
     let number = |n| NonZeroU32::new(n).expect("not 0");
-    let allowance =
-        Allowance { requests: number(requests), per: Duration::from_secs(1), burst: number(burst), by };
-    (Limiter::with_clock(allowance, clock.clone(), 100).expect("it can be counted"), clock)
+    let limit =
+        RateLimit { requests: number(requests), per: Duration::from_secs(1), burst: number(burst), by };
+    (Limiter::with_clock(limit, clock.clone(), 100).expect("it can be counted"), clock)
 }
 
 #[test]
 fn a_burst_is_allowed_and_then_the_rate() {
-    let (limiter, clock) = limiter(10, 3, By::Route);
+    let (limiter, clock) = limiter(10, 3, RateLimitKey::Route);
     let mut taken = 0;
     for _ in 0..40 {
         taken += (0..5).filter(|n| limiter.take(&format!("10.0.0.{n}"), None).is_ok()).count();
@@ -27,7 +27,7 @@ fn a_burst_is_allowed_and_then_the_rate() {
 
 #[test]
 fn clients_are_told_apart_and_networks_are_not() {
-    let (limiter, _clock) = limiter(1, 1, By::Client);
+    let (limiter, _clock) = limiter(1, 1, RateLimitKey::Client);
     assert!(limiter.take("10.0.0.1", None).is_ok());
     assert!(limiter.take("10.0.0.1", None).is_err());
     assert!(limiter.take("10.0.0.2", None).is_ok());
@@ -38,7 +38,7 @@ fn clients_are_told_apart_and_networks_are_not() {
 
 #[test]
 fn a_field_counts_and_its_absence_is_no_way_around() {
-    let (limiter, _clock) = limiter(1, 1, By::Field("x-api-key".into()));
+    let (limiter, _clock) = limiter(1, 1, RateLimitKey::Field("x-api-key".into()));
     assert!(limiter.take("10.0.0.1", Some(b"a")).is_ok());
     assert!(limiter.take("10.0.0.2", Some(b"a")).is_err());
     assert!(limiter.take("10.0.0.1", Some(b"b")).is_ok());
@@ -48,7 +48,7 @@ fn a_field_counts_and_its_absence_is_no_way_around() {
 
 #[test]
 fn memory_is_bounded_and_comes_back() {
-    let (limiter, clock) = limiter(1, 1, By::Client);
+    let (limiter, clock) = limiter(1, 1, RateLimitKey::Client);
     let keys = |from: u32, n: u32| {
         let take = |i| limiter.take(&std::net::Ipv4Addr::from_bits(i).to_string(), None).is_ok();
         (from..from + n).filter(|i| take(*i)).count()
@@ -65,7 +65,7 @@ fn memory_is_bounded_and_comes_back() {
 
 #[test]
 fn whoever_is_known_keeps_what_is_left_however_many_come() {
-    let (limiter, clock) = limiter(1, 3, By::Client);
+    let (limiter, clock) = limiter(1, 3, RateLimitKey::Client);
     let take = |i: u32| limiter.take(&std::net::Ipv4Addr::from_bits(i).to_string(), None).is_ok();
     assert!((0..100).all(take) && (0..100).all(take));
     let newcomers = (1000..50_000).filter(|i| take(*i)).count();
@@ -80,7 +80,11 @@ fn whoever_is_known_keeps_what_is_left_however_many_come() {
 #[test]
 fn a_rate_beyond_counting_is_none() {
     let number = |n| NonZeroU32::new(n).expect("not 0");
-    let allowance =
-        Allowance { requests: number(1000), per: Duration::from_nanos(10), burst: number(1), by: By::Route };
-    assert!(Limiter::new(allowance).is_none());
+    let limit = RateLimit {
+        requests: number(1000),
+        per: Duration::from_nanos(10),
+        burst: number(1),
+        by: RateLimitKey::Route,
+    };
+    assert!(Limiter::new(limit).is_none());
 }

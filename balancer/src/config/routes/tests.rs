@@ -92,9 +92,9 @@ fn a_mirror_has_instances_of_its_own_and_a_share_that_can_be() {
 #[test]
 fn a_file_without_routes_leads_everywhere() {
     let routes = config("port: 1").expect("it is good").routes;
-    assert!(!routes.are_many() && routes.all().len() == 1 && &*routes.get(0).name == "/");
+    assert!(!routes.has_matcher() && routes.all().len() == 1 && &*routes.get(0).name == "/");
     let routes = config("routes: []").expect("it is good").routes;
-    assert!(routes.are_many() && &*routes.get(routes.nowhere()).name == "none");
+    assert!(routes.has_matcher() && &*routes.get(routes.no_route_index()).name == "none");
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn a_bound_that_is_said_holds_for_every_strategy() {
     let routes = "routes:\n  - { service: a, strategy: sticky_sessions }\n  - { service: b, match: { path: /b }, strategy: consistent_hash }\n";
     let bounds = |more: &str| {
         let config = config(&format!("{more}{routes}")).expect("it is good");
-        [0, 1].map(|n| config.routes.get(n).picking.balance_percent())
+        [0, 1].map(|n| config.routes.get(n).load_balancing.balance_percent())
     };
     assert_eq!(bounds(""), [0, 150]);
     assert_eq!(bounds("hashBalanceFactor: 150\n"), [150, 150]);
@@ -341,8 +341,8 @@ routes:
     )
     .expect("it is good");
     let hashing = [0, 1].map(|n| {
-        let picking = &config.routes.get(n).picking;
-        (picking.hash_on.clone(), picking.balance_percent())
+        let load_balancing = &config.routes.get(n).load_balancing;
+        (load_balancing.hash_on.clone(), load_balancing.balance_percent())
     });
     assert_eq!(hashing, [(HashOn::Cookie("cart".into()), 200), (HashOn::Header("x-user".into()), 0)]);
 }

@@ -5,8 +5,8 @@
 //! data path never delays a health decision, nor the other way round.
 
 pub mod discovery;
-mod member;
-mod members;
+mod endpoint_set;
+mod endpoint_state;
 pub mod outlier;
 mod pools;
 pub mod probe;
@@ -26,13 +26,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::metrics::Metrics;
-use crate::pool::{Gate, Standing};
+use crate::pool::{HealthStatus, PendingQueue};
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
 use probe::Prober;
 use record::Change;
-use state::{Policy, ProbeResult, State, Ticket};
+use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::{Saved, Store};
 
 #[cfg(test)]
@@ -59,7 +59,7 @@ const REPORTS_PER_STEP: usize = 256;
 
 /// What others may know of the catalog behind the pool.
 #[derive(Clone)]
-pub struct Catalog {
+pub struct DiscoveryStatus {
     /// Set once what the registry said is published.
     heard: Arc<SetOnce<()>>,
     restored: Arc<OnceLock<(Instant, Duration)>>,
@@ -68,7 +68,7 @@ pub struct Catalog {
     status: watch::Receiver<flux::WatchStatus>,
 }
 
-impl Catalog {
+impl DiscoveryStatus {
     /// Whether there is one at all, from the registry or from disk. Before that a pool says nothing.
     pub fn is_known(&self) -> bool {
         self.heard.initialized() || self.restored.get().is_some()
@@ -105,10 +105,10 @@ impl Catalog {
 pub struct Control {
     state: State,
     watch: flux::Watch,
-    catalog: Catalog,
+    catalog: DiscoveryStatus,
     reports: mpsc::Receiver<Report>,
     prober: Arc<Prober>,
-    probes: JoinSet<(Ticket, ProbeResult)>,
+    probes: JoinSet<(ProbeTicket, ProbeResult)>,
     store: Option<Store>,
     /// Each returns how long it took, if it did not fail.
     saving: JoinSet<Option<Duration>>,
@@ -121,7 +121,7 @@ pub struct Control {
     routes: watch::Receiver<Arc<Routes>>,
     metrics: Arc<Metrics>,
     rng: fastrand::Rng,
-    gate: Arc<Gate>,
+    pending_queue: Arc<PendingQueue>,
 }
 
 /// What a control side is made of.
@@ -141,7 +141,7 @@ pub struct Parts {
     /// The routes in force, and those that replace them.
     pub routes: watch::Receiver<Arc<Routes>>,
     /// Where requests wait for a slot.
-    pub gate: Arc<Gate>,
+    pub pending_queue: Arc<PendingQueue>,
     /// Counts.
     pub metrics: Arc<Metrics>,
 }
@@ -150,7 +150,7 @@ enum Input {
     Update(flux::Update),
     Report(Report),
     Routes(Arc<Routes>),
-    Probed(Ticket, ProbeResult),
+    Probed(ProbeTicket, ProbeResult),
     Saved(Option<Duration>),
     Time,
 }
@@ -159,15 +159,15 @@ impl Control {
     /// Restores what the store holds and publishes it.
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
-        let catalog = Catalog {
+        let catalog = DiscoveryStatus {
             heard: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
             status: parts.watch.status(),
         };
         let mut control = Control {
-            state: State::new(parts.policy).behind(parts.gate.clone()),
-            gate: parts.gate,
+            state: State::new(parts.policy).with_queue(parts.pending_queue.clone()),
+            pending_queue: parts.pending_queue,
             watch: parts.watch,
             catalog,
             reports: parts.reports,
@@ -184,13 +184,13 @@ impl Control {
             rng: fastrand::Rng::new(),
         };
         let routes = control.routes.borrow_and_update().clone();
-        control.state.lead(routes, now);
+        control.state.set_routes(routes, now);
         control.restore();
         control
     }
 
     /// A handle to what is known of the catalog.
-    pub fn catalog(&self) -> Catalog {
+    pub fn catalog(&self) -> DiscoveryStatus {
         self.catalog.clone()
     }
 
@@ -238,7 +238,7 @@ impl Control {
                     self.state.report(report, now);
                 }
             }
-            Input::Routes(routes) => self.state.lead(routes, now),
+            Input::Routes(routes) => self.state.set_routes(routes, now),
             Input::Probed(ticket, result) => self.state.probed(&ticket, result, now, &mut self.rng),
             Input::Saved(took) => self.saved(took, now),
             Input::Time => {}
@@ -269,9 +269,9 @@ impl Control {
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));
         for notice in self.state.take_notices() {
             let (instance, upstream, why) = (&notice.id, &notice.authority, &notice.why);
-            match notice.standing {
-                Standing::Up => info!(instance, %upstream, why, "in rotation"),
-                standing => warn!(instance, %upstream, why, standing = standing.name(), "out of rotation"),
+            match notice.health {
+                HealthStatus::Up => info!(instance, %upstream, why, "in rotation"),
+                health => warn!(instance, %upstream, why, standing = health.name(), "out of rotation"),
             }
         }
         self.metrics.ejections.inc_by(self.state.ejections().saturating_sub(self.metrics.ejections.get()));
@@ -292,7 +292,7 @@ impl Control {
     /// Notes, once, that what is published has nobody any more who was not probed.
     fn note_probed(&self) {
         let is_first = self.catalog.is_known() && !self.catalog.probed.initialized();
-        if is_first && self.table.load().entries().all(|e| e.standing != Standing::Unproven) {
+        if is_first && self.table.load().entries().all(|e| e.health != HealthStatus::Unproven) {
             let _ = self.catalog.probed.set(());
         }
     }
@@ -303,7 +303,7 @@ impl Control {
         // In this order: a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
         self.table.store(Arc::new(table));
-        self.gate.changed();
+        self.pending_queue.changed();
         self.table_floor = Instant::now() + (begun.elapsed() * BUILDING_REST).min(BUILDING_REST_MAX);
     }
 

@@ -53,13 +53,13 @@ fn what_hides_dot_segments_is_not_read() {
         "/a\\b/../c",
         "/a%5cb/../c",
     ] {
-        assert_eq!(read(path), Err(Misread::Dots), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::Dots), "{path}");
     }
     for path in ["/..", "/../a", "/a/../..", "/%2e%2e/a", "/./../a"] {
-        assert_eq!(read(path), Err(Misread::Above), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::Above), "{path}");
     }
     for path in ["/a%00", "/admin%2500", "/%c0%aeadmin", "/%C0%AF"] {
-        assert_eq!(read(path), Err(Misread::Byte), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::Byte), "{path}");
     }
 }
 

@@ -52,11 +52,11 @@ fn a_redirect_keeps_what_it_does_not_name() {
 
 #[test]
 fn edits_drop_and_write() {
-    let mut edits = Edits::default();
+    let mut edits = HeaderEdits::default();
     assert!(edits.is_empty());
     edits.set("X-One", "1");
     edits.add("X-Two", "2");
     edits.remove("Cookie");
     assert!(edits.drops(b"x-one") && edits.drops(b"COOKIE") && !edits.drops(b"x-two"));
-    assert_eq!(edits.written(), b"X-One: 1\r\nX-Two: 2\r\n");
+    assert_eq!(edits.added_lines(), b"X-One: 1\r\nX-Two: 2\r\n");
 }

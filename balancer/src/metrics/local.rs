@@ -11,12 +11,12 @@ use prometheus::local::LocalHistogram;
 use prometheus::{Histogram, IntCounter};
 
 /// See the file's head. What it still holds when it is dropped is added then.
-pub struct Tally {
+pub struct LocalSeries {
     durations: Mutex<LocalHistogram>,
     total: Option<IntCounter>,
 }
 
-impl Tally {
+impl LocalSeries {
     /// Counts one that `took` so long.
     pub fn observe(&self, took: Duration) {
         self.durations().observe(took.as_secs_f64());
@@ -36,7 +36,7 @@ impl Tally {
     }
 }
 
-impl Drop for Tally {
+impl Drop for LocalSeries {
     fn drop(&mut self) {
         self.flush();
     }
@@ -44,21 +44,21 @@ impl Drop for Tally {
 
 /// Tallies that were handed out, for as long as their workers keep them.
 #[derive(Default)]
-pub struct Tallies(Vec<Weak<Tally>>);
+pub struct LocalSeriesSet(Vec<Weak<LocalSeries>>);
 
-impl Tallies {
+impl LocalSeriesSet {
     /// One more, which counts for `durations`, and how many they are for `total`.
-    pub fn add(&mut self, durations: &Histogram, total: Option<IntCounter>) -> Arc<Tally> {
+    pub fn add(&mut self, durations: &Histogram, total: Option<IntCounter>) -> Arc<LocalSeries> {
         if self.0.len() == self.0.capacity() {
-            self.0.retain(|tally| tally.strong_count() > 0);
+            self.0.retain(|local| local.strong_count() > 0);
         }
-        let tally = Arc::new(Tally { durations: Mutex::new(durations.local()), total });
-        self.0.push(Arc::downgrade(&tally));
-        tally
+        let local = Arc::new(LocalSeries { durations: Mutex::new(durations.local()), total });
+        self.0.push(Arc::downgrade(&local));
+        local
     }
 
     /// Adds what they have counted to their series.
     pub fn flush(&self) {
-        self.0.iter().filter_map(Weak::upgrade).for_each(|tally| tally.flush());
+        self.0.iter().filter_map(Weak::upgrade).for_each(|local| local.flush());
     }
 }
