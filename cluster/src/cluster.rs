@@ -28,9 +28,10 @@ use tempfile::TempDir;
 use crate::{
     Error, Exit, Kind, Lifetime, Options, Pid, ProcessSpec, Role, Status,
     error::at,
+    partition_proxy,
     process::{self, Leash},
     state::{self, Process, State},
-    status, wires,
+    status,
 };
 
 mod ready;
@@ -216,10 +217,10 @@ impl Cluster {
                 _ => return Err(Error::NotANode { name: name.clone() }),
             };
         }
-        if !state.processes.iter().any(|process| process.spec.env.contains_key(wires::CUTS_ENV)) {
+        if !state.processes.iter().any(|process| process.spec.env.contains_key(partition_proxy::CUTS_ENV)) {
             return Err(Error::NoWires);
         }
-        wires::cut(&self.dir, &ids).map_err(at(self.dir.join(wires::CUTS)))
+        partition_proxy::cut(&self.dir, &ids).map_err(at(self.dir.join(partition_proxy::CUTS)))
     }
 
     /// Ends everything in order: balancers, backends, nodes; whoever does not stop is killed. A temporary directory goes.

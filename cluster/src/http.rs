@@ -12,28 +12,32 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// A whole answer.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub struct Answer {
+    /// The HTTP status code.
     pub status: u16,
+    /// The response body.
     pub body: Bytes,
 }
 
 impl Answer {
-    pub(crate) fn is_ok(&self) -> bool {
+    /// Returns whether the status is 200.
+    pub fn is_ok(&self) -> bool {
         self.status == 200
     }
 
-    pub(crate) fn json(&self) -> Option<serde_json::Value> {
+    /// Parses the body as JSON.
+    pub fn json(&self) -> Option<serde_json::Value> {
         serde_json::from_slice(&self.body).ok()
     }
 }
 
 /// Gets `url`, an `http://host:port/path`, or fails when `within` has passed.
-pub(crate) async fn get(url: &str, within: Duration) -> io::Result<Answer> {
+pub async fn get(url: &str, within: Duration) -> io::Result<Answer> {
     get_start(url, usize::MAX, within).await
 }
 
 /// The same, but reads no further once it has `enough` bytes of the body.
-pub(crate) async fn get_start(url: &str, enough: usize, within: Duration) -> io::Result<Answer> {
+pub async fn get_start(url: &str, enough: usize, within: Duration) -> io::Result<Answer> {
     let answer = tokio::time::timeout(within, exchange(url, enough)).await;
     answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

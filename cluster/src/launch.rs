@@ -11,10 +11,9 @@ use std::{
 use crate::{
     Cluster, Error, Kind, Options, ProcessSpec,
     error::at,
-    plan, ports,
+    partition_proxy, plan, ports,
     spec::port_of,
     state::{Process, State},
-    wires,
 };
 
 impl Cluster {
@@ -91,10 +90,10 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>) -> Result<Cluster, Er
         };
         specs.iter_mut().for_each(|spec| spec.env.extend(options.env.clone()));
         if options.wires {
-            let cuts = dir.join(wires::CUTS);
-            wires::cut(dir, &BTreeSet::new()).map_err(at(&cuts))?;
+            let cuts = dir.join(partition_proxy::CUTS);
+            partition_proxy::cut(dir, &BTreeSet::new()).map_err(at(&cuts))?;
             for node in specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Node { .. })) {
-                node.env.insert(wires::CUTS_ENV.into(), cuts.display().to_string());
+                node.env.insert(partition_proxy::CUTS_ENV.into(), cuts.display().to_string());
             }
         }
         Ok(specs)

@@ -18,22 +18,40 @@
 //! ```
 
 pub mod backend;
-mod bench;
 mod cluster;
 mod error;
 mod http;
 mod launch;
 mod options;
+mod output;
+mod partition_proxy;
 mod plan;
 mod ports;
 mod process;
 mod roles;
+mod signals;
 mod spec;
 mod state;
+mod stats;
 mod status;
-mod wires;
 
 pub mod cli;
+
+/// Helpers shared with `cluster-bench`. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        output::{Format, columns, note, print_line},
+        ports::is_free,
+        signals::Signals,
+        stats::quantile,
+    };
+
+    /// A minimal HTTP client.
+    pub mod http {
+        pub use crate::http::{Answer, get, get_start};
+    }
+}
 
 pub use cluster::Cluster;
 pub use error::Error;

@@ -107,7 +107,7 @@ pub(crate) fn assign(
 }
 
 /// Whether a listener could have this port of `host` now; 0 stands for any.
-pub(crate) fn is_free(host: Ipv4Addr, port: u16) -> bool {
+pub fn is_free(host: Ipv4Addr, port: u16) -> bool {
     TcpListener::bind((host, port)).is_ok()
 }
 

@@ -72,7 +72,8 @@ impl Pid {
     }
 
     /// Sends `signal` if it still runs; says whether it did.
-    pub(crate) fn signal(&self, signal: Signal) -> bool {
+    #[doc(hidden)]
+    pub fn signal(&self, signal: Signal) -> bool {
         self.is_running() && kill(unistd::Pid::from_raw(self.pid), signal).is_ok()
     }
 
@@ -98,7 +99,8 @@ impl Pid {
     }
 
     /// Waits until it has gone; false if it still runs after `within`.
-    pub(crate) async fn gone(&self, within: Duration) -> bool {
+    #[doc(hidden)]
+    pub async fn gone(&self, within: Duration) -> bool {
         becomes(|| !self.is_running(), within).await
     }
 

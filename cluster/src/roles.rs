@@ -7,9 +7,8 @@ use clap::Parser;
 use nix::{sys::signal::Signal, unistd};
 
 use crate::{
-    backend,
+    backend, partition_proxy,
     process::{DETACHED_ENV, LIFELINE_ENV},
-    wires,
 };
 
 /// How long a process without an owner may take to stop by itself.
@@ -20,7 +19,7 @@ const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 pub fn role_main() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     match args.next()?.to_str()? {
-        "node" => Some(match wires::lay(args.collect()) {
+        "node" => Some(match partition_proxy::start(args.collect()) {
             Ok(args) => run("registry-node", args.into_iter(), registry_node::main),
             Err(error) => {
                 eprintln!("error: cannot lay wires to the other nodes: {error}");

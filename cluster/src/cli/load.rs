@@ -12,8 +12,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
-use super::{say, up::Signals};
-use crate::{Cluster, Kind, bench::quantile, http};
+use crate::{Cluster, Kind, http, output::print_line, signals::Signals, stats::quantile};
 
 /// What to offer, and for how long.
 #[derive(Debug, clap::Args)]
@@ -124,7 +123,7 @@ async fn tell(end: Option<Instant>, requests: &Tally, writes: &Tally) {
             let seen = std::mem::take(&mut *tally.lock().unwrap_or_else(PoisonError::into_inner));
             seen.line(what)
         });
-        say(&format!("{second:4} s  {}", line.join("   ")));
+        print_line(&format!("{second:4} s  {}", line.join("   ")));
         if end.is_some_and(|end| Instant::now() >= end) {
             return;
         }

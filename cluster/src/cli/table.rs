@@ -1,8 +1,6 @@
 //! Status as a table. Pure.
 
-use std::fmt::Write as _;
-
-use crate::Status;
+use crate::{Status, output::columns};
 
 #[cfg(test)]
 mod tests;
@@ -31,17 +29,4 @@ fn up(pid: Option<i32>) -> String {
 
 fn pid(pid: Option<i32>) -> String {
     pid.map_or("-".into(), |pid| pid.to_string())
-}
-
-/// Every column as wide as its widest cell.
-pub(crate) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..N).map(width).collect();
-    let mut text = String::new();
-    for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        let line = cells.collect::<Vec<_>>().join("  ");
-        writeln!(text, "{}", line.trim_end()).expect("writing to a string");
-    }
-    text
 }

@@ -8,15 +8,24 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Up, note, say, table};
-use crate::{Cluster, Lifetime, Options, Pid, Ports, state::Recent};
+use super::{Up, table};
+use crate::{
+    Cluster, Lifetime, Options, Pid, Ports,
+    output::{note, print_line},
+    signals::Signals,
+    state::Recent,
+};
 
 /// How often it looks who has gone or come back.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
+    if cfg!(debug_assertions) {
+        note(
+            "note: this is an unoptimised development build; for a release build, use `cargo run --release -p cluster -- up`",
+        );
+    }
     let mut signals = Signals::new()?;
     let recent = Recent::of_user().context("cannot keep the list of running clusters")?;
     recent.sweep();
@@ -35,7 +44,7 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
         note(&format!("warning: not noted as the most recent cluster ({error}): name it with --dir {dir}"));
     }
     note(&format!("{:5.1} s  requests flow", begun.elapsed().as_secs_f32()));
-    say(&welcome(&cluster, dir.as_deref(), up.detach).await?);
+    print_line(&welcome(&cluster, dir.as_deref(), up.detach).await?);
     if up.detach {
         return Ok(());
     }
@@ -130,25 +139,6 @@ async fn watch(cluster: &Cluster) -> Result<()> {
                 (Some(_), None) => note(&format!("{name} is down; again: {} start {name}", program())),
                 _ => (),
             }
-        }
-    }
-}
-
-/// Whatever asks this program to end.
-pub(super) struct Signals([Signal; 3]);
-
-impl Signals {
-    pub(super) fn new() -> Result<Signals> {
-        let on = |kind| signal(kind).context("cannot listen for signals");
-        Ok(Signals([on(SignalKind::interrupt())?, on(SignalKind::terminate())?, on(SignalKind::hangup())?]))
-    }
-
-    pub(super) async fn recv(&mut self) {
-        let [interrupt, terminate, hangup] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => (),
-            _ = terminate.recv() => (),
-            _ = hangup.recv() => (),
         }
     }
 }

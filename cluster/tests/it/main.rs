@@ -4,6 +4,7 @@
 //! until the test runs again, so that a failure can be read.
 
 mod backend;
+mod bench;
 mod blocked;
 mod faults;
 mod lifecycle;

@@ -11,7 +11,7 @@ use super::{
     nodes::{Node, Nodes, Unary},
     watchers::{Said, Watch, follow},
 };
-use crate::bench::{
+use crate::{
     etcd::connect,
     machine,
     report::{Bound, Line, quantile},

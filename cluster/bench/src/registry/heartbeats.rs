@@ -25,7 +25,7 @@ use super::{
     nodes::{Nodes, id, instance, name},
     pipeline::Pipeline,
 };
-use crate::bench::{
+use crate::{
     etcd::connect,
     load::{Door, closed_loop, explain},
     report::{Bound, Line, median, with_unit},

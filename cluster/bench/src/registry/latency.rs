@@ -9,7 +9,7 @@ use super::{
     nodes::{Unary, client},
     watchers::{Watch, follow},
 };
-use crate::bench::{
+use crate::{
     etcd::connect,
     report::{Bound, Line, quantile},
 };

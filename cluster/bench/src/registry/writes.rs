@@ -9,7 +9,7 @@ use super::{
     nodes::{Unary, VALUE_BYTES, key},
     pipeline::{Pipeline, Writes},
 };
-use crate::bench::{
+use crate::{
     etcd::Puts,
     load::{Window, closed_loop},
     machine,

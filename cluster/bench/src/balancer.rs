@@ -5,11 +5,11 @@
 //! ratio; the figure is the median of the rounds. Processor time is that of the proxy's processes alone, from the
 //! kernel, and so says more on a busy machine than any rate.
 
+mod baselines;
 mod churn;
 mod load;
-mod peers;
+mod rounds;
 mod slow;
-mod turns;
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -19,10 +19,10 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::time::Instant;
 
 use self::{
+    baselines::{Proxy, Registry, Setup},
     churn::Many,
     load::{Backend, GET, LARGE, Work},
-    peers::{Proxy, Registry, Setup},
-    turns::{Sample, Side},
+    rounds::{Sample, Side},
 };
 use super::{
     machine,
@@ -197,7 +197,7 @@ impl Figures<'_> {
 
 /// Measures what `args` ask for.
 pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
-    let found = peers::peers();
+    let found = baselines::peers();
     for peer in found.iter().filter(|peer| peer.version.is_none()) {
         let how = format!("{} is not installed: `apt-get install {}`", peer.name, peer.package);
         if args.require_peers {
@@ -337,7 +337,7 @@ impl<'a> Run<'a> {
     async fn rounds(&self, sides: &[Side<'_>], work: &Work) -> Result<Vec<Vec<Sample>>> {
         let mut rounds = Vec::new();
         for _ in 0..self.args.rounds {
-            rounds.push(turns::round(sides, work, self.window()).await?);
+            rounds.push(rounds::round(sides, work, self.window()).await?);
         }
         Ok(rounds)
     }
@@ -346,7 +346,7 @@ impl<'a> Run<'a> {
     async fn rounds_at_rate(&self, proxies: &[&Proxy], begins: impl Fn(usize)) -> Result<Vec<Vec<Vec<f64>>>> {
         let mut rounds = Vec::new();
         for _ in 0..self.args.rounds {
-            rounds.push(turns::round_at_rate(proxies, &AT_RATE, RATE, self.window(), &begins).await?);
+            rounds.push(rounds::round_at_rate(proxies, &AT_RATE, RATE, self.window(), &begins).await?);
         }
         Ok(rounds)
     }

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::peers::Registry;
+use super::baselines::Registry;
 
 const SERVICES: usize = 1_000;
 /// Instances of each.

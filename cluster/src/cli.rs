@@ -2,24 +2,22 @@
 //!
 //! Exit codes: 0 done, 1 failed (the reason on stderr), 2 wrong usage.
 
+mod bench;
 mod load;
 mod logs;
 mod table;
 mod up;
 
-pub(crate) use table::columns;
-
-use std::{
-    io::{self, Write as _},
-    net::Ipv4Addr,
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{ffi::OsString, net::Ipv4Addr, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::{Cluster, bench::Bench, state::Recent};
+use crate::{
+    Cluster,
+    output::{Format, note, print_line},
+    state::Recent,
+};
 
 /// A whole system on one machine: registry nodes, balancers and sample backends as real processes.
 #[derive(Debug, Parser)]
@@ -47,7 +45,7 @@ enum Command {
     Status {
         /// How to print it.
         #[arg(short, long, value_enum, default_value_t)]
-        output: Output,
+        output: Format,
     },
     /// Stop processes in an orderly way (SIGTERM) and wait until they have gone.
     Stop(Names),
@@ -84,14 +82,12 @@ enum Command {
     },
     /// Stop everything.
     Down,
-    /// Measure, on nodes of its own.
+    /// Run a benchmark on a cluster of its own. See `bench --help`.
+    #[command(disable_help_flag = true)]
     Bench {
-        /// What to measure.
-        #[command(subcommand)]
-        what: Bench,
-        /// How to print it.
-        #[arg(short, long, value_enum, default_value_t, global = true)]
-        output: Output,
+        /// Arguments for `cluster-bench`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<OsString>,
     },
 }
 
@@ -130,15 +126,6 @@ struct Names {
     names: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Output {
-    /// For people.
-    #[default]
-    Table,
-    /// For programs.
-    Json,
-}
-
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum What {
     /// A further sample backend.
@@ -147,19 +134,23 @@ enum What {
 
 /// Runs the command that the command line asks for.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let runtime = match cli.command {
-        // The load must not be what is slow.
-        Command::Bench { .. } => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
-        _ => tokio::runtime::Builder::new_current_thread().enable_all().build(),
-    };
-    match runtime.context("cannot build a runtime").and_then(|runtime| runtime.block_on(run(cli))) {
+    let cli = parse(std::env::args_os().collect());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match runtime.context("cannot create the async runtime").and_then(|runtime| runtime.block_on(run(cli))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            drop(writeln!(io::stderr(), "error: {error:#}"));
+            note(&format!("error: {error:#}"));
             ExitCode::FAILURE
         }
     }
+}
+
+fn parse(mut args: Vec<OsString>) -> Cli {
+    // Only `cluster-bench` has the help for the benchmarks, so `help bench ...` becomes `bench help ...`.
+    if args.get(1..3).is_some_and(|words| words == ["help", "bench"]) {
+        args.swap(1, 2);
+    }
+    Cli::parse_from(args)
 }
 
 async fn run(cli: Cli) -> Result<()> {
@@ -176,7 +167,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Partition(names) => partition(&open()?, names).await,
         Command::Heal => {
             open()?.partition(&[])?;
-            say("all nodes reach each other");
+            print_line("all nodes reach each other");
             Ok(())
         }
         Command::Load(load) => load::load(&open()?, &load).await,
@@ -188,27 +179,7 @@ async fn run(cli: Cli) -> Result<()> {
         }
         Command::Add { what: What::Backend } => add_backend(&open()?).await,
         Command::Down => down(open()?).await,
-        Command::Bench { what, output } => bench(&what, output).await,
-    }
-}
-
-/// Dropped half-way, it kills what it has started.
-async fn bench(what: &Bench, output: Output) -> Result<()> {
-    let mut signals = up::Signals::new()?;
-    let report = tokio::select! {
-        report = Box::pin(what.run(note)) => report?,
-        () = signals.recv() => bail!("interrupted; nothing is left running"),
-    };
-    match output {
-        Output::Json => say(&serde_json::to_string_pretty(&report)?),
-        Output::Table => say(&report.table()),
-    }
-    if !report.failed.is_empty() {
-        bail!("not everything was measured: {}", report.failed.join("; "));
-    }
-    match report.missed() {
-        missed if missed > 0 && what.checks() => bail!("{missed} figures miss what must be"),
-        _ => Ok(()),
+        Command::Bench { args } => Err(bench::exec(&args)),
     }
 }
 
@@ -221,11 +192,11 @@ fn open(dir: Option<PathBuf>) -> Result<Cluster> {
     Ok(Cluster::open(&dir)?)
 }
 
-async fn status(cluster: &Cluster, output: Output) -> Result<()> {
+async fn status(cluster: &Cluster, output: Format) -> Result<()> {
     let status = cluster.status().await?;
     match output {
-        Output::Json => say(&serde_json::to_string_pretty(&status)?),
-        Output::Table => say(table::status(&status).trim_end()),
+        Format::Json => print_line(&serde_json::to_string_pretty(&status)?),
+        Format::Table => print_line(table::status(&status).trim_end()),
     }
     Ok(())
 }
@@ -248,7 +219,7 @@ async fn each(cluster: &Cluster, Names { names }: Names, verb: Verb) -> Result<(
             Verb::Pause => cluster.pause(name).await.map(|()| "paused"),
             Verb::Resume => cluster.resume(name).await.map(|()| "goes on"),
         }
-        .map(|done| say(&format!("{name} {done}")))
+        .map(|done| print_line(&format!("{name} {done}")))
     };
     for done in futures_util::future::join_all(names.iter().map(act)).await {
         done?;
@@ -262,14 +233,14 @@ async fn start(cluster: &Cluster, Names { names }: Names) -> Result<()> {
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     cluster.wait_ready_of(&names).await?;
-    say(&format!("{} ready", names.join(", ")));
+    print_line(&format!("{} ready", names.join(", ")));
     Ok(())
 }
 
 async fn partition(cluster: &Cluster, Names { names }: Names) -> Result<()> {
     let names = resolve_all(cluster, names).await?;
     cluster.partition(&names)?;
-    say(&format!("{} cut off from all other nodes; `heal` ends it", names.join(", ")));
+    print_line(&format!("{} cut off from all other nodes; `heal` ends it", names.join(", ")));
     Ok(())
 }
 
@@ -277,7 +248,7 @@ async fn add_backend(cluster: &Cluster) -> Result<()> {
     let name = cluster.add_backend().await?;
     cluster.wait_ready_of(&[&name]).await?;
     let url = cluster.spec(&name)?.kind.ready_url().replace("/health", "");
-    say(&format!("{name} ready at {url}"));
+    print_line(&format!("{name} ready at {url}"));
     Ok(())
 }
 
@@ -285,7 +256,7 @@ async fn down(cluster: Cluster) -> Result<()> {
     let dir = cluster.dir().to_owned();
     cluster.down().await?;
     drop(Recent::of_user().map(|recent| recent.remove(&dir)));
-    say("everything is stopped");
+    print_line("everything is stopped");
     Ok(())
 }
 
@@ -306,14 +277,4 @@ async fn resolve(cluster: &Cluster, name: &str) -> Result<String> {
         return Ok(name.to_owned());
     }
     Ok(cluster.leader().await?.ok_or(crate::Error::NoLeader)?)
-}
-
-/// Prints a line; whoever no longer reads it (`| head`) does not make this fail.
-fn say(line: &str) {
-    drop(writeln!(io::stdout(), "{line}"));
-}
-
-/// The same for what is not the answer itself.
-fn note(line: &str) {
-    drop(writeln!(io::stderr(), "{line}"));
 }

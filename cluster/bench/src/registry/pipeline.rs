@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
 use super::nodes::{name, register};
-use crate::bench::load::Door;
+use crate::load::Door;
 
 /// Requests that may wait to be sent; callers wait for their answers, so there are never more of them than callers.
 const QUEUE: usize = 4_096;

@@ -20,7 +20,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::{load::Door, machine};
-use crate::ports::is_free;
+use cluster::internal::is_free;
 
 /// How long three nodes may take until one leads.
 const READY_WITHIN: Duration = Duration::from_secs(30);

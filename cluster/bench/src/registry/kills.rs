@@ -14,7 +14,7 @@ use super::{
     Run,
     nodes::{Node, Nodes, Unary, client},
 };
-use crate::bench::{
+use crate::{
     load::Door as _,
     report::{Bound, Line, quantile},
 };

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use cluster::internal::columns;
+pub(crate) use cluster::internal::quantile;
 use serde::Serialize;
 
 #[cfg(test)]
@@ -171,7 +173,7 @@ impl Report {
             let value = with_unit(line.value, line.unit);
             rows.push([line.what.clone(), value, must, goal, met.into(), line.detail.clone()]);
         }
-        let mut text = crate::cli::columns(&rows);
+        let mut text = columns(&rows);
         let peers: Vec<String> = self.peers.iter().map(Peer::describe).collect();
         let load: Vec<String> = self.load.iter().map(|(when, load)| format!("{when} {load:.1}")).collect();
         let _ =
@@ -221,12 +223,4 @@ pub(crate) fn median(samples: &[f64]) -> f64 {
         n if n % 2 == 1 => sorted[n / 2],
         n => (sorted[n / 2 - 1] + sorted[n / 2]) / 2.0,
     }
-}
-
-/// The value that so large a share does not exceed, by the nearest rank; not a number if there are none.
-pub(crate) fn quantile(samples: &[f64], share: f64) -> f64 {
-    let mut sorted = samples.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    let rank = (share * sorted.len() as f64).ceil() as usize;
-    sorted.get(rank.clamp(1, sorted.len().max(1)) - 1).copied().unwrap_or(f64::NAN)
 }

@@ -11,14 +11,11 @@ use tokio::{task::JoinSet, time::Instant};
 use tonic::{Status, transport::Channel};
 
 use crate::{
-    Cluster, Error, Kind, Options, Pid, Ports,
-    bench::{
-        etcd::connect,
-        load::{Door, explain},
-        machine,
-    },
-    http,
+    etcd::connect,
+    load::{Door, explain},
+    machine,
 };
+use cluster::{Cluster, Error, Kind, Options, Pid, Ports, internal::http};
 
 /// How large a record, or a value in etcd, is.
 pub(super) const VALUE_BYTES: usize = 256;

@@ -13,7 +13,7 @@ use super::{
     Run,
     nodes::{Nodes, PER_SERVICE, Unary, VALUE_BYTES, fill, key, service},
 };
-use crate::bench::{
+use crate::{
     etcd::{self, Puts},
     load::{Door, Window, closed_loop},
     report::{Bound, Line, median, with_unit},

@@ -54,7 +54,7 @@ pub(crate) fn cut(dir: &Path, nodes: &BTreeSet<u64>) -> io::Result<()> {
 }
 
 /// Lays the wires of a node that is about to start with these arguments, and gives the arguments that lead through them.
-pub(crate) fn lay(args: Vec<OsString>) -> io::Result<Vec<OsString>> {
+pub(crate) fn start(args: Vec<OsString>) -> io::Result<Vec<OsString>> {
     let Some(cuts) = std::env::var_os(CUTS_ENV).map(PathBuf::from) else { return Ok(args) };
     let mut wires = Vec::new();
     for (ends, to) in peers(&args) {

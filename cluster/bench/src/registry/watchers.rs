@@ -18,7 +18,7 @@ use tonic::{Request, Streaming, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 use super::nodes::{Unary, instance};
-use crate::bench::report::quantile;
+use crate::report::quantile;
 
 /// When something happened, in microseconds since a run began, by the number of a write.
 #[derive(Clone, Debug)]

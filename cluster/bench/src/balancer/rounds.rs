@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result};
 use tokio::time::Instant;
 
 use super::{
+    baselines::Proxy,
     churn::Many,
     load::{Callers, Work},
-    peers::Proxy,
 };
-use crate::bench::machine;
+use crate::machine;
 
 /// Thousands of requests, so that the first and the last ones do not count.
 const TURN_MAX: Duration = Duration::from_millis(200);

@@ -33,7 +33,7 @@ use super::{
     machine,
     report::{Bound, CHANGES, Line, Report},
 };
-use crate::{Cluster, Kind, Options, Ports, http};
+use cluster::{Cluster, Kind, Options, Ports, internal::http};
 
 /// What to do, and for how long.
 #[derive(Debug, clap::Args)]
@@ -416,7 +416,7 @@ impl Run<'_> {
         let end = Instant::now() + READY_WITHIN;
         while Instant::now() < end {
             let status = self.cluster.status().await?;
-            let full = |b: &crate::BalancerStatus| b.ready_endpoints == status.backends.len() as u64;
+            let full = |b: &cluster::BalancerStatus| b.ready_endpoints == status.backends.len() as u64;
             if status.balancers.iter().all(full) {
                 return Ok(());
             }

@@ -21,13 +21,11 @@ use tokio::time::Instant;
 
 use super::load::{self, Callers, Work};
 use crate::{
-    Cluster, Kind, Options, Ports,
-    bench::{
-        etcd::{connect, free_port, spawn},
-        machine,
-        report::Peer,
-    },
+    etcd::{connect, free_port, spawn},
+    machine,
+    report::Peer,
 };
+use cluster::{Cluster, Kind, Options, Ports};
 
 /// How long one may take until it proxies.
 const READY_WITHIN: Duration = Duration::from_secs(30);

@@ -1,0 +1,111 @@
+//! `cluster-bench`: the benchmarks, usually started as `cargo cluster bench`. See `docs/benchmarks.md`.
+//!
+//! The servers under test run from this executable, so they share its build profile and allocator. A benchmark stops
+//! every process that it started, even if it fails or is interrupted.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `registry` | Measures the registry, using `load` as the load generator and `etcd` as the baseline |
+//! | `balancer` | Measures the balancer against HAProxy and nginx |
+//! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
+//! | `machine` | Reads CPU and memory usage from the kernel |
+//! | `report` | Compares results with their bounds and formats them |
+
+mod balancer;
+mod deploys;
+mod etcd;
+mod load;
+mod machine;
+mod registry;
+mod report;
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::{Context as _, Result, bail};
+use clap::{Parser, Subcommand};
+use cluster::internal::{Format, Signals, note, print_line};
+
+use crate::report::Report;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Run a benchmark on a cluster of its own.
+#[derive(Debug, Parser)]
+#[command(name = "cluster-bench", bin_name = "cargo cluster bench", max_term_width = 100)]
+struct Cli {
+    #[command(subcommand)]
+    bench: Bench,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t, global = true)]
+    output: Format,
+    /// Accepted because it is a global flag of `cluster`. Benchmarks always use a temporary directory.
+    #[arg(long, global = true, hide = true, value_name = "DIR")]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Bench {
+    /// Measure the registry's speed, memory, failover and scale, against etcd if it is installed.
+    Registry(registry::Args),
+    /// Measure the balancer's CPU time, throughput, latency and memory, against HAProxy and nginx if they are installed.
+    Balancer(balancer::Args),
+    /// Count failed requests while backends and balancers are killed, restarted and reconfigured. None should fail.
+    Deploys(deploys::Args),
+}
+
+impl Bench {
+    /// Runs the benchmark and prints its progress on stderr.
+    async fn run(&self) -> Result<Report> {
+        match self {
+            Self::Registry(args) => registry::run(args, note).await,
+            Self::Balancer(args) => balancer::run(args, note).await,
+            Self::Deploys(args) => deploys::run(args, note).await,
+        }
+    }
+
+    /// Returns whether a result that misses its required bound makes the command fail.
+    fn checks(&self) -> bool {
+        match self {
+            Self::Registry(args) => args.check,
+            Self::Balancer(args) => args.check,
+            Self::Deploys(args) => args.check,
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    if let Some(code) = cluster::role_main() {
+        return code;
+    }
+    let cli = Cli::parse();
+    // Several threads, so that the load generator is not the bottleneck.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    match runtime.context("cannot create the async runtime").and_then(|runtime| runtime.block_on(run(&cli))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            note(&format!("error: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(cli: &Cli) -> Result<()> {
+    let mut signals = Signals::new()?;
+    let report = tokio::select! {
+        // Dropping this future kills the processes that it started.
+        report = Box::pin(cli.bench.run()) => report?,
+        () = signals.recv() => bail!("interrupted; all processes were stopped"),
+    };
+    match cli.output {
+        Format::Json => print_line(&serde_json::to_string_pretty(&report)?),
+        Format::Table => print_line(&report.table()),
+    }
+    if !report.failed.is_empty() {
+        bail!("some measurements failed: {}", report.failed.join("; "));
+    }
+    match report.missed() {
+        missed if missed > 0 && cli.bench.checks() => bail!("{missed} results miss their required bounds"),
+        _ => Ok(()),
+    }
+}

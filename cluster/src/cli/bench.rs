@@ -1,0 +1,98 @@
+//! `bench`: replaces this process with `cluster-bench`, building it first if necessary.
+//!
+//! The benchmarks are a separate package, so that `up` does not wait for them to compile. `cluster-bench` runs the
+//! servers from its own executable, so the build profile of this program has no effect on the results.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Error, Result, bail};
+
+#[cfg(test)]
+mod tests;
+
+/// The name of both the package and its executable.
+const BENCH: &str = "cluster-bench";
+
+const REMEDY: &str = "in a source checkout, build it with `cargo build --release -p cluster-bench`, then run it \
+                      directly or install it beside a release build of `cluster`";
+
+/// Executes `cluster-bench` with `args`. Returns only if it cannot be started.
+pub(super) fn exec(args: &[OsString]) -> Error {
+    let mut command = match Installation::detect().command() {
+        Ok(command) => command,
+        Err(error) => return error,
+    };
+    let error = command.args(args).exec();
+    anyhow::anyhow!(
+        "cannot start {BENCH}: failed to run {}: {error}; {REMEDY}",
+        command.get_program().display()
+    )
+}
+
+/// The facts that decide how `cluster-bench` is started.
+#[derive(Debug)]
+struct Installation {
+    /// Whether this program was built without debug assertions.
+    is_release: bool,
+    /// The Cargo executable that started this program, if any.
+    cargo: Option<OsString>,
+    /// The `cluster-bench` in the directory of this executable, if it exists.
+    sibling: Option<PathBuf>,
+    /// The workspace that this program was built from, if it still exists.
+    checkout: Option<PathBuf>,
+}
+
+impl Installation {
+    fn detect() -> Installation {
+        let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+        Installation {
+            is_release: !cfg!(debug_assertions),
+            cargo: env::var_os("CARGO"),
+            sibling: env::current_exe()
+                .ok()
+                .map(|exe| exe.with_file_name(BENCH))
+                .filter(|path| path.is_file()),
+            checkout: package
+                .parent()
+                .filter(|_| package.join("bench/Cargo.toml").is_file())
+                .map(Path::to_owned),
+        }
+    }
+
+    /// Returns the command to which the benchmark's arguments are appended.
+    fn command(self) -> Result<Command> {
+        // The sibling of a debug build is a debug build. Under `cargo run` it may be stale, because Cargo rebuilt only
+        // this program.
+        if let Some(sibling) = self.sibling.filter(|_| self.is_release && self.cargo.is_none()) {
+            return Ok(Command::new(sibling));
+        }
+        let Some(checkout) = self.checkout else {
+            bail!("cannot find a release build of {BENCH} or its source code; {REMEDY}");
+        };
+        let mut command = Command::new(self.cargo.unwrap_or_else(|| "cargo".into()));
+        command.args(["run", "--release", "-p", BENCH, "--"]);
+        // Keep the working directory if possible, so that a relative CARGO_TARGET_DIR or TMPDIR keeps its meaning.
+        if !env::current_dir().is_ok_and(|dir| dir.starts_with(&checkout)) {
+            command.current_dir(checkout);
+        }
+        for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
+            command.env_remove(name);
+        }
+        Ok(command)
+    }
+}
+
+/// Returns whether `cargo run` sets this variable to describe the package that it runs. Some build scripts, such as
+/// ring's, watch these variables, so passing them on would rebuild dependencies.
+fn is_package_variable(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| {
+        ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"].iter().any(|prefix| name.starts_with(prefix))
+            || ["CARGO_CRATE_NAME", "CARGO_PRIMARY_PACKAGE", "OUT_DIR"].contains(&name)
+    })
+}
