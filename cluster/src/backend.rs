@@ -1,15 +1,15 @@
-//! The sample backend: a small HTTP service that registers itself through flux, for trying things and for tests.
+//! The sample backend: a small HTTP service for demos and tests that registers itself through `flux`.
 //!
 //! ```text
-//! mod.rs      arguments; start and stop in order
-//! serve.rs    accept loops with a deadline for what is in flight
-//! routes.rs   what it answers
-//! metrics.rs  what it counts
-//! received.rs what it was asked, one line for each request
+//! backend.rs      arguments, startup and graceful shutdown
+//! serve.rs        the accept loop
+//! routes.rs       request handlers
+//! metrics.rs      Prometheus metrics
+//! request_log.rs  the log of received requests
 //! ```
 
 mod metrics;
-mod received;
+mod request_log;
 mod routes;
 mod serve;
 
@@ -34,55 +34,55 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 
 use metrics::Metrics;
-use received::Received;
+use request_log::RequestLog;
 
-/// From saying that it drains to taking no more connections: balancers hear of it within this.
+/// Time for balancers to see the draining status before the backend stops accepting connections.
 const DRAIN: Duration = Duration::from_millis(500);
-/// What is still in flight then is cut off.
+/// Time for in-flight requests to finish before their connections are closed.
 const IN_FLIGHT_GRACE: Duration = Duration::from_secs(4);
-/// Without a registry the lease expires by itself; leaving does not wait for one.
-const LEAVE_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout of each registry call during shutdown. If the registry is unreachable, the lease expires instead.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Arguments of the sample backend. The variables are those of the SDK.
+/// Arguments of the sample backend. The environment variables are the same as the SDK's.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "backend", about = "A sample service that registers itself")]
 pub struct Args {
-    /// The service it belongs to.
+    /// Service name to register.
     #[arg(long, env = "SERVICE_NAME", default_value = "hello")]
     pub service: String,
-    /// Listens here, and registers it as its host.
+    /// Host to listen on and to register.
     #[arg(long, default_value = "127.0.0.1")]
     pub host: String,
-    /// Port for requests; 0 picks one.
+    /// Port for requests; 0 picks a free port.
     #[arg(long, env = "PORT", default_value_t = 8082)]
     pub port: u16,
-    /// Port for /metrics; 0 picks one.
+    /// Port for /metrics; 0 picks a free port.
     #[arg(long, env = "METRICS_PORT", default_value_t = 9092)]
     pub metrics_port: u16,
     /// URLs of registry nodes, separated by commas.
     #[arg(long, env = "REGISTRY_URL", default_value = "http://127.0.0.1:8081", value_delimiter = ',')]
     pub registry: Vec<String>,
-    /// How long the registration outlives the last heartbeat; at least 3000.
+    /// Lease TTL in milliseconds; at least 3000.
     #[arg(long, default_value_t = 10_000)]
     pub ttl_ms: u64,
-    /// Share of traffic relative to others.
+    /// Load-balancing weight, relative to the other instances.
     #[arg(long, default_value_t = 100)]
     pub weight: u32,
-    /// Registers this version.
+    /// Version to register.
     #[arg(long, default_value = "")]
     pub version: String,
-    /// Appends a line of JSON to this file for each request that arrives with an id (`x-request-id`).
+    /// Append a JSON line to this file for each request that has an `x-request-id` header.
     #[arg(long)]
     pub received: Option<PathBuf>,
 }
 
-/// Serves until SIGTERM or SIGINT, then leaves without failing a request.
+/// Serves requests until SIGTERM or SIGINT, then drains and deregisters so that no request fails.
 pub fn main(args: Args) -> ExitCode {
     let stderr = Mutex::new(Lines::new(io::stderr()));
     tracing_subscriber::fmt().with_writer(stderr).with_ansi(false).with_target(false).init();
     flux_runtime::log_panics();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.context("cannot build a runtime").and_then(|runtime| runtime.block_on(run(args))) {
+    match runtime.context("cannot create the async runtime").and_then(|runtime| runtime.block_on(run(args))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -101,7 +101,7 @@ async fn run(args: Args) -> Result<()> {
     info!(instance = instance.id, http = %http.local_addr()?, metrics = %scrape.local_addr()?, "listening");
 
     let (tasks, stopping, ended) = (TaskTracker::new(), CancellationToken::new(), CancellationToken::new());
-    let received = args.received.as_deref().map(Received::open).transpose()?;
+    let received = args.received.as_deref().map(RequestLog::open).transpose()?;
     let state = routes::Shared {
         instance: instance.id.as_str().into(),
         metrics,
@@ -114,19 +114,19 @@ async fn run(args: Args) -> Result<()> {
     tasks.close();
 
     let registration = tokio::select! {
-        registration = client.register(instance) => Some(registration.context("the registry refuses this instance")?),
+        registration = client.register(instance) => Some(registration.context("the registry rejected this instance")?),
         () = signals.recv() => None,
     };
     if let Some(registration) = &registration {
         signals.recv().await;
-        announce(registration).await;
+        start_draining(registration).await;
     }
     info!("stopping");
     stopping.cancel();
-    // It ends when nothing is in flight; the lease is held until then.
-    serving.await.context("serving failed")?;
+    // Keep the lease until all in-flight requests have finished.
+    serving.await.context("the server task failed")?;
     if let Some(registration) = &registration {
-        leave(registration).await;
+        deregister(registration).await;
     }
     ended.cancel();
     tasks.wait().await;
@@ -153,19 +153,19 @@ async fn bind(host: &str, port: u16) -> Result<TcpListener> {
     TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
 }
 
-async fn announce(registration: &Registration) {
-    match timeout(LEAVE_WITHIN, registration.set_status(Status::Draining)).await {
+async fn start_draining(registration: &Registration) {
+    match timeout(REGISTRY_TIMEOUT, registration.set_status(Status::Draining)).await {
         Ok(Ok(())) => tokio::time::sleep(DRAIN).await,
-        Ok(Err(error)) => warn!(%error, "could not announce that it drains"),
-        Err(_) => warn!("could not announce that it drains: the registry does not answer"),
+        Ok(Err(error)) => warn!(%error, "failed to set the status to draining"),
+        Err(_) => warn!("failed to set the status to draining: the registry call timed out"),
     }
 }
 
-async fn leave(registration: &Registration) {
-    match timeout(LEAVE_WITHIN, registration.shutdown(ShutdownOptions::default())).await {
+async fn deregister(registration: &Registration) {
+    match timeout(REGISTRY_TIMEOUT, registration.shutdown(ShutdownOptions::default())).await {
         Ok(Ok(())) => info!("deregistered"),
-        Ok(Err(error)) => warn!(%error, "not deregistered: the lease expires by itself"),
-        Err(_) => warn!("not deregistered, the registry does not answer: the lease expires by itself"),
+        Ok(Err(error)) => warn!(%error, "failed to deregister; the lease will expire instead"),
+        Err(_) => warn!("failed to deregister: the registry call timed out; the lease will expire instead"),
     }
 }
 
@@ -177,7 +177,7 @@ struct Signals {
 
 impl Signals {
     fn new() -> Result<Signals> {
-        let on = |kind| signal(kind).context("cannot listen for signals");
+        let on = |kind| signal(kind).context("cannot install signal handlers");
         Ok(Signals { terminate: on(SignalKind::terminate())?, interrupt: on(SignalKind::interrupt())? })
     }
 

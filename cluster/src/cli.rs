@@ -1,6 +1,6 @@
-//! The command line. Every command but `up` acts on a running cluster, found by `--dir` or as the most recent one.
+//! The command line. Commands other than `up` and `bench` act on the cluster in `--dir`, or on the most recent one.
 //!
-//! Exit codes: 0 done, 1 failed (the reason on stderr), 2 wrong usage.
+//! Exit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments.
 
 mod bench;
 mod load;
@@ -19,18 +19,18 @@ use crate::{
     state::Recent,
 };
 
-/// A whole system on one machine: registry nodes, balancers and sample backends as real processes.
+/// Run a local cluster: registry nodes, balancers and sample backends, each in its own process.
 #[derive(Debug, Parser)]
 #[command(
     name = "cluster",
     bin_name = "cargo cluster",
     version,
     max_term_width = 100,
-    after_help = "Exit codes: 0 done, 1 failed (the reason is on stderr), 2 wrong usage."
+    after_help = "Exit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments."
 )]
 struct Cli {
-    /// The cluster's directory. Without it, `up` makes a temporary one, and the other commands take the most
-    /// recent cluster that runs.
+    /// The cluster's directory. By default, `up` creates a temporary directory and the other commands use the most
+    /// recently started cluster that is still running.
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(subcommand)]
@@ -39,48 +39,48 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a system and keep it until Ctrl-C.
+    /// Start a cluster and run it until Ctrl-C.
     Up(Up),
-    /// Show what runs.
+    /// Show the state of each process.
     Status {
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Stop processes in an orderly way (SIGTERM) and wait until they have gone.
+    /// Stop processes gracefully (SIGTERM) and wait for them to exit.
     Stop(Names),
     /// Start processes that were stopped or killed, and wait until they are ready.
     Start(Names),
     /// Kill processes (SIGKILL).
     Kill(Names),
-    /// Pause processes (SIGSTOP): they keep their connections and answer nothing.
+    /// Pause processes (SIGSTOP). They keep their connections open but do not respond.
     Pause(Names),
-    /// Let paused processes go on (SIGCONT).
+    /// Resume paused processes (SIGCONT).
     Resume(Names),
-    /// Cut nodes off from all others, as if their cables were pulled; clients still reach them.
+    /// Partition the named nodes from the other nodes. Clients can still reach them.
     Partition(Names),
-    /// End every partition.
+    /// Remove the partition.
     Heal,
-    /// Send requests to the balancers and writes to the registry, and say each second what became of them.
+    /// Send requests to the balancers and writes to the registry, and print the results every second.
     Load(load::Load),
-    /// Print the output of a process.
+    /// Print the log of a process.
     Logs {
-        /// node-1, lb-1, backend-1, …, or leader for whoever leads now.
+        /// A process name such as node-1, lb-1 or backend-1, or `leader` for the current leader.
         name: String,
-        /// Goes on printing what is added.
+        /// Keep printing new lines as they are written.
         #[arg(short, long)]
         follow: bool,
-        /// Only so many lines from the end.
+        /// Number of lines to print from the end of the log.
         #[arg(short = 'n', long, default_value_t = 200, value_name = "N")]
         lines: usize,
     },
     /// Add a process.
     Add {
-        /// What to add.
+        /// The kind of process to add.
         #[arg(value_enum)]
-        what: What,
+        role: Role,
     },
-    /// Stop everything.
+    /// Stop all processes.
     Down,
     /// Run a benchmark on a cluster of its own. See `bench --help`.
     #[command(disable_help_flag = true)]
@@ -93,46 +93,46 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Up {
-    /// Registry nodes [default: 3].
+    /// Number of registry nodes [default: 3].
     #[arg(long, value_name = "N")]
     nodes: Option<usize>,
-    /// Balancers [default: 2].
+    /// Number of balancers [default: 2].
     #[arg(long, value_name = "N")]
     balancers: Option<usize>,
-    /// Sample backends [default: 3].
+    /// Number of sample backends [default: 3].
     #[arg(long, value_name = "N")]
     backends: Option<usize>,
-    /// The balancers' strategy, such as round_robin, least_request or sticky_sessions.
+    /// Load-balancing strategy, such as round_robin, least_request or sticky_sessions.
     #[arg(long)]
     strategy: Option<String>,
-    /// An IPv4 address of this machine that everything listens on and is reached at [default: 127.0.0.1].
+    /// Local IPv4 address that all processes listen on and advertise [default: 127.0.0.1].
     #[arg(long, value_name = "ADDRESS")]
     host: Option<Ipv4Addr>,
-    /// Fail when a documented port is taken, instead of moving on.
+    /// Fail if a default port is in use, instead of taking the next free port.
     #[arg(long, conflicts_with = "free_ports")]
     strict_ports: bool,
-    /// Take any free ports.
+    /// Use random free ports.
     #[arg(long)]
     free_ports: bool,
-    /// Return once requests flow and leave the system running; end it with `down`.
+    /// Return once the cluster is ready and leave it running. Stop it with `down`.
     #[arg(long)]
     detach: bool,
 }
 
 #[derive(Debug, Args)]
 struct Names {
-    /// node-1, lb-1, backend-1, …, or leader for whoever leads now.
+    /// Process names such as node-1, lb-1 or backend-1, or `leader` for the current leader.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum What {
-    /// A further sample backend.
+enum Role {
+    /// A sample backend.
     Backend,
 }
 
-/// Runs the command that the command line asks for.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     let cli = parse(std::env::args_os().collect());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -159,15 +159,15 @@ async fn run(cli: Cli) -> Result<()> {
     match cli.command {
         Command::Up(up) => Box::pin(up::up(up, dir)).await,
         Command::Status { output } => status(&open()?, output).await,
-        Command::Stop(names) => each(&open()?, names, Verb::Stop).await,
+        Command::Stop(names) => each(&open()?, names, Action::Stop).await,
         Command::Start(names) => start(&open()?, names).await,
-        Command::Kill(names) => each(&open()?, names, Verb::Kill).await,
-        Command::Pause(names) => each(&open()?, names, Verb::Pause).await,
-        Command::Resume(names) => each(&open()?, names, Verb::Resume).await,
+        Command::Kill(names) => each(&open()?, names, Action::Kill).await,
+        Command::Pause(names) => each(&open()?, names, Action::Pause).await,
+        Command::Resume(names) => each(&open()?, names, Action::Resume).await,
         Command::Partition(names) => partition(&open()?, names).await,
         Command::Heal => {
             open()?.partition(&[])?;
-            print_line("all nodes reach each other");
+            print_line("partition removed; all nodes are connected");
             Ok(())
         }
         Command::Load(load) => load::load(&open()?, &load).await,
@@ -177,7 +177,7 @@ async fn run(cli: Cli) -> Result<()> {
             cluster.spec(&name)?;
             logs::print(&cluster, &name, lines, follow).await
         }
-        Command::Add { what: What::Backend } => add_backend(&open()?).await,
+        Command::Add { role: Role::Backend } => add_backend(&open()?).await,
         Command::Down => down(open()?).await,
         Command::Bench { args } => Err(bench::exec(&args)),
     }
@@ -187,7 +187,7 @@ fn open(dir: Option<PathBuf>) -> Result<Cluster> {
     let Some(dir) =
         dir.map_or_else(|| Recent::of_user().map(|recent| recent.running()), |dir| Ok(Some(dir)))?
     else {
-        bail!("no cluster of yours is running; start one with `up`, or name one with --dir");
+        bail!("no running cluster found; start one with `up`, or select one with --dir");
     };
     Ok(Cluster::open(&dir)?)
 }
@@ -202,22 +202,22 @@ async fn status(cluster: &Cluster, output: Format) -> Result<()> {
 }
 
 #[derive(Clone, Copy)]
-enum Verb {
+enum Action {
     Stop,
     Kill,
     Pause,
     Resume,
 }
 
-/// All at once, so that `stop node-1 node-2 node-3` leaves no moment in which only some are gone.
-async fn each(cluster: &Cluster, Names { names }: Names, verb: Verb) -> Result<()> {
+/// Acts on all processes concurrently, so that `stop node-1 node-2 node-3` stops the nodes together.
+async fn each(cluster: &Cluster, Names { names }: Names, action: Action) -> Result<()> {
     let names = resolve_all(cluster, names).await?;
     let act = async |name: &String| {
-        match verb {
-            Verb::Stop => cluster.stop(name).await.map(|()| "stopped"),
-            Verb::Kill => cluster.kill(name).await.map(|()| "killed"),
-            Verb::Pause => cluster.pause(name).await.map(|()| "paused"),
-            Verb::Resume => cluster.resume(name).await.map(|()| "goes on"),
+        match action {
+            Action::Stop => cluster.stop(name).await.map(|()| "stopped"),
+            Action::Kill => cluster.kill(name).await.map(|()| "killed"),
+            Action::Pause => cluster.pause(name).await.map(|()| "paused"),
+            Action::Resume => cluster.resume(name).await.map(|()| "resumed"),
         }
         .map(|done| print_line(&format!("{name} {done}")))
     };
@@ -240,7 +240,7 @@ async fn start(cluster: &Cluster, Names { names }: Names) -> Result<()> {
 async fn partition(cluster: &Cluster, Names { names }: Names) -> Result<()> {
     let names = resolve_all(cluster, names).await?;
     cluster.partition(&names)?;
-    print_line(&format!("{} cut off from all other nodes; `heal` ends it", names.join(", ")));
+    print_line(&format!("{} partitioned from the other nodes; run `heal` to reconnect", names.join(", ")));
     Ok(())
 }
 
@@ -256,7 +256,7 @@ async fn down(cluster: Cluster) -> Result<()> {
     let dir = cluster.dir().to_owned();
     cluster.down().await?;
     drop(Recent::of_user().map(|recent| recent.remove(&dir)));
-    print_line("everything is stopped");
+    print_line("all processes stopped");
     Ok(())
 }
 
@@ -271,7 +271,7 @@ async fn resolve_all(cluster: &Cluster, names: Vec<String>) -> Result<Vec<String
     Ok(resolved)
 }
 
-/// `leader` is whoever leads now.
+/// Resolves the name `leader` to the current leader. Returns other names unchanged.
 async fn resolve(cluster: &Cluster, name: &str) -> Result<String> {
     if name != "leader" {
         return Ok(name.to_owned());

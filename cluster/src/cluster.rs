@@ -1,14 +1,14 @@
-//! The handle on a cluster's directory: own or open it, act on its processes, wait, end.
+//! The handle to a cluster's directory, and the operations on its processes.
 //!
-//! The directory is the truth, not this value: every call reads `cluster.json`, so several programs may act on one
-//! cluster at once. What the handle has for itself is ownership: who launches, and afterwards who launched not
-//! detached and so holds the write end of the lifeline, kills everything when it is dropped.
+//! The handle caches nothing: every call reads `cluster.json`, so several programs can control one cluster at once. It
+//! holds only ownership. Dropping it kills all processes if it is still launching them, or if it launched them without
+//! detaching and therefore holds the write end of the lifeline.
 //!
 //! ```text
-//! DIR/cluster.json, cluster.lock    who runs
-//! DIR/lifeline                      FIFO; its end is the order to exit
-//! DIR/node-1/                       working directory of a process, with all it stores
-//! DIR/node-1.log                    its output, across its runs
+//! DIR/cluster.json, cluster.lock    the processes and their pids
+//! DIR/lifeline                      FIFO; the processes exit at end of file
+//! DIR/node-1/                       working directory and data of a process
+//! DIR/node-1.log                    its output, appended across restarts
 //! ```
 
 use std::{
@@ -29,7 +29,7 @@ use crate::{
     Error, Exit, Kind, Lifetime, Options, Pid, ProcessSpec, Role, Status,
     error::at,
     partition_proxy,
-    process::{self, Leash},
+    process::{self, Supervision},
     state::{self, Process, State},
     status,
 };
@@ -39,20 +39,21 @@ mod ready;
 #[cfg(test)]
 mod tests;
 
-/// How long a process may take to stop after SIGTERM; then it is killed. Longer than any of ours: a node may take 20 s.
+/// Time between SIGTERM and SIGKILL. It exceeds every server's own limit; a node may take 20 s.
 const STOP_GRACE: Duration = Duration::from_secs(25);
-/// How long the kernel may take to end a killed process, and whoever started it to hear of that.
+/// Time for a killed process to exit and be reaped.
 const KILL_GRACE: Duration = Duration::from_secs(5);
-/// A process stops as soon as it is run; one whose disk hangs may not before that answers.
+/// Time to wait for a process to pause. It stops as soon as it is scheduled, unless it is blocked on a hung disk.
 const PAUSE_GRACE: Duration = Duration::from_secs(1);
 
-/// A cluster, by its directory. Every method acts on the processes as they are now, whoever started them.
+/// A handle to the cluster in a directory. Its methods act on the current processes, including those started by other
+/// programs.
 #[derive(Debug)]
 pub struct Cluster {
     dir: PathBuf,
-    /// The write end of the lifeline, if the processes are ours.
+    /// The write end of the lifeline, if this handle owns the processes.
     lifeline: Option<File>,
-    /// Not all of it is up yet: until then even detached processes are ours.
+    /// Whether the launch is in progress. Until it completes, this handle also owns detached processes.
     launching: bool,
     exits: Mutex<HashMap<Pid, Exit>>,
     ready_within: Duration,
@@ -60,7 +61,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The cluster in `dir`, launched by somebody else.
+    /// Opens the existing cluster in `dir` without taking ownership of it.
     pub fn open(dir: &Path) -> Result<Cluster, Error> {
         let dir = dir.canonicalize().map_err(|_| Error::NoCluster { dir: dir.to_owned() })?;
         load(&dir)?;
@@ -68,23 +69,22 @@ impl Cluster {
         Ok(Cluster { dir, lifeline: None, launching: false, exits: Mutex::default(), ready_within, progress })
     }
 
-    /// Where everything lies.
+    /// Returns the cluster's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Everything needed to start each process again.
+    /// Returns the specs of all processes.
     pub fn specs(&self) -> Result<Vec<ProcessSpec>, Error> {
         Ok(self.state()?.processes.into_iter().map(|process| process.spec).collect())
     }
 
-    /// One of [`Cluster::specs`].
+    /// Returns the spec of the process `name`.
     pub fn spec(&self, name: &str) -> Result<ProcessSpec, Error> {
         Ok(find(&mut self.state()?, name)?.spec.clone())
     }
 
-    /// From now on `spec.name` is started like this. It must not run. If nobody has that name, the cluster has one process
-    /// more.
+    /// Replaces the spec of the process `spec.name`, which must not be running. Adds the process if the name is new.
     pub fn respecify(&self, spec: ProcessSpec) -> Result<(), Error> {
         self.change(|state| {
             match state.processes.iter_mut().find(|process| process.spec.name == spec.name) {
@@ -98,7 +98,7 @@ impl Cluster {
         })
     }
 
-    /// How `name` ended, if it has and was started through this value.
+    /// Returns the exit status of `name` if it has exited and was started through this handle.
     pub async fn exit_status(&self, name: &str) -> Result<Option<ExitStatus>, Error> {
         let last = find(&mut self.state()?, name)?.run.filter(|pid| !pid.is_running());
         let exit = last.and_then(|pid| self.exits().get(&pid).cloned());
@@ -106,108 +106,109 @@ impl Cluster {
         Ok(exit.status_within(KILL_GRACE).await)
     }
 
-    /// Names and processes; `None` for one that does not run.
+    /// Returns the name and pid of each process. The pid is `None` if the process is not running.
     pub fn running(&self) -> Result<Vec<(String, Option<Pid>)>, Error> {
         let named = |process: Process| (process.spec.name.clone(), process.running());
         Ok(self.state()?.processes.into_iter().map(named).collect())
     }
 
-    /// Who owns the processes, if anybody does and still runs.
+    /// Returns the process that owns the cluster, if there is one and it is still running.
     pub fn owner(&self) -> Result<Option<Pid>, Error> {
         Ok(self.state()?.owner.filter(Pid::is_running))
     }
 
-    /// Where the output of `name` goes.
+    /// Returns the path of the log of `name`.
     pub fn logs(&self, name: &str) -> PathBuf {
         self.dir.join(format!("{name}.log"))
     }
 
-    /// What runs and what it says of itself. Takes up to two seconds when somebody does not answer.
+    /// Queries the status of all processes. Takes up to two seconds if a process does not respond.
     pub async fn status(&self) -> Result<Status, Error> {
         Ok(status::gather(&self.state()?).await)
     }
 
-    /// The node that leads: of those that say so, the one with the highest term.
+    /// Returns the name of the leader. If several nodes claim leadership, returns the one with the highest term.
     pub async fn leader(&self) -> Result<Option<String>, Error> {
         let state = self.state()?;
-        let asked = state.processes.iter().filter_map(|process| match &process.spec.kind {
+        let nodes = state.processes.iter().filter_map(|process| match &process.spec.kind {
             Kind::Node { rest, .. } if process.running().is_some() => Some((&process.spec.name, rest)),
             _ => None,
         });
-        let says =
-            join_all(asked.map(async |(name, rest)| Some((status::ask_node(rest).await?, name.clone()))))
+        let reports =
+            join_all(nodes.map(async |(name, rest)| Some((status::query_node(rest).await?, name.clone()))))
                 .await;
-        let leads = says.into_iter().flatten().filter(|(says, _)| says.role == Role::Leader);
-        Ok(leads.max_by_key(|(says, _)| says.term).map(|(_, name)| name))
+        let leaders = reports.into_iter().flatten().filter(|(reports, _)| reports.role == Role::Leader);
+        Ok(leaders.max_by_key(|(reports, _)| reports.term).map(|(_, name)| name))
     }
 
-    /// Starts `name`, which must not run. Returns at once; see [`Cluster::wait_ready_of`].
+    /// Starts `name`, which must not be running. Does not wait for readiness; see [`Cluster::wait_ready_of`].
     pub async fn start(&self, name: &str) -> Result<(), Error> {
         let mut started = None;
-        let noted = self.change(|state| {
+        let saved = self.change(|state| {
             let fifo = self.dir.join(LIFELINE);
-            let leash = match state.owner {
-                None => Leash::None,
-                Some(owner) if owner.is_running() => Leash::Lifeline(&fifo),
+            let supervision = match state.owner {
+                None => Supervision::None,
+                Some(owner) if owner.is_running() => Supervision::Lifeline(&fifo),
                 Some(_) => return Err(Error::OwnerGone { dir: self.dir.clone() }),
             };
             let process = find(state, name)?;
             if let Some(pid) = process.running() {
                 return Err(Error::Running { name: name.into(), pid: pid.pid });
             }
-            let (pid, exit) = process::spawn(&process.spec, &self.logs(name), &leash)
+            let (pid, exit) = process::spawn(&process.spec, &self.logs(name), &supervision)
                 .map_err(|source| Error::Spawn { name: name.into(), source })?;
             process.run = Some(pid);
             started = Some(pid);
             self.exits().insert(pid, exit);
             Ok(())
         });
-        if let (Err(_), Some(pid)) = (&noted, started) {
-            // The disk is full, say. Nobody would know of it, and so nobody could end it.
+        if let (Err(_), Some(pid)) = (&saved, started) {
+            // The pid could not be saved, for example because the disk is full, so no later command could stop the
+            // process.
             pid.signal(Signal::SIGKILL);
-            pid.gone_blocking(KILL_GRACE);
+            pid.wait_exit_blocking(KILL_GRACE);
         }
-        noted
+        saved
     }
 
-    /// SIGTERM, then waits until it has gone. One that does not stop within 25 s is killed, and that is an error.
+    /// Sends SIGTERM and waits for the process to exit. After 25 s, kills it and returns [`Error::Stubborn`].
     pub async fn stop(&self, name: &str) -> Result<(), Error> {
         let pid = self.pid(name)?;
         pid.terminate();
-        self.dismiss(&[(name, pid)]);
-        if pid.gone(STOP_GRACE).await {
+        self.mark_stopped(&[(name, pid)]);
+        if pid.wait_exit(STOP_GRACE).await {
             return Ok(());
         }
         self.kill(name).await?;
         Err(Error::Stubborn { name: name.into(), within: STOP_GRACE, log: self.logs(name) })
     }
 
-    /// SIGKILL, then waits until it has gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub async fn kill(&self, name: &str) -> Result<(), Error> {
         let pid = self.pid(name)?;
         pid.signal(Signal::SIGKILL);
-        self.dismiss(&[(name, pid)]);
-        if pid.gone(KILL_GRACE).await {
+        self.mark_stopped(&[(name, pid)]);
+        if pid.wait_exit(KILL_GRACE).await {
             Ok(())
         } else {
             Err(Error::Unkillable { name: name.into(), pid: pid.pid })
         }
     }
 
-    /// SIGSTOP: it keeps its connections and answers nothing.
+    /// Sends SIGSTOP. The process keeps its connections open but does not respond.
     pub async fn pause(&self, name: &str) -> Result<(), Error> {
         self.pid(name)?.pause(PAUSE_GRACE).await;
         Ok(())
     }
 
-    /// SIGCONT after [`Cluster::pause`].
+    /// Sends SIGCONT to undo [`Cluster::pause`].
     pub async fn resume(&self, name: &str) -> Result<(), Error> {
         self.pid(name)?.signal(Signal::SIGCONT);
         Ok(())
     }
 
-    /// Cuts `nodes` off from all other nodes, and nobody else: whatever was cut before is whole again. Clients and balancers reach
-    /// everybody. Only for clusters that were launched with wires ([`Options::wires`]).
+    /// Partitions `nodes` from the other nodes, replacing any earlier partition. An empty list removes the partition.
+    /// Clients and balancers can still reach every node. Requires [`Options::wires`].
     pub fn partition(&self, nodes: &[String]) -> Result<(), Error> {
         let mut state = self.state()?;
         let mut ids = BTreeSet::new();
@@ -217,13 +218,19 @@ impl Cluster {
                 _ => return Err(Error::NotANode { name: name.clone() }),
             };
         }
-        if !state.processes.iter().any(|process| process.spec.env.contains_key(partition_proxy::CUTS_ENV)) {
+        if !state
+            .processes
+            .iter()
+            .any(|process| process.spec.env.contains_key(partition_proxy::PARTITION_ENV))
+        {
             return Err(Error::NoWires);
         }
-        partition_proxy::cut(&self.dir, &ids).map_err(at(self.dir.join(partition_proxy::CUTS)))
+        partition_proxy::set_partition(&self.dir, &ids)
+            .map_err(at(self.dir.join(partition_proxy::PARTITION_FILE)))
     }
 
-    /// Ends everything in order: balancers, backends, nodes; whoever does not stop is killed. A temporary directory goes.
+    /// Stops the balancers, then the backends, then the nodes, and removes the directory if it is temporary. A process
+    /// that does not stop in time is killed.
     pub async fn shutdown(mut self) -> Result<(), Error> {
         self.stop_all().await?;
         self.disown()?;
@@ -231,7 +238,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops everybody, in the order of [`Cluster::shutdown`]. Gives the names of those who did not stop and were killed.
+    /// Stops all processes in the order of [`Cluster::shutdown`]. Returns the names of those that had to be killed.
     pub async fn stop_all(&self) -> Result<Vec<String>, Error> {
         let mut killed = Vec::new();
         let processes = self.state()?.processes;
@@ -244,19 +251,19 @@ impl Cluster {
             for (_, pid) in &pids {
                 pid.terminate();
             }
-            self.dismiss(&pids);
-            let ends = pids.iter().map(|(name, pid)| self.gone_or_killed(name, *pid));
+            self.mark_stopped(&pids);
+            let ends = pids.iter().map(|(name, pid)| self.wait_or_kill(name, *pid));
             killed.extend(join_all(ends).await.into_iter().flatten());
         }
         Ok(killed)
     }
 
-    /// Ends a cluster that somebody else may own: its owner is told and does it; without an owner, or if that one does
-    /// not manage, the caller does.
+    /// Shuts down a cluster that another process may own. Sends SIGTERM to the owner, which stops the cluster. If there
+    /// is no owner or the owner fails to do so, the caller stops the cluster itself.
     pub async fn down(self) -> Result<(), Error> {
         if let Some(owner) = self.owner()?.filter(|owner| *owner != Pid::me()) {
             owner.terminate();
-            if owner.gone(4 * STOP_GRACE).await && !self.dir.join("cluster.json").exists() {
+            if owner.wait_exit(4 * STOP_GRACE).await && !self.dir.join("cluster.json").exists() {
                 return Ok(());
             }
             owner.signal(Signal::SIGKILL);
@@ -264,8 +271,9 @@ impl Cluster {
         self.shutdown().await
     }
 
-    /// Makes the directory the caller's, unless its cluster runs, with the processes that `plan` has for it and for what it
-    /// held before. It looks and writes under one lock: of two that launch in one directory, one is refused.
+    /// Takes ownership of the directory, unless its cluster is running. `plan` receives the directory and its previous
+    /// state, and returns the processes. The check and the write share one lock, so only one of two concurrent launches
+    /// succeeds.
     pub(crate) fn own(
         options: &Options,
         plan: impl FnOnce(&Path, Option<State>) -> Result<Vec<ProcessSpec>, Error>,
@@ -290,7 +298,7 @@ impl Cluster {
         Ok(Cluster { dir, lifeline, launching: true, exits: Mutex::default(), ready_within, progress })
     }
 
-    /// Ends the launch: from now on detached processes are nobody's.
+    /// Completes the launch and gives up ownership of detached processes.
     pub(crate) fn launched(mut self) -> Result<Cluster, Error> {
         self.change(|state| {
             state.launcher = None;
@@ -300,7 +308,7 @@ impl Cluster {
         Ok(self)
     }
 
-    /// Kills everybody. The directory stays, with all logs.
+    /// Kills all processes, but keeps the directory and the logs.
     pub(crate) fn abandon(&mut self) {
         let processes = self.state().map(|state| state.processes).unwrap_or_default();
         let pids: Vec<Pid> = processes.iter().filter_map(Process::running).collect();
@@ -308,12 +316,12 @@ impl Cluster {
             pid.signal(Signal::SIGKILL);
         }
         for pid in &pids {
-            pid.gone_blocking(KILL_GRACE);
+            pid.wait_exit_blocking(KILL_GRACE);
         }
-        drop(self.disown()); // they are dead already, so nobody is misled if this cannot be noted
+        drop(self.disown()); // the processes are dead, so a stale state file does no harm
     }
 
-    /// Nobody has it any more: it can be launched anew, also by this process.
+    /// Gives up ownership, so that the cluster can be launched again, even by this process.
     fn disown(&mut self) -> Result<(), Error> {
         (self.lifeline, self.launching) = (None, false);
         self.change(|state| {
@@ -322,35 +330,35 @@ impl Cluster {
         })
     }
 
-    /// Notes that these runs, each with its name, were told to end: so [`Cluster::wait_ready`] does not wait for them.
-    fn dismiss(&self, runs: &[(&str, Pid)]) {
-        let noted = self.change(|state| {
+    /// Records that these processes were stopped on purpose, so that [`Cluster::wait_ready`] does not wait for them.
+    fn mark_stopped(&self, runs: &[(&str, Pid)]) {
+        let saved = self.change(|state| {
             for (name, pid) in runs {
                 find(state, name)?.dismissed = Some(*pid);
             }
             Ok(())
         });
-        drop(noted); // they end all the same
+        drop(saved); // the processes exit even if this cannot be saved
     }
 
     fn exits(&self) -> MutexGuard<'_, HashMap<Pid, Exit>> {
         self.exits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its name, if it had to be killed.
-    async fn gone_or_killed(&self, name: &str, pid: Pid) -> Option<String> {
-        if pid.gone(STOP_GRACE).await {
+    /// Waits for the process to exit. Returns its name if it had to be killed.
+    async fn wait_or_kill(&self, name: &str, pid: Pid) -> Option<String> {
+        if pid.wait_exit(STOP_GRACE).await {
             return None;
         }
-        (self.progress)(&format!("{name} did not stop within {STOP_GRACE:?} and is killed"));
+        (self.progress)(&format!("{name} did not stop within {STOP_GRACE:?}; killing it"));
         pid.signal(Signal::SIGKILL);
-        pid.gone(KILL_GRACE).await;
+        pid.wait_exit(KILL_GRACE).await;
         Some(name.into())
     }
 
     fn remove_if_temporary(&self) {
         if self.state().is_ok_and(|state| state.temporary) {
-            // Nothing is lost if it stays: the next `up` sweeps.
+            // If this fails, the next `up` removes the directory.
             drop(std::fs::remove_dir_all(&self.dir));
         }
     }
@@ -363,7 +371,7 @@ impl Cluster {
         load(&self.dir)
     }
 
-    /// One change of what the directory remembers, under its lock.
+    /// Loads, edits and saves `cluster.json` while holding the lock.
     pub(crate) fn change<T>(&self, edit: impl FnOnce(&mut State) -> Result<T, Error>) -> Result<T, Error> {
         let _lock = state::lock(&self.dir).map_err(at(&self.dir))?;
         let mut state = self.state()?;
@@ -374,7 +382,7 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Kills what it owns. [`Cluster::shutdown`] is the orderly way.
+    /// Kills the processes that this handle owns. Use [`Cluster::shutdown`] to stop them gracefully.
     fn drop(&mut self) {
         if self.lifeline.is_some() || self.launching {
             self.abandon();
@@ -393,7 +401,8 @@ fn load(dir: &Path) -> Result<State, Error> {
     })
 }
 
-/// A directory for a cluster. A temporary one vanishes unless it is kept: a refused launch leaves nothing.
+/// Creates the cluster's directory. A temporary one is removed on drop unless it is kept, so a rejected launch leaves
+/// nothing behind.
 fn directory(wanted: Option<&Path>) -> Result<(PathBuf, Option<TempDir>), Error> {
     if let Some(dir) = wanted {
         std::fs::create_dir_all(dir).map_err(at(dir))?;

@@ -1,180 +1,180 @@
-//! Why something could not be done with a cluster: each says what, why, and what to do.
+//! The error type of cluster operations.
 
 use std::{io, net::Ipv4Addr, path::PathBuf, time::Duration};
 
 use crate::plan;
 
-/// Why something could not be done with a cluster, and what to do about it.
+/// The failure of a cluster operation. Most messages include a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The directory has no cluster.
     #[error("there is no cluster in {}; start one with `up`", dir.display())]
     NoCluster {
-        /// Where it was looked for.
+        /// The directory that was searched.
         dir: PathBuf,
     },
-    /// It runs already.
-    #[error("the cluster in {} is already running; see `status`, or end it with `down`", dir.display())]
+    /// The cluster is already running.
+    #[error("the cluster in {} is already running; see `status`, or stop it with `down`", dir.display())]
     AlreadyUp {
-        /// Where.
+        /// The cluster's directory.
         dir: PathBuf,
     },
-    /// The directory holds a cluster of another size, or elsewhere.
+    /// The directory holds a cluster with different process counts or a different address.
     #[error(
-        "{} holds a cluster of {has}, and {wanted} are asked for; leave out what differs or choose another directory",
+        "{} holds a cluster of {has}, but {wanted} were requested; omit the flags that differ, or choose another directory",
         dir.display()
     )]
     Layout {
-        /// Where.
+        /// The cluster's directory.
         dir: PathBuf,
-        /// What it has.
+        /// A description of the stored cluster.
         has: String,
-        /// What is asked for.
+        /// A description of the requested cluster.
         wanted: String,
     },
-    /// Nobody could listen there, or be reached.
+    /// The address is not a usable address of this machine.
     #[error(
-        "{host} is no address of this machine; choose one that `ip address` shows, and another directory if the cluster in \
-         this one was built there"
+        "{host} is not an address of this machine; choose one from `ip address`, and use another directory if this cluster was created with that address"
     )]
     Host {
-        /// The address that was asked for: [`crate::Options::host`].
+        /// The value of [`crate::Options::host`].
         host: Ipv4Addr,
     },
-    /// It cannot be planned.
+    /// The options cannot be turned into a plan.
     #[error(transparent)]
     Plan(#[from] plan::Error),
-    /// Ports are part of a stored cluster: its members know each other by them.
+    /// A port of a stored cluster is in use. It cannot be changed, because the members know each other by their
+    /// addresses.
     #[error(
-        "port {port} of {owner} is taken, and the cluster in {} was built with it; free it or choose another directory",
+        "port {port} for {owner} is in use, and the cluster in {} was created with it; free the port or choose another directory",
         dir.display()
     )]
     PortTaken {
-        /// Where.
+        /// The cluster's directory.
         dir: PathBuf,
-        /// Whose: `node-1 rest`.
+        /// The process and listener that need the port, such as `node-1 rest`.
         owner: String,
-        /// Which.
+        /// The port that is in use.
         port: u16,
     },
-    /// No such process.
-    #[error("there is no {name} in this cluster; it has {known}")]
+    /// The cluster has no process with this name.
+    #[error("unknown process {name}; this cluster has {known}")]
     Unknown {
-        /// What was asked for.
+        /// The requested name.
         name: String,
-        /// What there is.
+        /// The cluster's process names, separated by commas.
         known: String,
     },
-    /// It does not run.
+    /// The process is not running.
     #[error("{name} is not running; start it with `start {name}`")]
     NotRunning {
-        /// Which.
+        /// The process name.
         name: String,
     },
-    /// It runs.
-    #[error("{name} is already running, pid {pid}; to begin it anew, `stop {name}` first")]
+    /// The process is already running.
+    #[error("{name} is already running with pid {pid}; to restart it, run `stop {name}` first")]
     Running {
-        /// Which.
+        /// The process name.
         name: String,
-        /// Its pid.
+        /// The process id.
         pid: i32,
     },
-    /// Only nodes have wires to each other.
-    #[error("{name} is no registry node: only these can be cut off from each other")]
+    /// A process other than a registry node was named in a partition.
+    #[error("{name} is not a registry node; only registry nodes can be partitioned")]
     NotANode {
-        /// What was asked for.
+        /// The process name.
         name: String,
     },
-    /// It was not launched with [`crate::Options::wires`].
-    #[error("the nodes of this cluster have no wires that could be cut; start one with `up`")]
+    /// The cluster was launched without the partition proxy ([`crate::Options::wires`]).
+    #[error("this cluster was started without partition support; start a cluster with `up`")]
     NoWires,
-    /// No node leads now.
-    #[error("no node says that it leads; see `status`: a majority of the nodes must run")]
+    /// The cluster currently has no leader.
+    #[error("the cluster has no leader; use `status` to check that a majority of the nodes is running")]
     NoLeader,
-    /// The owner died, so whatever is started would end at once.
+    /// The cluster's owner has died, so a new process would exit immediately.
     #[error(
-        "the program that started the cluster in {} is gone, and its processes with it; start them all again with `up --dir {}`",
+        "the program that started the cluster in {} has exited, and so have its processes; restart the cluster with `up --dir {}`",
         dir.display(), dir.display()
     )]
     OwnerGone {
-        /// Where.
+        /// The cluster's directory.
         dir: PathBuf,
     },
-    /// A process ended when it should have become ready.
-    #[error("{name} ended ({how}); the end of its log {}:\n{tail}", log.display())]
+    /// A process exited before it became ready.
+    #[error("{name} exited ({how}); last lines of {}:\n{tail}", log.display())]
     Died {
-        /// Which.
+        /// The process name.
         name: String,
-        /// Exit status, as far as it is known.
+        /// The exit status as text, if it is known.
         how: String,
-        /// Where its output is.
+        /// The path of the process's log.
         log: PathBuf,
-        /// The last lines of it.
+        /// The last lines of the log.
         tail: String,
     },
-    /// A process is not ready in time.
-    #[error("{name} is not ready after {within:?} ({said}); the end of its log {}:\n{tail}", log.display())]
+    /// A process did not become ready in time.
+    #[error("{name} is not ready after {within:?} ({said}); last lines of {}:\n{tail}", log.display())]
     NotReady {
-        /// Which.
+        /// The process name.
         name: String,
-        /// How long was waited.
+        /// The timeout that expired.
         within: Duration,
-        /// Its last answer.
+        /// The result of the last readiness check.
         said: String,
-        /// Where its output is.
+        /// The path of the process's log.
         log: PathBuf,
-        /// The last lines of it.
+        /// The last lines of the log.
         tail: String,
     },
-    /// Everyone is ready, but requests do not arrive everywhere.
-    #[error("requests through {name} do not reach every backend after {within:?}: {said}")]
+    /// All processes are ready, but a balancer does not have every backend in rotation.
+    #[error("{name} does not have every backend in rotation after {within:?}: {said}")]
     NotFlowing {
-        /// The balancer.
+        /// The balancer's name.
         name: String,
-        /// How long was waited.
+        /// The timeout that expired.
         within: Duration,
-        /// Which backends get none, and why.
+        /// The backends that are not in rotation, with the reasons.
         said: String,
     },
-    /// It did not stop when told to, so it was killed.
+    /// A process did not exit in time after SIGTERM and was killed.
     #[error("{name} did not stop within {within:?} of SIGTERM and was killed; see its log {}", log.display())]
     Stubborn {
-        /// Which.
+        /// The process name.
         name: String,
-        /// How long was waited.
+        /// The timeout that expired.
         within: Duration,
-        /// Where its output is.
+        /// The path of the process's log.
         log: PathBuf,
     },
-    /// Even SIGKILL did not end it: it hangs in the kernel.
+    /// A process did not exit after SIGKILL, because it is blocked in the kernel.
     #[error(
-        "{name}, pid {pid}, was killed and does not end: the kernel holds it, mostly for a disk that hangs; `dmesg` may say more"
+        "{name} (pid {pid}) did not exit after SIGKILL; it is blocked in the kernel, usually on a hung disk; check `dmesg`"
     )]
     Unkillable {
-        /// Which.
+        /// The process name.
         name: String,
-        /// Its pid.
+        /// The process id.
         pid: i32,
     },
-    /// It could not be started.
+    /// A process could not be spawned.
     #[error("cannot start {name}")]
     Spawn {
-        /// Which.
+        /// The process name.
         name: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The directory cannot be used.
-    #[error("cannot use {}", path.display())]
+    /// A file or directory of the cluster could not be accessed.
+    #[error("cannot access {}", path.display())]
     Dir {
-        /// Which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// What an I/O error at `path` becomes.
+/// Returns a function that wraps an I/O error for `path` in [`Error::Dir`].
 pub(crate) fn at(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Dir { path: path.into(), source }
 }

@@ -1,4 +1,4 @@
-//! One GET with a deadline. Each call has a connection of its own: what is asked about may just have died.
+//! HTTP GET with a timeout. Each request opens a new connection, because the server may just have been killed.
 
 use std::{io, time::Duration};
 
@@ -7,19 +7,19 @@ use hyper::{Request, Uri, body::Bytes, header::HOST};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// Answers beyond this are refused: status pages and metrics are smaller.
+/// Maximum size of a response body. Status pages and metrics are smaller.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// A whole answer.
+/// An HTTP response with a buffered body.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The HTTP status code.
     pub status: u16,
     /// The response body.
     pub body: Bytes,
 }
 
-impl Answer {
+impl Response {
     /// Returns whether the status is 200.
     pub fn is_ok(&self) -> bool {
         self.status == 200
@@ -31,18 +31,18 @@ impl Answer {
     }
 }
 
-/// Gets `url`, an `http://host:port/path`, or fails when `within` has passed.
-pub async fn get(url: &str, within: Duration) -> io::Result<Answer> {
-    get_start(url, usize::MAX, within).await
+/// Fetches `url`, which has the form `http://host:port/path`. Fails with `TimedOut` after `within`.
+pub async fn get(url: &str, within: Duration) -> io::Result<Response> {
+    get_prefix(url, usize::MAX, within).await
 }
 
-/// The same, but reads no further once it has `enough` bytes of the body.
-pub async fn get_start(url: &str, enough: usize, within: Duration) -> io::Result<Answer> {
-    let answer = tokio::time::timeout(within, exchange(url, enough)).await;
-    answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+/// Like [`get`], but stops reading once it has `enough` bytes of the body.
+pub async fn get_prefix(url: &str, enough: usize, within: Duration) -> io::Result<Response> {
+    let response = tokio::time::timeout(within, exchange(url, enough)).await;
+    response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn exchange(url: &str, enough: usize) -> io::Result<Answer> {
+async fn exchange(url: &str, enough: usize) -> io::Result<Response> {
     let uri: Uri = url.parse().map_err(invalid)?;
     let authority = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.clone();
     let stream = TcpStream::connect(authority.as_str()).await?;
@@ -51,27 +51,28 @@ async fn exchange(url: &str, enough: usize) -> io::Result<Answer> {
     let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
     let request =
         Request::get(path).header(HOST, authority.as_str()).body(Empty::<Bytes>::new()).map_err(invalid)?;
-    let ask = async {
-        let mut answer = sender.send_request(request).await.map_err(broken)?;
+    let request_future = async {
+        let mut response = sender.send_request(request).await.map_err(broken)?;
         let mut body = Vec::new();
         while body.len() < enough
-            && let Some(frame) = answer.body_mut().frame().await
+            && let Some(frame) = response.body_mut().frame().await
         {
             body.extend_from_slice(&frame.map_err(broken)?.into_data().unwrap_or_default());
             if body.len() > BODY_BYTES_MAX {
-                return Err(io::Error::other(format!("it answers with more than {BODY_BYTES_MAX} bytes")));
+                return Err(io::Error::other(format!("the response body exceeds {BODY_BYTES_MAX} bytes")));
             }
         }
-        Ok(Answer { status: answer.status().as_u16(), body: body.into() })
+        Ok(Response { status: response.status().as_u16(), body: body.into() })
     };
-    // The connection ends by itself once the answer is whole and the sender dropped, so the answer decides.
+    // The connection closes once the response is complete and the sender is dropped. A clean close is no result, so the
+    // response is still awaited.
     let mut connection = std::pin::pin!(connection);
-    let mut ask = std::pin::pin!(ask);
+    let mut request_future = std::pin::pin!(request_future);
     tokio::select! {
-        answer = &mut ask => answer,
+        response = &mut request_future => response,
         ended = &mut connection => {
             ended.map_err(broken)?;
-            ask.await
+            request_future.await
         }
     }
 }

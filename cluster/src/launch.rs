@@ -1,6 +1,6 @@
-//! Launching: from what is wanted to processes that do their work, and later to one more.
+//! Plans and starts a cluster's processes, and adds backends later.
 //!
-//! Whose the directory is, and how everything ends, is the business of the handle: [`Cluster`].
+//! Ownership and shutdown are implemented by the [`Cluster`] handle.
 
 use std::{
     collections::BTreeSet,
@@ -17,20 +17,20 @@ use crate::{
 };
 
 impl Cluster {
-    /// Plans and starts a whole system. Returns once requests flow: every balancer has reached every backend and has it in
-    /// rotation. On failure, and when dropped, everything started is killed; on failure the logs stay.
+    /// Plans and starts a cluster. Returns once every balancer has checked every backend and has it in rotation. If the
+    /// launch fails or the future is dropped, all started processes are killed. A failed launch keeps the logs.
     pub async fn launch(options: Options) -> Result<Cluster, Error> {
         let mut cluster = own(&options, None)?;
         if let Err(error) = bring_up(&cluster, options.progress).await {
-            // Not left to the drop: the logs that the error names must stay.
+            // Dropping the handle would remove a temporary directory, including the logs that the error refers to.
             cluster.abandon();
             return Err(error);
         }
         cluster.launched()
     }
 
-    /// Starts processes that the caller has planned ([`Cluster::plan`]) and perhaps changed: in other network
-    /// namespaces, with other addresses. Waits for nothing; see [`Cluster::wait_ready`].
+    /// Starts processes that the caller has planned with [`Cluster::plan`] and perhaps modified, for example to use
+    /// other network namespaces or addresses. Does not wait for readiness; see [`Cluster::wait_ready`].
     pub async fn launch_specs(options: Options, specs: Vec<ProcessSpec>) -> Result<Cluster, Error> {
         let cluster = own(&options, Some(specs))?;
         for spec in cluster.specs()? {
@@ -39,17 +39,17 @@ impl Cluster {
         cluster.launched()
     }
 
-    /// What [`Cluster::launch`] would start in `dir`.
+    /// Returns the specs of the processes that [`Cluster::launch`] would start in `dir`.
     pub fn plan(options: &Options, dir: &Path) -> Result<Vec<ProcessSpec>, Error> {
-        let (exe, begins, is_free) = surroundings(options)?;
+        let (exe, begins, is_free) = host_environment(options)?;
         let planned = plan::plan(options, dir, &exe, begins, is_free)?;
         for ports::Assigned { want, port } in planned.moved {
-            (options.progress)(&format!("port {} is taken, {} is on {port}", want.port, want.owner));
+            (options.progress)(&format!("port {} is in use; {} uses {port} instead", want.port, want.owner));
         }
         Ok(planned.specs)
     }
 
-    /// Plans and starts a further sample backend and returns its name. Does not wait for it.
+    /// Starts another sample backend and returns its name. Does not wait for readiness.
     pub async fn add_backend(&self) -> Result<String, Error> {
         let name = self.change(|state| {
             let template = state.template.clone();
@@ -63,7 +63,7 @@ impl Cluster {
                 exe: existing.first().and_then(|spec| spec.argv.first()).map(PathBuf::from),
                 ..Options::default()
             };
-            let (exe, begins, is_free) = surroundings(&options)?;
+            let (exe, begins, is_free) = host_environment(&options)?;
             let spec = plan::plan_backend(&options, &existing, self.dir(), &exe, begins, is_free)?;
             let name = spec.name.clone();
             state.processes.push(Process::new(spec));
@@ -73,14 +73,14 @@ impl Cluster {
         Ok(name)
     }
 
-    /// How many nodes, balancers and backends the directory holds, and their [`Options::host`], if it holds a cluster.
+    /// Returns the numbers of nodes, balancers and backends, and the [`Options::host`], of the cluster stored in `dir`.
     pub(crate) fn layout(dir: &Path) -> Option<((usize, usize, usize), Ipv4Addr)> {
         let state = State::load(dir).ok()?;
         Some((counts(state.processes.iter().map(|process| &process.spec)), state.template.host))
     }
 }
 
-/// Makes the directory the caller's, to run what is `given`; else what it has had before, or what is planned for it.
+/// Takes ownership of the directory. Its processes are the `given` ones, or else the stored ones, or else a new plan.
 fn own(options: &Options, given: Option<Vec<ProcessSpec>>) -> Result<Cluster, Error> {
     Cluster::own(options, |dir, before| {
         let mut specs = match (given, before) {
@@ -90,17 +90,17 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>) -> Result<Cluster, Er
         };
         specs.iter_mut().for_each(|spec| spec.env.extend(options.env.clone()));
         if options.wires {
-            let cuts = dir.join(partition_proxy::CUTS);
-            partition_proxy::cut(dir, &BTreeSet::new()).map_err(at(&cuts))?;
+            let cuts = dir.join(partition_proxy::PARTITION_FILE);
+            partition_proxy::set_partition(dir, &BTreeSet::new()).map_err(at(&cuts))?;
             for node in specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Node { .. })) {
-                node.env.insert(partition_proxy::CUTS_ENV.into(), cuts.display().to_string());
+                node.env.insert(partition_proxy::PARTITION_ENV.into(), cuts.display().to_string());
             }
         }
         Ok(specs)
     })
 }
 
-/// Nodes first: whoever starts before the registry answers only waits and logs that it does.
+/// Starts the nodes first, because balancers and backends would only wait for the registry and log warnings.
 async fn bring_up(cluster: &Cluster, progress: fn(&str)) -> Result<(), Error> {
     let specs = cluster.specs()?;
     let (nodes, balancers, backends) = counts(specs.iter());
@@ -119,10 +119,10 @@ async fn bring_up(cluster: &Cluster, progress: fn(&str)) -> Result<(), Error> {
         let names: Vec<&str> = group.iter().map(|spec| spec.name.as_str()).collect();
         cluster.wait_ready_of(&names).await?;
     }
-    cluster.wait_flowing().await
+    cluster.wait_in_rotation().await
 }
 
-/// The processes of a directory that has had a cluster before, run by today's program.
+/// Returns the specs of a stored cluster, updated to use the current executable and strategy.
 fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec>, Error> {
     let host = state.template.host;
     let mut specs: Vec<ProcessSpec> = state.processes.into_iter().map(|process| process.spec).collect();
@@ -131,7 +131,7 @@ fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec
     if has != wanted {
         return Err(Error::Layout { dir: dir.to_owned(), has, wanted });
     }
-    let (exe, _, is_free) = surroundings(options)?;
+    let (exe, _, is_free) = host_environment(options)?;
     for spec in &specs {
         for (what, url) in spec.kind.listens() {
             if let Some(port) = port_of(url).filter(|port| !is_free(*port)) {
@@ -149,7 +149,7 @@ fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec
     Ok(specs)
 }
 
-/// Gives `flag` this value, whatever it was before.
+/// Sets `flag` to `value`, replacing any earlier value.
 fn set(argv: &mut Vec<String>, flag: &str, value: &str) {
     if let Some(at) = argv.iter().position(|arg| arg == flag) {
         argv.drain(at..argv.len().min(at + 2));
@@ -174,14 +174,14 @@ fn noun(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-/// What a plan must know of this machine: the program, where ephemeral ports begin, and whether a port is free where the
-/// cluster is to be. Fails if that is nowhere on this machine.
-fn surroundings(options: &Options) -> Result<(PathBuf, u16, impl Fn(u16) -> bool), Error> {
+/// Returns the executable, the start of the ephemeral port range, and a function that checks whether a port is free on
+/// the cluster's address. Fails if that is not an address of this machine.
+fn host_environment(options: &Options) -> Result<(PathBuf, u16, impl Fn(u16) -> bool), Error> {
     let host = options.host;
-    // A listener on 0.0.0.0 is on all addresses, and none is reached at that one.
+    // 0.0.0.0 can be bound, but it cannot be advertised as an address to connect to.
     if host.is_unspecified() || !ports::is_free(host, 0) {
         return Err(Error::Host { host });
     }
     let exe = options.exe.clone().map_or_else(std::env::current_exe, Ok).map_err(at("/proc/self/exe"))?;
-    Ok((exe, ports::ephemeral_begins(), move |port| ports::is_free(host, port)))
+    Ok((exe, ports::ephemeral_range_start(), move |port| ports::is_free(host, port)))
 }

@@ -1,20 +1,19 @@
-//! A whole system on one machine: registry nodes, balancers and sample backends as real processes.
+//! Runs a whole cluster on one machine: registry nodes, balancers and sample backends, each in its own process.
 //!
-//! A process is data ([`ProcessSpec`]); a cluster is a directory. `cluster.json` in it names every process with
-//! its pid and the moment that pid began, so that any program can open the directory, see who runs and signal
-//! them, and never hits a stranger who was given an old pid. [`Cluster`] is the handle: the one who launched owns the
-//! processes and ends them, whoever opens the directory later only acts on them.
+//! A [`ProcessSpec`] describes a process, and a directory holds a cluster. The directory's `cluster.json` records the
+//! pid and start time of each process. Any program can therefore open the directory and signal the processes without
+//! hitting an unrelated process that has reused a pid. [`Cluster`] is the handle. The handle that launched the cluster
+//! owns the processes and stops them; a handle that opens the directory later only controls them.
 //!
-//! The binary re-executes itself for every process, with hidden subcommands that run the servers of the other
-//! rooms. A program that uses this library does the same: it calls [`role_main`] first in its `main`.
+//! The executable starts itself again for each process, with a hidden subcommand that runs one of the servers. A
+//! program that uses this library must therefore call [`role_main`] first in its `main`.
 //!
 //! ```text
-//! cli ──▶ launch ──▶ ports, plan ──▶ spec         pure: who runs, with which arguments, on which ports
+//! cli ──▶ launch ──▶ plan ──▶ ports, spec         pure: processes, arguments and ports
 //!            └─────▶ cluster ──▶ state, process   cluster.json; spawning, signals, /proc
-//!                       └──────▶ status ──▶ http  what the processes say of themselves
-//! roles ──▶ registry-node, balancer, backend      what a child process becomes
-//!      └──▶ wires                                 between nodes, to be cut
-//! cli ──▶ bench ──▶ launch                        figures, beside others of the kind
+//!                       └──────▶ status ──▶ http  status queries
+//! roles ──▶ registry-node, balancer, backend      entry points of the child processes
+//!      └──▶ partition_proxy                       simulated partitions between nodes
 //! ```
 
 pub mod backend;
@@ -49,7 +48,7 @@ pub mod internal {
 
     /// A minimal HTTP client.
     pub mod http {
-        pub use crate::http::{Answer, get, get_start};
+        pub use crate::http::{Response, get, get_prefix};
     }
 }
 

@@ -1,4 +1,4 @@
-//! `cluster`: starts a whole system on one machine and looks after it. See README.md.
+//! `cluster`: starts and manages a local cluster. Run `cargo cluster --help` for the commands.
 
 use std::process::ExitCode;
 

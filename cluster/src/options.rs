@@ -1,4 +1,4 @@
-//! What to launch.
+//! Launch options.
 
 use std::{
     collections::BTreeMap,
@@ -9,31 +9,32 @@ use std::{
 
 use crate::Ports;
 
-/// What to launch.
+/// Options for [`crate::Cluster::launch`].
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Registry nodes, 1 to 9.
+    /// Number of registry nodes, 1 to 9.
     pub nodes: usize,
-    /// Balancers, 0 to 9.
+    /// Number of balancers, 0 to 9.
     pub balancers: usize,
-    /// Sample backends, 0 to 90.
+    /// Number of sample backends, 0 to 90.
     pub backends: usize,
-    /// Keeps everything here. `None`: a temporary directory that goes with the cluster.
+    /// The directory for state, data and logs. `None` uses a temporary directory that is removed at shutdown.
     pub dir: Option<PathBuf>,
     /// How ports are chosen.
     pub ports: Ports,
-    /// An address of this machine: everything listens on it and is reached at it.
+    /// The local address that all processes listen on and advertise.
     pub host: Ipv4Addr,
-    /// Where the nodes live, in their order. Nodes beyond these, and everything else, live on [`Options::host`]. The caller
-    /// must reach these addresses itself.
+    /// Separate hosts for the first nodes, in order. All other processes use [`Options::host`]. The caller must be able
+    /// to reach these addresses.
     pub hosts: Vec<Host>,
-    /// Whether [`crate::Cluster::partition`] can cut nodes off. What they say to each other then takes a little longer.
+    /// Routes traffic between nodes through a TCP proxy, which [`crate::Cluster::partition`] requires. The proxy adds a
+    /// little latency.
     pub wires: bool,
-    /// Whether the processes end with their owner.
+    /// Whether the processes exit with their owner.
     pub lifetime: Lifetime,
-    /// What the sample backends register as.
+    /// The service name of the sample backends.
     pub service: String,
-    /// The balancers' strategy; `None` leaves it to their default.
+    /// The load-balancing strategy. `None` uses the balancer's default.
     pub strategy: Option<String>,
     /// Appended to every node's arguments.
     pub node_args: Vec<String>,
@@ -43,16 +44,16 @@ pub struct Options {
     pub backend_args: Vec<String>,
     /// Added to every process's environment.
     pub env: BTreeMap<String, String>,
-    /// The program that has the roles; `None`: the calling one, which then must call [`crate::role_main`].
+    /// The executable for all processes. `None` uses the current executable, which must call [`crate::role_main`].
     pub exe: Option<PathBuf>,
     /// How long [`crate::Cluster::wait_ready`] waits.
     pub ready_within: Duration,
-    /// Is told what happens, in lines for people.
+    /// Called with each human-readable progress message.
     pub progress: fn(&str),
 }
 
 impl Default for Options {
-    /// The documented system: 3 nodes, 2 balancers, 3 backends of service `hello`.
+    /// Returns options for 3 nodes, 2 balancers and 3 backends of the service `hello`.
     fn default() -> Options {
         Options {
             nodes: 3,
@@ -77,21 +78,21 @@ impl Default for Options {
     }
 }
 
-/// A host of a node's own.
+/// A separate address and network namespace for one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// What the node listens on, and is known by to the others.
+    /// The address that the node listens on and advertises.
     pub address: IpAddr,
     /// The node is started in this network namespace, which needs root.
     pub netns: Option<String>,
 }
 
-/// Whether processes end with their owner.
+/// Whether processes exit with their owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lifetime {
-    /// They end when the [`crate::Cluster`] is dropped, and also when its process is killed.
+    /// The processes exit when the [`crate::Cluster`] is dropped or the owning process is killed.
     #[default]
     Owned,
-    /// They run until they are stopped.
+    /// The processes run until they are stopped.
     Detached,
 }

@@ -1,8 +1,9 @@
-//! The wires between nodes, which can be cut without root: for people who want to see what a partition does.
+//! A TCP proxy between registry nodes that simulates network partitions without root privileges.
 //!
-//! A node that is started with [`CUTS_ENV`] sends what it has to say to another node through a relay in its own process.
-//! The file that the variable names holds the ids of nodes that are cut off from all others; relays between the two sides carry
-//! nothing, and go on where they were when it is gone. Connections stay open meanwhile, as with a cable that is pulled.
+//! A node that is started with [`PARTITION_ENV`] connects to its peers through proxies in its own process. The variable
+//! names a file that lists the ids of the nodes on one side of the partition. Proxies between the two sides stop
+//! forwarding, and continue where they stopped once the partition is removed. Connections stay open meanwhile, as they
+//! do when a cable is unplugged.
 
 use std::{
     collections::BTreeSet,
@@ -23,58 +24,61 @@ use tracing::debug;
 #[cfg(test)]
 mod tests;
 
-/// Names the file that says who is cut off.
-pub(crate) const CUTS_ENV: &str = "CLUSTER_CUTS";
-/// That file, in the cluster's directory.
-pub(crate) const CUTS: &str = "cuts";
+/// The environment variable that holds the path of the partition file.
+pub(crate) const PARTITION_ENV: &str = "CLUSTER_CUTS";
+/// The name of the partition file in the cluster's directory.
+pub(crate) const PARTITION_FILE: &str = "cuts";
 
-/// How soon a cut is noticed.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Interval between reads of the partition file.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const BUFFER_BYTES: usize = 64 << 10;
-/// Between failed accepts (no file descriptor left, say).
+/// Delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Between a node and one that it talks to.
+/// The proxy from this node to one peer.
 #[derive(Debug)]
-struct Wire {
-    /// Ids of both.
+struct PeerProxy {
+    /// The ids of this node and the peer.
     ends: [u64; 2],
-    /// Where the other one listens.
+    /// The peer's address.
     to: String,
     listener: TcpListener,
 }
 
-/// Writes down who is cut off; nobody ends every cut.
-pub(crate) fn cut(dir: &Path, nodes: &BTreeSet<u64>) -> io::Result<()> {
+/// Writes the partition file. An empty set removes the partition.
+pub(crate) fn set_partition(dir: &Path, nodes: &BTreeSet<u64>) -> io::Result<()> {
     let ids: Vec<String> = nodes.iter().map(u64::to_string).collect();
-    // In one step: a relay reads it at any moment.
-    let (new, file) = (dir.join(format!("{CUTS}.new")), dir.join(CUTS));
+    // Replace the file atomically, because a proxy may read it at any time.
+    let (new, file) = (dir.join(format!("{PARTITION_FILE}.new")), dir.join(PARTITION_FILE));
     std::fs::write(&new, ids.join(" "))?;
     std::fs::rename(new, file)
 }
 
-/// Lays the wires of a node that is about to start with these arguments, and gives the arguments that lead through them.
+/// Starts the proxies for a node with these arguments, and returns arguments that route peer traffic through them.
+/// Returns `args` unchanged if [`PARTITION_ENV`] is not set.
 pub(crate) fn start(args: Vec<OsString>) -> io::Result<Vec<OsString>> {
-    let Some(cuts) = std::env::var_os(CUTS_ENV).map(PathBuf::from) else { return Ok(args) };
-    let mut wires = Vec::new();
+    let Some(partition) = std::env::var_os(PARTITION_ENV).map(PathBuf::from) else { return Ok(args) };
+    let mut proxies = Vec::new();
     for (ends, to) in peers(&args) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
-        wires.push(Wire { ends, to, listener });
+        proxies.push(PeerProxy { ends, to, listener });
     }
-    if wires.is_empty() {
+    if proxies.is_empty() {
         return Ok(args);
     }
-    let through: Vec<String> = wires
+    let through: Vec<String> = proxies
         .iter()
-        .map(|wire| Ok(format!("{}={}", wire.ends[1], wire.listener.local_addr()?)))
+        .map(|proxy| Ok(format!("{}={}", proxy.ends[1], proxy.listener.local_addr()?)))
         .collect::<io::Result<_>>()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    std::thread::Builder::new().name("wires".into()).spawn(move || runtime.block_on(carry(wires, cuts)))?;
+    std::thread::Builder::new()
+        .name("partition-proxy".into())
+        .spawn(move || runtime.block_on(run(proxies, partition)))?;
     Ok(args.into_iter().chain(["--peer-override".into(), through.join(",").into()]).collect())
 }
 
-/// Whom a node with these arguments talks to: both ids, and the other's address.
+/// Returns, for each peer in a node's arguments, the ids of the node and the peer, and the peer's address.
 fn peers(args: &[OsString]) -> Vec<([u64; 2], String)> {
     let value = |flag: &str| {
         let named = args.windows(2).find(|pair| pair[0] == flag)?;
@@ -87,56 +91,59 @@ fn peers(args: &[OsString]) -> Vec<([u64; 2], String)> {
     members.filter(|([id, other], _)| id != other).collect()
 }
 
-async fn carry(wires: Vec<Wire>, cuts: PathBuf) {
-    let (now, looks) = watch::channel(BTreeSet::new());
-    for wire in wires {
-        tokio::spawn(serve(wire, looks.clone()));
+async fn run(proxies: Vec<PeerProxy>, partition: PathBuf) {
+    let (sender, receiver) = watch::channel(BTreeSet::new());
+    for proxy in proxies {
+        tokio::spawn(serve(proxy, receiver.clone()));
     }
     loop {
-        let off = std::fs::read_to_string(&cuts).unwrap_or_default();
-        let off = off.split_whitespace().filter_map(|id| id.parse().ok()).collect();
-        now.send_if_modified(|known| std::mem::replace(known, off) != *known);
-        tokio::time::sleep(LOOK_EVERY).await;
+        let isolated = std::fs::read_to_string(&partition).unwrap_or_default();
+        let isolated = isolated.split_whitespace().filter_map(|id| id.parse().ok()).collect();
+        sender.send_if_modified(|known| std::mem::replace(known, isolated) != *known);
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-type Cuts = watch::Receiver<BTreeSet<u64>>;
+type Partition = watch::Receiver<BTreeSet<u64>>;
 
-async fn serve(Wire { ends, to, listener }: Wire, cuts: Cuts) -> io::Result<()> {
+async fn serve(PeerProxy { ends, to, listener }: PeerProxy, partition: Partition) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
-        let near = match listener.accept().await {
-            Ok((near, _)) => near,
+        let local = match listener.accept().await {
+            Ok((local, _)) => local,
             Err(error) => {
                 debug!(%error, "cannot accept a connection to another node");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let (to, mut cuts) = (to.clone(), cuts.clone());
+        let (to, mut partition) = (to.clone(), partition.clone());
         tokio::spawn(async move {
-            whole(&mut cuts, ends).await;
-            let far = TcpStream::connect(to).await?;
-            near.set_nodelay(true)?;
-            far.set_nodelay(true)?;
-            let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-            // Either end that breaks ends both.
-            tokio::try_join!(pass(near_in, far_out, ends, cuts.clone()), pass(far_in, near_out, ends, cuts))
+            wait_connected(&mut partition, ends).await;
+            let peer = TcpStream::connect(to).await?;
+            local.set_nodelay(true)?;
+            peer.set_nodelay(true)?;
+            let ((local_in, local_out), (peer_in, peer_out)) = (local.into_split(), peer.into_split());
+            // An error in either direction closes both.
+            tokio::try_join!(
+                forward(local_in, peer_out, ends, partition.clone()),
+                forward(peer_in, local_out, ends, partition)
+            )
         });
     }
 }
 
-/// Carries one direction to its end.
-async fn pass(
+/// Copies one direction of a connection until end of file.
+async fn forward(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     ends: [u64; 2],
-    mut cuts: Cuts,
+    mut partition: Partition,
 ) -> io::Result<()> {
     let mut bytes = vec![0; BUFFER_BYTES];
     loop {
         let read = from.read(&mut bytes).await?;
-        whole(&mut cuts, ends).await;
+        wait_connected(&mut partition, ends).await;
         if read == 0 {
             return to.shutdown().await;
         }
@@ -144,8 +151,8 @@ async fn pass(
     }
 }
 
-/// Waits while one of the ends is cut off and the other is not.
-async fn whole(cuts: &mut Cuts, [one, other]: [u64; 2]) {
-    // It fails when nobody looks any more, and then the process ends.
-    drop(cuts.wait_for(|off| off.contains(&one) == off.contains(&other)).await);
+/// Waits until both nodes are on the same side of the partition.
+async fn wait_connected(partition: &mut Partition, [one, other]: [u64; 2]) {
+    // This fails only if the task that reads the partition file has stopped, which happens at process exit.
+    drop(partition.wait_for(|isolated| isolated.contains(&one) == isolated.contains(&other)).await);
 }

@@ -1,4 +1,4 @@
-//! From how many to exactly what: the processes of a cluster, their ports, arguments and directories. Pure.
+//! Turns [`Options`] into process specs with ports, arguments and directories. Does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,40 +8,40 @@ use std::{
 
 use crate::{
     options::{Host, Options},
-    ports::{self, Assigned, Ports, Want},
+    ports::{self, Assigned, PortRequest, Ports},
     spec::{Kind, ProcessSpec, port_of},
 };
 
 #[cfg(test)]
 mod tests;
 
-/// Limits of one machine and of the documented ports: node n is at 8081 + 100 (n - 1), so beyond these the
-/// ranges of nodes, balancers and backends run into each other.
+/// The limits follow from the size of one machine and from the default ports. Node n uses 8081 + 100 (n - 1), and with
+/// more processes the port ranges of nodes, balancers and backends would overlap.
 const NODES_MAX: usize = 9;
 const BALANCERS_MAX: usize = 9;
 pub(crate) const BACKENDS_MAX: usize = 90;
 
-/// Why there is no such cluster.
+/// The reason why a cluster cannot be planned.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Error {
-    /// More, or fewer, than fit.
-    #[error("a cluster has {min} to {max} {what}, not {count}")]
+    /// A process count is out of range.
+    #[error("the number of {what} must be between {min} and {max}, but is {count}")]
     Count {
-        /// Of what.
+        /// The kind of process: `nodes`, `balancers` or `backends`.
         what: &'static str,
-        /// How many were asked for.
+        /// The requested number.
         count: usize,
-        /// At least.
+        /// The minimum.
         min: usize,
-        /// At most.
+        /// The maximum.
         max: usize,
     },
-    /// A port could not be had.
+    /// A port could not be assigned.
     #[error(transparent)]
     Port(#[from] ports::Error),
 }
 
-/// What is to be started, and what differs from the documented ports.
+/// The processes to start, and the listeners that did not get their default ports.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub specs: Vec<ProcessSpec>,
@@ -60,7 +60,7 @@ pub(crate) fn plan(
     within("balancers", options.balancers, 0, BALANCERS_MAX)?;
     within("backends", options.backends, 0, BACKENDS_MAX)?;
     let slots = slots(options.nodes, options.balancers, 0..options.backends);
-    let wants: Vec<Want> = slots.iter().flat_map(Slot::wants).collect();
+    let wants: Vec<PortRequest> = slots.iter().flat_map(Slot::wants).collect();
     let assigned = ports::assign(&wants, options.ports, &BTreeSet::new(), free_below, is_free)?;
     let mut ports = assigned.iter().map(|one| one.port);
     let addressed: Vec<(Slot, Vec<u16>)> =
@@ -73,7 +73,7 @@ pub(crate) fn plan(
     Ok(Plan { specs, moved })
 }
 
-/// Plans one more sample backend beside `existing`.
+/// Plans one more sample backend in addition to `existing`.
 pub(crate) fn plan_backend(
     options: &Options,
     existing: &[ProcessSpec],
@@ -107,7 +107,7 @@ fn within(what: &'static str, count: usize, min: usize, max: usize) -> Result<()
     if (min..=max).contains(&count) { Ok(()) } else { Err(Error::Count { what, count, min, max }) }
 }
 
-/// A place in the cluster: what, and the how manieth, from 0.
+/// The role of a process and its zero-based index within that role.
 #[derive(Clone, Copy, Debug)]
 enum Slot {
     Node(usize),
@@ -129,7 +129,7 @@ impl Slot {
         }
     }
 
-    /// Its address.
+    /// Returns the address that the process listens on.
     fn host(self, options: &Options) -> IpAddr {
         self.own_host(options).map_or(options.host.into(), |host| host.address)
     }
@@ -141,7 +141,7 @@ impl Slot {
         }
     }
 
-    /// The documented ports, in the order that [`Context::spec`] takes them.
+    /// Returns the default ports, in the order that [`Context::spec`] expects.
     fn ports(self) -> Vec<(&'static str, u16)> {
         let n = |index: usize| u16::try_from(index).expect("counts are checked to be small");
         match self {
@@ -157,8 +157,8 @@ impl Slot {
         }
     }
 
-    fn wants(&self) -> Vec<Want> {
-        let want = |(what, port)| Want { owner: format!("{} {what}", self.name()), port };
+    fn wants(&self) -> Vec<PortRequest> {
+        let want = |(what, port)| PortRequest { owner: format!("{} {what}", self.name()), port };
         self.ports().into_iter().map(want).collect()
     }
 }
@@ -187,7 +187,7 @@ fn address(host: impl Into<IpAddr>, port: u16) -> String {
     SocketAddr::from((host, port)).to_string()
 }
 
-/// What all processes of a cluster share.
+/// The settings that all processes of a cluster share.
 struct Context<'a> {
     options: &'a Options,
     dir: &'a Path,
@@ -269,5 +269,5 @@ impl Context<'_> {
     }
 }
 
-/// Kind, subcommand, its flags, and what the caller adds.
+/// A process's kind, subcommand, generated flags and extra arguments.
 type Planned<'a> = (Kind, &'static str, Vec<(&'static str, String)>, &'a Vec<String>);

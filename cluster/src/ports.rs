@@ -1,9 +1,9 @@
-//! Which ports a cluster takes. Pure: whether a port is free is asked through a closure.
+//! Port assignment. [`assign`] is pure: a closure reports whether a port is free.
 //!
 //! # Why not port 0
-//! A process that is stopped and started again must come back on its port, and others are told the port before it
-//! listens. A port of the kernel's ephemeral range could meanwhile become the source port of any outgoing
-//! connection (even of one that is trying to reach it: a TCP self-connect), so free ports are picked below it.
+//! A restarted process must get the same port again, and other processes are given that port before it listens. A port
+//! in the ephemeral range could meanwhile become the source port of an outgoing connection, even of one to that same
+//! port (a TCP self-connect). Random ports are therefore chosen below that range.
 
 use std::{
     collections::BTreeSet,
@@ -19,27 +19,27 @@ mod tests;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ports {
-    /// The documented ones; a taken one moves on to the next.
+    /// Use the default ports. If one is in use, take the next free port.
     #[default]
     Default,
-    /// The documented ones; a taken one is an error.
+    /// Use the default ports. If one is in use, fail.
     Strict,
-    /// Any that are free: for tests and for several clusters side by side.
+    /// Use random free ports, for tests and for running several clusters at once.
     Free,
 }
 
-/// One port that is asked for.
+/// The preferred port of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Want {
-    /// For people: `node-1 rest`.
+pub(crate) struct PortRequest {
+    /// The process and listener, for messages: `node-1 rest`.
     pub owner: String,
     pub port: u16,
 }
 
-/// What was asked for, and what it became.
+/// A request and the port that was assigned to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Assigned {
-    pub want: Want,
+    pub want: PortRequest,
     pub port: u16,
 }
 
@@ -49,34 +49,34 @@ impl Assigned {
     }
 }
 
-/// No port could be given to `owner`.
+/// A failure to assign a port.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Error {
-    /// Strict, and somebody has it.
-    #[error("port {port}, wanted for {owner}, is taken; stop whoever has it, or leave out --strict-ports")]
+    /// The port is in use, and the policy is [`Ports::Strict`].
+    #[error("port {port} for {owner} is in use; stop the process that uses it, or omit --strict-ports")]
     Taken {
-        /// Who wanted it.
+        /// The process and listener that need the port, such as `node-1 rest`.
         owner: String,
-        /// Which one.
+        /// The port that is in use.
         port: u16,
     },
-    /// Everything that was tried is taken.
-    #[error("found no free port for {owner}: all that were tried are taken; end other clusters with `down`")]
+    /// Every port that was tried is in use.
+    #[error("no free port for {owner}: all ports tried are in use; stop other clusters with `down`")]
     Exhausted {
-        /// Who wanted one.
+        /// The process and listener that need a port, such as `node-1 rest`.
         owner: String,
     },
 }
 
-/// Free ports are picked from here on: below lie the documented ones and what people run by hand.
+/// The lowest random port. The default ports and most manually started servers are below it.
 const FREE_FROM: u16 = 12_000;
-/// Tries before giving up: so many random ports are never all taken by chance.
+/// Number of random ports to try. This many are never all in use by chance.
 const FREE_TRIES: usize = 2_000;
 
-/// Chooses a port for each of `wants`, in order. Nobody gets one of `reserved`, nor one that another wants and can
-/// have. `free_below` is where the ephemeral range begins.
+/// Assigns a port to each of `wants`, in order. Never assigns a `reserved` port, and never moves a listener to the
+/// preferred port of another. `free_below` is the start of the ephemeral range.
 pub(crate) fn assign(
-    wants: &[Want],
+    wants: &[PortRequest],
     policy: Ports,
     reserved: &BTreeSet<u16>,
     free_below: u16,
@@ -106,13 +106,13 @@ pub(crate) fn assign(
     Ok(assigned)
 }
 
-/// Whether a listener could have this port of `host` now; 0 stands for any.
+/// Returns whether `port` can be bound on `host` now. Port 0 checks only the address.
 pub fn is_free(host: Ipv4Addr, port: u16) -> bool {
     TcpListener::bind((host, port)).is_ok()
 }
 
-/// Where the kernel's range of source ports begins.
-pub(crate) fn ephemeral_begins() -> u16 {
+/// Returns the first port of the kernel's ephemeral range.
+pub(crate) fn ephemeral_range_start() -> u16 {
     const LINUX_DEFAULT: u16 = 32_768;
     std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
         .ok()

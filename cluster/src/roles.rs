@@ -1,5 +1,4 @@
-//! What the program becomes when it is started as one process of a cluster, and how that process knows that its owner
-//! is gone.
+//! The entry point of a cluster's child processes, and their exit when the owner dies.
 
 use std::{ffi::OsString, io::Read as _, process::ExitCode, time::Duration};
 
@@ -11,18 +10,18 @@ use crate::{
     process::{DETACHED_ENV, LIFELINE_ENV},
 };
 
-/// How long a process without an owner may take to stop by itself.
+/// Time that an orphaned process has for a graceful shutdown.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 
-/// Runs the role that the command line asks for (`node`, `balancer` or `backend`), and returns its exit code; `None` if
-/// it asks for none. Call it first in `main`: there must be no runtime and no other thread yet.
+/// Runs the role named by the first argument (`node`, `balancer` or `backend`) and returns its exit code. Returns
+/// `None` if the argument is not a role. Call it first in `main`, before any runtime or other thread is started.
 pub fn role_main() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     match args.next()?.to_str()? {
         "node" => Some(match partition_proxy::start(args.collect()) {
             Ok(args) => run("registry-node", args.into_iter(), registry_node::main),
             Err(error) => {
-                eprintln!("error: cannot lay wires to the other nodes: {error}");
+                eprintln!("error: cannot start the partition proxy: {error}");
                 ExitCode::FAILURE
             }
         }),
@@ -37,18 +36,18 @@ fn run<A: Parser>(name: &str, args: impl Iterator<Item = OsString>, main: fn(A) 
     if std::env::var_os(LIFELINE_ENV).is_some() {
         std::thread::Builder::new()
             .name("lifeline".into())
-            .spawn(follow_owner)
-            .expect("a first thread can be made");
+            .spawn(exit_with_owner)
+            .expect("cannot spawn the lifeline thread");
     }
     if std::env::var_os(DETACHED_ENV).is_some() {
-        // Fails only for the leader of a group, which is in nobody's session that could end.
+        // This fails only for a process group leader, and a detached child is not started as one.
         let _ = unistd::setsid();
     }
     main(args)
 }
 
-/// Blocks until the owner is gone, then stops this process: first as SIGTERM would, then for good.
-fn follow_owner() {
+/// Blocks until the owner exits, then sends SIGTERM to this process. Forces an exit after [`ORPHAN_GRACE`].
+fn exit_with_owner() {
     let mut buffer = [0; 64];
     let mut lifeline = std::io::stdin().lock();
     while lifeline.read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}

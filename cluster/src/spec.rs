@@ -1,4 +1,4 @@
-//! What a process is: data that can be stored, printed, changed and started somewhere else.
+//! The serializable description of a process.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -7,57 +7,57 @@ use serde::{Deserialize, Serialize};
 /// Everything needed to start one process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessSpec {
-    /// Unique in its cluster: `node-1`, `lb-1`, `backend-1`.
+    /// The name, which is unique in the cluster: `node-1`, `lb-1`, `backend-1`.
     pub name: String,
-    /// What it is and where it answers.
+    /// The role and addresses of the process.
     pub kind: Kind,
     /// The program and its arguments.
     pub argv: Vec<String>,
-    /// Added to the environment of whoever starts it.
+    /// Variables that are added to the inherited environment.
     pub env: BTreeMap<String, String>,
-    /// Its working directory, created if missing. What it stores lies here and nowhere else.
+    /// The working directory, which is created if missing. It holds all of the process's data.
     pub dir: PathBuf,
-    /// Starts it in this network namespace (one of `ip netns`), which needs root.
+    /// The network namespace to start in, as named by `ip netns`. Requires root.
     pub netns: Option<String>,
 }
 
-/// What a process is. Addresses are full URLs.
+/// The role of a process, with its addresses as full URLs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum Kind {
     /// A registry node.
     Node {
-        /// Its id in the consensus group.
+        /// The Raft node id.
         id: u64,
-        /// For clients.
+        /// The URL of the REST API.
         rest: String,
-        /// For clients.
+        /// The URL of the gRPC API.
         grpc: String,
-        /// For other nodes.
+        /// The URL for traffic between nodes.
         peer: String,
     },
     /// A balancer.
     Balancer {
-        /// For requests.
+        /// The URL for proxied requests.
         http: String,
-        /// For operators: readiness, endpoints, metrics.
+        /// The URL of the admin API: readiness, endpoints and metrics.
         admin: String,
     },
     /// A sample backend.
     Backend {
-        /// The service it belongs to.
+        /// The service name.
         service: String,
-        /// What it registers as.
+        /// The instance id.
         id: String,
-        /// For requests.
+        /// The URL for requests.
         url: String,
-        /// Serves `/metrics`.
+        /// The URL of the server that provides `/metrics`.
         metrics: String,
     },
 }
 
 impl Kind {
-    /// Answers 200 once the process does its work.
+    /// Returns the URL that responds with 200 once the process is ready.
     pub(crate) fn ready_url(&self) -> String {
         match self {
             Kind::Node { rest, .. } => format!("{rest}/readyz"),
@@ -66,7 +66,7 @@ impl Kind {
         }
     }
 
-    /// Every address it listens on, with the word for what it is.
+    /// Returns the name and URL of each listener.
     pub(crate) fn listens(&self) -> Vec<(&'static str, &str)> {
         match self {
             Kind::Node { rest, grpc, peer, .. } => vec![("rest", rest), ("grpc", grpc), ("peer", peer)],
@@ -75,7 +75,7 @@ impl Kind {
         }
     }
 
-    /// Where its metrics are scraped.
+    /// Returns the URL of the process's Prometheus metrics.
     pub fn metrics_url(&self) -> String {
         match self {
             Kind::Node { rest, .. } => format!("{rest}/metrics"),
@@ -84,8 +84,8 @@ impl Kind {
         }
     }
 
-    /// The order in which processes are stopped: balancers while there is still somebody to send to, backends
-    /// while there is still a registry to take leave of.
+    /// Returns the position in the shutdown order. Balancers stop while they still have backends, and backends stop
+    /// while they can still deregister.
     pub(crate) fn stop_rank(&self) -> u8 {
         match self {
             Kind::Balancer { .. } => 0,
@@ -95,7 +95,7 @@ impl Kind {
     }
 }
 
-/// The port of a `http://host:port` URL.
+/// Returns the port of an `http://host:port` URL.
 pub(crate) fn port_of(url: &str) -> Option<u16> {
     url.rsplit_once(':')?.1.parse().ok()
 }

@@ -1,7 +1,7 @@
-//! `cluster.json`: what a cluster's directory remembers, and the list of this user's clusters.
+//! `cluster.json`, the stored state of a cluster, and the list of the user's recent clusters.
 //!
-//! Whoever changes the file holds `cluster.lock` (flock, so a dead holder holds nothing) while reading, acting and
-//! writing; the file itself is replaced in one step, so a reader needs no lock.
+//! A writer holds `cluster.lock` while it reads, acts and writes. The lock is an flock, so it is released if the holder
+//! dies. The file is replaced atomically, so readers need no lock.
 
 use std::{
     fs::File,
@@ -17,34 +17,33 @@ use crate::{Options, Pid, Ports, ProcessSpec, process::create_private_dir};
 const FILE: &str = "cluster.json";
 const LOCK: &str = "cluster.lock";
 const RECENT: &str = "clusters";
-/// Clusters remembered as recent; older ones are still found by `--dir`.
+/// Length of the list of recent clusters. Older clusters can still be selected with `--dir`.
 const RECENT_MAX: usize = 32;
 
-/// How temporary directories are called.
+/// The name prefix of temporary cluster directories.
 pub(crate) const TEMPORARY_PREFIX: &str = "flux-cluster-";
 
-/// The layout of this file; a program refuses one that is newer than itself.
+/// The format version of `cluster.json`. Files with a newer version are rejected.
 const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct State {
     pub format: u32,
-    /// The directory goes when the cluster does.
+    /// Whether the directory is removed at shutdown.
     pub temporary: bool,
-    /// Who owns the processes; `None` if nobody does (detached).
+    /// The process that owns the cluster, or `None` if the cluster is detached.
     pub owner: Option<Pid>,
-    /// Who is launching it; `None` once it is up.
+    /// The process that is launching the cluster, or `None` once the launch is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub launcher: Option<Pid>,
-    /// How a further process is planned.
     pub template: Template,
     pub processes: Vec<Process>,
 }
 
-/// What a process that is added later has in common with the first.
+/// The launch options that also apply to processes added later.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Template {
-    /// Directories from before it could be chosen do not say it.
+    /// Older files lack this field.
     #[serde(default = "loopback")]
     pub host: Ipv4Addr,
     pub ports: Ports,
@@ -70,9 +69,9 @@ impl From<&Options> for Template {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub spec: ProcessSpec,
-    /// Its latest run.
+    /// The most recently started process.
     pub run: Option<Pid>,
-    /// The latest run that was told to end.
+    /// The most recent process that was stopped or killed on purpose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dismissed: Option<Pid>,
 }
@@ -86,7 +85,7 @@ impl Process {
         self.run.filter(Pid::is_running)
     }
 
-    /// Whether it was started and nobody has told it to end since.
+    /// Returns whether the process was started and has not been stopped on purpose since.
     pub(crate) fn is_wanted(&self) -> bool {
         self.run.is_some() && self.run != self.dismissed
     }
@@ -117,7 +116,7 @@ impl State {
         replace(&dir.join(FILE), &serde_json::to_vec_pretty(self)?)
     }
 
-    /// Whether anything of it runs, or is about to.
+    /// Returns whether the owner, the launcher or any process of the cluster is running.
     pub(crate) fn is_running(&self) -> bool {
         self.owner.is_some_and(|owner| owner.is_running())
             || self.launcher.is_some_and(|launcher| launcher.is_running())
@@ -125,14 +124,14 @@ impl State {
     }
 }
 
-/// Held while the state is changed; released when dropped.
+/// Takes the directory's lock, which is released when the file is dropped.
 pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     let file = File::options().create(true).truncate(false).write(true).open(dir.join(LOCK))?;
     file.lock()?;
     Ok(file)
 }
 
-/// Writes beside and renames: a reader sees the old or the new, never a part.
+/// Replaces a file atomically, by writing a temporary file and renaming it.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = path.with_extension(format!("{}.new", std::process::id()));
     let mut file = File::create(&beside)?;
@@ -141,13 +140,13 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     std::fs::rename(&beside, path)
 }
 
-/// The clusters this user started, most recent last: how a command finds the one that is meant.
+/// The clusters that the user started, most recent last. Commands consult this list if `--dir` is not given.
 pub(crate) struct Recent {
     dir: PathBuf,
 }
 
 impl Recent {
-    /// The list of this user, under `$XDG_RUNTIME_DIR` or `/tmp`.
+    /// Opens the current user's list, under `$XDG_RUNTIME_DIR` or the temporary directory.
     pub(crate) fn of_user() -> io::Result<Recent> {
         let dir = match std::env::var_os("XDG_RUNTIME_DIR") {
             Some(dir) if Path::new(&dir).is_dir() => PathBuf::from(dir).join("flux-cluster"),
@@ -166,7 +165,7 @@ impl Recent {
         text.lines().map(PathBuf::from).collect()
     }
 
-    /// The most recent one of which something runs.
+    /// Returns the directory of the most recent cluster that is running.
     pub(crate) fn running(&self) -> Option<PathBuf> {
         let runs = |dir: &PathBuf| State::load(dir).is_ok_and(|state| state.is_running());
         self.list().into_iter().rev().find(runs)
@@ -191,8 +190,8 @@ impl Recent {
         replace(&self.dir.join(RECENT), lines.join("\n").as_bytes())
     }
 
-    /// Removes the temporary directories of clusters that did not come up, or whose owner was killed and could not do
-    /// it itself, and forgets those that are gone.
+    /// Removes the temporary directories left by failed launches and killed owners, and drops missing clusters from the
+    /// list.
     pub(crate) fn sweep(&self) {
         for dir in temporary_dirs(&std::env::temp_dir()).chain(self.list()) {
             match State::load(&dir) {

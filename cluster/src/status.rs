@@ -1,4 +1,4 @@
-//! What runs and what it says of itself: the shape of `status -o json`, which scripts rely on.
+//! Queries the status of each process. The types define the output of `status -o json`, which scripts rely on.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -15,54 +15,54 @@ use crate::{
 #[cfg(test)]
 mod tests;
 
-/// A process that has not answered by then counts as down.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// A process that does not respond within this time counts as down.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The whole cluster at one moment.
+/// The status of all processes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// In order of their ids.
+    /// The registry nodes, ordered by id.
     pub nodes: Vec<NodeStatus>,
-    /// In order of their names.
+    /// The balancers, ordered by name.
     pub balancers: Vec<BalancerStatus>,
-    /// In order of their names.
+    /// The sample backends, ordered by name.
     pub backends: Vec<BackendStatus>,
 }
 
 /// A registry node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// `node-1`.
+    /// The process name, such as `node-1`.
     pub name: String,
-    /// Its id in the consensus group.
+    /// The Raft node id.
     pub id: u64,
-    /// URL for clients.
+    /// The URL of the REST API.
     pub rest: String,
-    /// URL for clients.
+    /// The URL of the gRPC API.
     pub grpc: String,
-    /// URL for other nodes.
+    /// The URL for traffic between nodes.
     pub peer: String,
-    /// `None` when no process runs.
+    /// The process id, or `None` if the process is not running.
     pub pid: Option<i32>,
-    /// What it says it is; [`Role::Down`] when it does not answer.
+    /// The role that the node reports, or [`Role::Down`] if it does not respond.
     pub role: Role,
-    /// The catalog's revision it has applied; 0 when it does not answer.
+    /// The catalog revision that the node has applied, or 0 if it does not respond.
     pub revision: u64,
 }
 
-/// What a node is in the consensus group.
+/// The Raft role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It leads.
+    /// The node is the leader.
     Leader,
-    /// It follows a leader, or waits for one.
+    /// The node follows a leader or is waiting for one.
     Follower,
-    /// It receives the log and has no vote.
+    /// The node replicates the log but does not vote.
     Learner,
-    /// It campaigns.
+    /// The node is campaigning in an election.
     Candidate,
-    /// It does not answer: stopped, paused or not yet up.
+    /// The node does not respond, because it is stopped, paused or still starting.
     #[default]
     Down,
 }
@@ -82,97 +82,100 @@ impl fmt::Display for Role {
 /// A balancer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BalancerStatus {
-    /// `lb-1`.
+    /// The process name, such as `lb-1`.
     pub name: String,
-    /// URL for requests.
+    /// The URL for proxied requests.
     pub http: String,
-    /// URL for operators.
+    /// The URL of the admin API.
     pub admin: String,
-    /// `None` when no process runs.
+    /// The process id, or `None` if the process is not running.
     pub pid: Option<i32>,
-    /// Endpoints that take requests; 0 when it does not answer.
+    /// The number of endpoints that can receive requests, or 0 if the balancer does not respond.
     pub ready_endpoints: u64,
 }
 
 /// A sample backend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackendStatus {
-    /// `backend-1`.
+    /// The process name, such as `backend-1`.
     pub name: String,
-    /// The service it registers.
+    /// The service name.
     pub service: String,
-    /// URL for requests.
+    /// The URL for requests.
     pub url: String,
-    /// `None` when no process runs.
+    /// The process id, or `None` if the process is not running.
     pub pid: Option<i32>,
 }
 
 impl Status {
-    /// Names of nodes that say they lead. Two during a partition; the one with the highest term is right.
+    /// Returns the nodes that claim leadership. During a partition there may be two; the real leader has the higher
+    /// term.
     pub fn leaders(&self) -> impl Iterator<Item = &NodeStatus> {
         self.nodes.iter().filter(|node| node.role == Role::Leader)
     }
 }
 
-/// Asks every process at once.
+/// Queries all processes concurrently.
 pub(crate) async fn gather(state: &State) -> Status {
     let mut status = Status::default();
-    for one in join_all(state.processes.iter().map(ask)).await {
+    for one in join_all(state.processes.iter().map(query)).await {
         match one {
-            One::Node(node) => status.nodes.push(node),
-            One::Balancer(balancer) => status.balancers.push(balancer),
-            One::Backend(backend) => status.backends.push(backend),
+            ProcessStatus::Node(node) => status.nodes.push(node),
+            ProcessStatus::Balancer(balancer) => status.balancers.push(balancer),
+            ProcessStatus::Backend(backend) => status.backends.push(backend),
         }
     }
     status
 }
 
-enum One {
+enum ProcessStatus {
     Node(NodeStatus),
     Balancer(BalancerStatus),
     Backend(BackendStatus),
 }
 
-async fn ask(process: &Process) -> One {
+async fn query(process: &Process) -> ProcessStatus {
     let name = process.spec.name.clone();
     let pid = process.running().map(|pid| pid.pid);
     match process.spec.kind.clone() {
         Kind::Node { id, rest, grpc, peer } => {
-            let said = if pid.is_some() { ask_node(&rest).await } else { None }.unwrap_or_default();
-            One::Node(NodeStatus {
+            let report = if pid.is_some() { query_node(&rest).await } else { None }.unwrap_or_default();
+            ProcessStatus::Node(NodeStatus {
                 name,
                 id,
                 rest,
                 grpc,
                 peer,
                 pid,
-                role: said.role,
-                revision: said.revision,
+                role: report.role,
+                revision: report.revision,
             })
         }
         Kind::Balancer { http, admin } => {
-            let ready_endpoints = if pid.is_some() { ask_balancer(&admin).await } else { 0 };
-            One::Balancer(BalancerStatus { name, http, admin, pid, ready_endpoints })
+            let ready_endpoints = if pid.is_some() { query_balancer(&admin).await } else { 0 };
+            ProcessStatus::Balancer(BalancerStatus { name, http, admin, pid, ready_endpoints })
         }
-        Kind::Backend { service, url, .. } => One::Backend(BackendStatus { name, service, url, pid }),
+        Kind::Backend { service, url, .. } => {
+            ProcessStatus::Backend(BackendStatus { name, service, url, pid })
+        }
     }
 }
 
-/// What a node says of itself.
+/// The parts of a node's `/v1/status` response that are used here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NodeSays {
+pub(crate) struct NodeReport {
     pub role: Role,
     pub term: u64,
     pub revision: u64,
 }
 
-/// Asks the node at `rest`; `None` if it does not answer.
-pub(crate) async fn ask_node(rest: &str) -> Option<NodeSays> {
-    let answer = http::get(&format!("{rest}/v1/status"), ASK_WITHIN).await.ok()?;
+/// Queries the node at the URL `rest`. Returns `None` if it does not respond with a valid status.
+pub(crate) async fn query_node(rest: &str) -> Option<NodeReport> {
+    let answer = http::get(&format!("{rest}/v1/status"), REQUEST_TIMEOUT).await.ok()?;
     answer.is_ok().then(|| parse_node(&answer.body))?
 }
 
-fn parse_node(json: &[u8]) -> Option<NodeSays> {
+fn parse_node(json: &[u8]) -> Option<NodeReport> {
     let status: StatusResponse = serde_json::from_slice(json).ok()?;
     let role = match status.role() {
         member::Role::Leader => Role::Leader,
@@ -181,30 +184,30 @@ fn parse_node(json: &[u8]) -> Option<NodeSays> {
         member::Role::Follower | member::Role::Unspecified => Role::Follower,
     };
     let header = status.header?;
-    Some(NodeSays { role, term: header.term, revision: header.revision })
+    Some(NodeReport { role, term: header.term, revision: header.revision })
 }
 
-async fn ask_balancer(admin: &str) -> u64 {
-    let answer = http::get(&format!("{admin}/v1/endpoints"), ASK_WITHIN).await;
+async fn query_balancer(admin: &str) -> u64 {
+    let answer = http::get(&format!("{admin}/v1/endpoints"), REQUEST_TIMEOUT).await;
     answer.ok().and_then(|answer| answer.json()).map_or(0, |json| ready_endpoints(&json))
 }
 
-/// What a balancer says of its endpoints counts those that take requests under `ready`.
+/// Returns the number of ready endpoints from a balancer's `/v1/endpoints` response.
 fn ready_endpoints(json: &serde_json::Value) -> u64 {
     json.get("ready").and_then(serde_json::Value::as_u64).unwrap_or(0)
 }
 
-/// Who of `backends` gets no requests, by what a balancer says of its endpoints, and why. One that has not been probed may
-/// get some, but only until another is up.
-pub(crate) fn left_out(json: &serde_json::Value, backends: &BTreeSet<String>) -> Vec<String> {
+/// Describes each of `backends` that is not up and in rotation, according to a balancer's `/v1/endpoints` response.
+/// That includes endpoints before their first health check, which receive requests only until another endpoint is up.
+pub(crate) fn not_in_rotation(json: &serde_json::Value, backends: &BTreeSet<String>) -> Vec<String> {
     let endpoints = json["endpoints"].as_array().map(Vec::as_slice).unwrap_or_default();
     let reason = |id: &String| {
         let Some(endpoint) = endpoints.iter().find(|endpoint| endpoint["id"] == id.as_str()) else {
-            return Some(format!("{id} is not known to it"));
+            return Some(format!("{id} is unknown to the balancer"));
         };
         let [state, why] = ["state", "why"].map(|key| endpoint[key].as_str().unwrap_or_default());
         let is_in = state == "up" && endpoint["in_rotation"] == true;
-        (!is_in).then(|| format!("{id} gets none yet ({state}: {why})"))
+        (!is_in).then(|| format!("{id} receives no requests yet ({state}: {why})"))
     };
     backends.iter().filter_map(reason).collect()
 }

@@ -1,10 +1,9 @@
-//! `cluster bench deploys`: what becomes of requests while everything that serves them is killed, restarted and
-//! reconfigured.
+//! `cluster bench deploys`: counts failed requests while backends and balancers are killed, restarted and reconfigured.
 //!
-//! A whole system on this machine: three nodes, two balancers, three backends that register through flux. Clients ask
-//! one of the balancers for as long as its connection lasts, and the other when it does not; what a client is told counts
-//! as it is, and each answer must carry the id of the request it is for. Only a connection that ends before a response has begun, while balancers are restarted, is asked again, as
-//! every client does that reconnects.
+//! The cluster has three nodes, two balancers and three backends that register through `flux`. Each client uses one
+//! balancer while its connection lasts, then switches to the other. Every response must be a 200 that carries the id of
+//! its request. A request is retried only while balancers are being restarted, and only if its connection closed before
+//! the response began, as any reconnecting client would do.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,6 +15,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
+use cluster::{Cluster, Kind, Options, Ports, internal::http};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
@@ -29,80 +29,80 @@ use tokio::{
 use tonic::transport::Channel;
 
 use super::{
-    etcd::connect,
     machine,
+    net::connect,
     report::{Bound, CHANGES, Line, Report},
 };
-use cluster::{Cluster, Kind, Options, Ports, internal::http};
 
-/// What to do, and for how long.
+/// Arguments of the deploy benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Requests a second, over both balancers.
+    /// Requests per second, over both balancers.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(100..=20_000))]
     rate: u32,
-    /// How long services come and go while the configuration is replaced, in seconds.
+    /// Duration in seconds of the phase with instance churn and config reloads.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Answers in the end, as fast as both balancers give them.
+    /// Number of requests in the last phase, which runs at full speed.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     answers: u64,
-    /// Fail if a request does, or if too little happens meanwhile.
+    /// Fail if any request fails, or if the request rate or churn rate is too low.
     #[arg(long)]
     pub check: bool,
 }
 
 const CLIENTS: u32 = 64;
 
-/// No answer takes as long, and no client reconnects for longer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout of a request, and the time limit for reconnecting.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For a balancer to have noticed who came.
+/// Time for the balancers to put a restarted backend in rotation.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Registrations and deregistrations are this far apart: a hundred a second.
+/// Interval between registrations and deregistrations, for 100 per second.
 const CHANGE_EVERY: Duration = Duration::from_millis(10);
 
-/// Those who come and go, each by itself: a change waits for disks, but not for the one before it.
-const GUESTS: u32 = 32;
+/// The number of instances that register and deregister concurrently, so that no change waits for the previous one's
+/// fsync.
+const CHURN_INSTANCES: u32 = 32;
 
-/// Shares of `--rate` that must and should be answered in each phase that keeps to it: that none of fewer requests fails
-/// says little.
+/// The required and the target share of `--rate` in each rate-limited phase. At a much lower rate, the absence of
+/// failures would mean little.
 const RATE_MUST: f64 = 0.9;
 const RATE_GOAL: f64 = 0.98;
 
-/// Between two configurations.
+/// Interval between config reloads.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
-/// Shown at most.
+/// Maximum number of errors shown per phase.
 const SHOWN_MAX: usize = 3;
 
-/// Names a request on its way.
+/// The header that carries the request id.
 const REQUEST_ID: &str = "x-request-id";
 
-/// Far below what a balancer does.
+/// A lower bound on the request rate, far below a balancer's capacity. It sets the timeout of the last phase.
 const ANSWERS_PER_SECOND_MIN: u64 = 1_000;
 
 const SECTION: &str = "failed requests";
-const MEANWHILE: &str = "meanwhile";
+const ACHIEVED_LOAD: &str = "achieved load";
 
-/// What clients have seen in one phase.
+/// The request outcomes and rules of one phase.
 #[derive(Debug, Default)]
-struct Tally {
-    answered: AtomicU64,
-    /// Responses that had begun and did not end.
-    broken_off: AtomicU64,
+struct PhaseStats {
+    succeeded: AtomicU64,
+    /// The number of truncated responses.
+    truncated: AtomicU64,
     failed: AtomicU64,
     first: Mutex<Vec<String>>,
-    /// Balancers are restarted: connections may end between responses.
+    /// Whether connections may close between responses, because balancers are being restarted.
     reconnects: bool,
-    /// Backends are killed: what they had begun to say ends with them.
-    may_break_off: bool,
-    /// Nobody waits for a turn.
-    hurries: bool,
+    /// Whether responses may be truncated, because backends are being killed.
+    allow_truncated: bool,
+    /// Whether clients send at full speed instead of at `--rate`.
+    full_speed: bool,
 }
 
-impl Tally {
+impl PhaseStats {
     fn fail(&self, why: String) {
         self.failed.fetch_add(1, Relaxed);
         let mut first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
@@ -112,23 +112,23 @@ impl Tally {
     }
 }
 
-/// What a phase does to clients by its nature.
+/// What a phase allows besides successful requests at `--rate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Allowed {
     Nothing,
     Reconnecting,
-    BreakingOff,
-    /// Nothing, and nobody waits for a turn.
-    Hurrying,
+    Truncation,
+    /// No failures are allowed, and clients send at full speed.
+    FullSpeed,
 }
 
-/// How one request ended.
-enum Ended {
-    Answered,
-    BrokeOff,
-    /// Nothing of a response came.
+/// The outcome of one request.
+enum Outcome {
+    Success,
+    Truncated,
+    /// The connection failed before the response began.
     Lost(String),
-    Refused(String),
+    Failed(String),
 }
 
 type Sender = http1::SendRequest<Empty<Bytes>>;
@@ -141,76 +141,82 @@ async fn open(address: &str) -> Result<Sender> {
     Ok(sender)
 }
 
-/// Asks once, by this id.
-async fn ask(kept: &mut Option<Sender>, address: &str, id: &str) -> Ended {
+/// Sends one request with this id, reusing the connection in `kept` if there is one.
+async fn send_request(kept: &mut Option<Sender>, address: &str, id: &str) -> Outcome {
     let mut sender = match kept.take() {
         Some(sender) => sender,
         None => match open(address).await {
             Ok(sender) => sender,
-            Err(error) => return Ended::Lost(format!("{address}: {error:#}")),
+            Err(error) => return Outcome::Lost(format!("{address}: {error:#}")),
         },
     };
     let request = Request::get("/").header("host", "hello").header(REQUEST_ID, id).body(Empty::new());
     let request = request.expect("a valid request");
     let response = match sender.send_request(request).await {
         Ok(response) => response,
-        Err(error) => return Ended::Lost(format!("{address}: {error}")),
+        Err(error) => return Outcome::Lost(format!("{address}: {error}")),
     };
     let status = response.status();
-    let whose = response.headers().get(REQUEST_ID).cloned();
-    let Ok(body) = response.into_body().collect().await else { return Ended::BrokeOff };
+    let response_id = response.headers().get(REQUEST_ID).cloned();
+    let Ok(body) = response.into_body().collect().await else { return Outcome::Truncated };
     if status != StatusCode::OK {
-        return Ended::Refused(format!("{address}: {status} {}", String::from_utf8_lossy(&body.to_bytes())));
+        return Outcome::Failed(format!("{address}: {status} {}", String::from_utf8_lossy(&body.to_bytes())));
     }
-    if whose.as_ref().is_none_or(|whose| whose != id) {
-        return Ended::Refused(format!("{address}: request {id} got the answer to {whose:?}"));
+    if response_id.as_ref().is_none_or(|response_id| response_id != id) {
+        return Outcome::Failed(format!("{address}: request {id} got the response to {response_id:?}"));
     }
     if sender.ready().await.is_ok() {
         *kept = Some(sender);
     }
-    Ended::Answered
+    Outcome::Success
 }
 
-/// One client, which has a turn each `every`.
-async fn client(nth: u32, balancers: Vec<String>, every: Duration, tally: Arc<Mutex<Arc<Tally>>>) {
+/// Runs one client, which sends a request at the interval `every`.
+async fn client(nth: u32, balancers: Vec<String>, every: Duration, stats: Arc<Mutex<Arc<PhaseStats>>>) {
     let mut at = nth as usize % balancers.len();
     let mut kept = None;
-    let mut turns = tokio::time::interval_at(Instant::now() + every * nth / CLIENTS, every);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    for asked in 0_u64.. {
-        let current = || tally.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if !current().hurries {
-            turns.tick().await;
+    let mut ticks = tokio::time::interval_at(Instant::now() + every * nth / CLIENTS, every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    for sequence in 0_u64.. {
+        let current = || stats.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if !current().full_speed {
+            ticks.tick().await;
         }
-        let (tally, id) = (current(), format!("{nth}-{asked}"));
+        let (stats, id) = (current(), format!("{nth}-{sequence}"));
         let begun = Instant::now();
         loop {
-            let ended = tokio::time::timeout(PATIENCE, ask(&mut kept, &balancers[at], &id)).await;
-            match ended.unwrap_or_else(|_| Ended::Refused(format!("{}: no answer", balancers[at]))) {
-                Ended::Answered => {
-                    tally.answered.fetch_add(1, Relaxed);
+            let outcome = tokio::time::timeout(TIMEOUT, send_request(&mut kept, &balancers[at], &id)).await;
+            match outcome.unwrap_or_else(|_| Outcome::Failed(format!("{}: timed out", balancers[at]))) {
+                Outcome::Success => {
+                    stats.succeeded.fetch_add(1, Relaxed);
                 }
-                Ended::BrokeOff if tally.may_break_off => {
-                    tally.broken_off.fetch_add(1, Relaxed);
+                Outcome::Truncated if stats.allow_truncated => {
+                    stats.truncated.fetch_add(1, Relaxed);
                 }
-                Ended::BrokeOff => tally.fail(format!("{}: broke off within a response", balancers[at])),
-                Ended::Lost(_) if tally.reconnects && begun.elapsed() < PATIENCE => {
+                Outcome::Truncated => stats.fail(format!("{}: truncated response", balancers[at])),
+                Outcome::Lost(_) if stats.reconnects && begun.elapsed() < TIMEOUT => {
                     at = (at + 1) % balancers.len();
                     continue;
                 }
-                Ended::Lost(why) | Ended::Refused(why) => tally.fail(why),
+                Outcome::Lost(why) | Outcome::Failed(why) => stats.fail(why),
             }
             break;
         }
     }
 }
 
-/// Comes and goes until `end`. Returns how often it did either.
-async fn guest(nth: u32, mut registry: RegistryClient<Channel>, url: String, end: Instant) -> Result<u32> {
-    let mut turns = tokio::time::interval_at(Instant::now() + CHANGE_EVERY * nth, CHANGE_EVERY * GUESTS);
+/// Registers and deregisters one instance until `end`. Returns the number of changes.
+async fn churn_instance(
+    nth: u32,
+    mut registry: RegistryClient<Channel>,
+    url: String,
+    end: Instant,
+) -> Result<u32> {
+    let mut ticks =
+        tokio::time::interval_at(Instant::now() + CHANGE_EVERY * nth, CHANGE_EVERY * CHURN_INSTANCES);
     let mut changes = 0;
     while Instant::now() < end {
-        // In the service that is asked for: it answers as its backends do.
+        // The instance belongs to the service under load and points at one of its real backends.
         let instance = pb::Instance {
             id: format!("guest-{nth}"),
             service: "hello".into(),
@@ -219,37 +225,40 @@ async fn guest(nth: u32, mut registry: RegistryClient<Channel>, url: String, end
             ..pb::Instance::default()
         };
         let id = instance.id.clone();
-        turns.tick().await;
+        ticks.tick().await;
         let request = pb::RegisterRequest { instance: Some(instance), ..pb::RegisterRequest::default() };
-        registry.register(request).await.context("cannot register")?;
-        turns.tick().await;
+        registry.register(request).await.context("cannot register an instance")?;
+        ticks.tick().await;
         let request = pb::DeregisterRequest { id, ..pb::DeregisterRequest::default() };
-        registry.deregister(request).await.context("cannot deregister")?;
+        registry.deregister(request).await.context("cannot deregister an instance")?;
         changes += 2;
     }
     Ok(changes)
 }
 
-/// One run.
+/// The state of one benchmark run.
 struct Run<'a> {
     args: &'a Args,
     note: fn(&str),
     cluster: Box<Cluster>,
     config: PathBuf,
-    /// What the current phase has seen.
-    tally: Arc<Mutex<Arc<Tally>>>,
-    /// Requests answered a second in the slowest phase that keeps to `--rate`.
+    /// The outcomes of the current phase.
+    stats: Arc<Mutex<Arc<PhaseStats>>>,
+    /// The lowest rate of successful requests per second in any rate-limited phase.
     slowest: f64,
     report: Report,
     begun: Instant,
 }
 
-/// Does what `args` ask for.
+/// Runs the benchmark. `note` receives progress messages.
 pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     if cfg!(debug_assertions) {
-        note("this is no release build: it may not keep up; use `cargo cluster bench`");
+        note("warning: a debug build may not sustain the request rate; use `cargo cluster bench`");
     }
-    let dir = tempfile::Builder::new().prefix("flux-bench-").tempdir().context("no temporary directory")?;
+    let dir = tempfile::Builder::new()
+        .prefix("flux-bench-")
+        .tempdir()
+        .context("cannot create a temporary directory")?;
     let config = dir.path().join("balancer.yaml");
     write_config(&config, 0)?;
     let options = Options {
@@ -261,15 +270,15 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let load = machine::load_average();
     let cluster = Box::new(Box::pin(Cluster::launch(options)).await?);
     let report = Report { cores: machine::cores(), ..Report::default() };
-    let (tally, slowest, begun) = (Arc::default(), f64::INFINITY, Instant::now());
-    let mut run = Run { args, note, cluster, config, tally, slowest, report, begun };
+    let (stats, slowest, begun) = (Arc::default(), f64::INFINITY, Instant::now());
+    let mut run = Run { args, note, cluster, config, stats, slowest, report, begun };
     run.report.load.push(("before".into(), load));
     if let Err(error) = run.phases().await {
         run.report.failed.push(format!("{error:#}"));
     }
     run.report.load.push(("after".into(), machine::load_average()));
     run.report.method = vec![format!(
-        "three nodes, two balancers, three backends and {CLIENTS} clients share the machine; {} requests a second",
+        "three nodes, two balancers, three backends and {CLIENTS} clients share the machine; {} requests per second",
         args.rate
     )];
     run.report.seconds = run.begun.elapsed().as_secs_f64();
@@ -277,13 +286,13 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     Ok(run.report)
 }
 
-/// The `nth` configuration: each differs from the one before.
+/// Writes the `nth` balancer configuration. Each differs from the previous one.
 fn write_config(path: &Path, nth: u64) -> Result<()> {
     let routes = format!(
-        "routes:\n- {{match: {{path: /number-{nth}}}, service: nobody}}\n\
+        "routes:\n- {{match: {{path: /number-{nth}}}, service: unused}}\n\
          - {{service: hello, responseHeaders: {{set: {{x-number: '{nth}'}}}}}}\n"
     );
-    // As whole as a reader may ever see it.
+    // Replace the file atomically, so that a balancer never reads part of it.
     let fresh = path.with_extension("new");
     std::fs::write(&fresh, routes)?;
     Ok(std::fs::rename(&fresh, path)?)
@@ -307,14 +316,14 @@ impl Run<'_> {
         let mut clients = JoinSet::new();
         let every = Duration::from_secs(1) * CLIENTS / self.args.rate;
         for nth in 0..CLIENTS {
-            clients.spawn(client(nth, addresses.clone(), every, self.tally.clone()));
+            clients.spawn(client(nth, addresses.clone(), every, self.stats.clone()));
         }
-        self.phase("nothing happens", Allowed::Nothing, async |me| me.rest(3).await).await?;
-        self.phase("each backend is killed, and comes back", Allowed::BreakingOff, async |me| {
+        self.phase("no faults", Allowed::Nothing, async |me| me.sleep(3).await).await?;
+        self.phase("each backend is killed and restarted", Allowed::Truncation, async |me| {
             for name in &backends {
                 me.cluster.kill(name).await?;
-                me.rest(2).await?;
-                me.back(name).await?;
+                me.sleep(2).await?;
+                me.restart(name).await?;
             }
             Ok(())
         })
@@ -322,7 +331,7 @@ impl Run<'_> {
         self.phase("each backend is restarted", Allowed::Nothing, async |me| {
             for name in &backends {
                 me.cluster.stop(name).await?;
-                me.back(name).await?;
+                me.restart(name).await?;
             }
             Ok(())
         })
@@ -330,87 +339,86 @@ impl Run<'_> {
         self.phase("each balancer is restarted", Allowed::Reconnecting, async |me| {
             for name in &balancers {
                 me.cluster.stop(name).await?;
-                me.back(name).await?;
+                me.restart(name).await?;
             }
-            me.rest(1).await
+            me.sleep(1).await
         })
         .await?;
         let mut changes = 0.0;
-        self.phase("services come and go, the configuration is replaced", Allowed::Nothing, async |me| {
-            changes = me.come_and_go().await?;
+        self.phase("instance churn and config reloads", Allowed::Nothing, async |me| {
+            changes = me.churn().await?;
             Ok(())
         })
         .await?;
         let answers = self.args.answers;
-        self.phase("as fast as they are answered", Allowed::Hurrying, async |me| me.answers(answers).await)
-            .await?;
+        self.phase("full speed", Allowed::FullSpeed, async |me| me.answers(answers).await).await?;
         clients.abort_all();
-        let line = Line::info(MEANWHILE, "services that came or went", vec![changes], "/s");
-        self.report.lines.push(line.held_to(CHANGES));
+        let line = Line::info(ACHIEVED_LOAD, "registrations and deregistrations", vec![changes], "/s");
+        self.report.lines.push(line.with_bound(CHANGES));
         let rate = f64::from(self.args.rate);
-        let what = "requests answered, in the slowest phase but the last";
-        let line = Line::info(MEANWHILE, what, vec![self.slowest], "/s");
+        let what = "successful requests in the slowest rate-limited phase";
+        let line = Line::info(ACHIEVED_LOAD, what, vec![self.slowest], "/s");
         let bound = Bound::AtLeast { must: RATE_MUST * rate, goal: RATE_GOAL * rate };
-        self.report.lines.push(line.held_to(bound));
+        self.report.lines.push(line.with_bound(bound));
         Ok(())
     }
 
-    /// Does `what` while requests go on, and says how they ended.
+    /// Runs the phase `action` under load, and adds its result to the report with the name `what`.
     async fn phase(
         &mut self,
         what: &str,
         allowed: Allowed,
-        does: impl AsyncFnOnce(&mut Self) -> Result<()>,
+        action: impl AsyncFnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let tally = Arc::new(Tally {
+        let stats = Arc::new(PhaseStats {
             reconnects: allowed == Allowed::Reconnecting,
-            may_break_off: allowed == Allowed::BreakingOff,
-            hurries: allowed == Allowed::Hurrying,
-            ..Tally::default()
+            allow_truncated: allowed == Allowed::Truncation,
+            full_speed: allowed == Allowed::FullSpeed,
+            ..PhaseStats::default()
         });
-        *self.tally.lock().unwrap_or_else(PoisonError::into_inner) = tally.clone();
+        *self.stats.lock().unwrap_or_else(PoisonError::into_inner) = stats.clone();
         let begun = Instant::now();
         let longest = READY_WITHIN * 4
             + Duration::from_secs(self.args.seconds.max(self.args.answers / ANSWERS_PER_SECOND_MIN));
-        let done = tokio::time::timeout(longest, does(self));
-        done.await.with_context(|| format!("{what}: it takes too long"))?.with_context(|| what.to_owned())?;
-        let (failed, answered) = (tally.failed.load(Relaxed), tally.answered.load(Relaxed));
-        let rate = answered as f64 / begun.elapsed().as_secs_f64();
-        if allowed != Allowed::Hurrying {
+        let done = tokio::time::timeout(longest, action(self));
+        done.await.with_context(|| format!("{what}: timed out"))?.with_context(|| what.to_owned())?;
+        let (failed, succeeded) = (stats.failed.load(Relaxed), stats.succeeded.load(Relaxed));
+        let rate = succeeded as f64 / begun.elapsed().as_secs_f64();
+        if allowed != Allowed::FullSpeed {
             self.slowest = self.slowest.min(rate);
         }
-        let mut shown = format!("{answered} answered at {rate:.0} /s");
-        if tally.broken_off.load(Relaxed) > 0 {
-            shown += &format!(", {} broke off within a response", tally.broken_off.load(Relaxed));
+        let mut shown = format!("{succeeded} succeeded at {rate:.0} /s");
+        if stats.truncated.load(Relaxed) > 0 {
+            shown += &format!(", {} responses truncated", stats.truncated.load(Relaxed));
         }
-        for why in tally.first.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for why in stats.first.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             shown += &format!("; {why}");
         }
-        if answered == 0 {
-            bail!("{what}: nothing was answered: {shown}");
+        if succeeded == 0 {
+            bail!("{what}: no request succeeded: {shown}");
         }
         let line = Line::info(SECTION, what, vec![failed as f64], "");
-        self.report.lines.push(line.held_to(Bound::AtMost { must: 0.0, goal: 0.0 }).with(shown));
+        self.report.lines.push(line.with_bound(Bound::AtMost { must: 0.0, goal: 0.0 }).with_detail(shown));
         (self.note)(&format!("{:5.1} s  {what}", self.begun.elapsed().as_secs_f64()));
         Ok(())
     }
 
-    async fn rest(&mut self, seconds: u64) -> Result<()> {
+    async fn sleep(&mut self, seconds: u64) -> Result<()> {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         Ok(())
     }
 
-    /// Waits for so many answers in this phase.
+    /// Waits until `count` requests have succeeded in this phase.
     async fn answers(&mut self, count: u64) -> Result<()> {
-        let tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        while tally.answered.load(Relaxed) < count {
-            self.rest(1).await?;
+        let stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        while stats.succeeded.load(Relaxed) < count {
+            self.sleep(1).await?;
         }
         Ok(())
     }
 
-    /// Starts `name` and waits until every balancer has all of the backends again.
-    async fn back(&mut self, name: &str) -> Result<()> {
+    /// Starts `name` and waits until every balancer has all backends in rotation again.
+    async fn restart(&mut self, name: &str) -> Result<()> {
         self.cluster.start(name).await?;
         self.cluster.wait_ready_of(&[name]).await?;
         let end = Instant::now() + READY_WITHIN;
@@ -422,11 +430,11 @@ impl Run<'_> {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        bail!("{name} is not in rotation within {READY_WITHIN:?}")
+        bail!("{name} was not in rotation within {READY_WITHIN:?}")
     }
 
-    /// Instances come and go, and the configuration is replaced, all the time. Returns how many came or went a second.
-    async fn come_and_go(&mut self) -> Result<f64> {
+    /// Keeps changing instances and replacing the configuration. Returns the number of instance changes per second.
+    async fn churn(&mut self) -> Result<f64> {
         let specs = self.cluster.specs()?;
         let grpc = specs.iter().find_map(|spec| match &spec.kind {
             Kind::Node { grpc, .. } => Some(grpc.clone()),
@@ -436,28 +444,31 @@ impl Run<'_> {
             Kind::Backend { url, .. } => Some(url.clone()),
             _ => None,
         });
-        let registry = RegistryClient::new(connect(&grpc.context("no node runs")?).await?);
-        let url = backend.context("no backend runs")?;
-        let (begun, mut guests, mut reloads) = (Instant::now(), JoinSet::new(), 0_u32);
+        let registry = RegistryClient::new(connect(&grpc.context("no node is running")?).await?);
+        let url = backend.context("no backend is running")?;
+        let (begun, mut churners, mut reloads) = (Instant::now(), JoinSet::new(), 0_u32);
         let end = begun + Duration::from_secs(self.args.seconds);
-        for nth in 0..GUESTS {
-            guests.spawn(guest(nth, registry.clone(), url.clone(), end));
+        for nth in 0..CHURN_INSTANCES {
+            churners.spawn(churn_instance(nth, registry.clone(), url.clone(), end));
         }
         while Instant::now() < end {
             tokio::time::sleep(RELOAD_EVERY).await;
             reloads += 1;
             write_config(&self.config, reloads.into())?;
         }
-        let changes = guests.join_all().await.into_iter().sum::<Result<u32>>()?;
+        let changes = churners.join_all().await.into_iter().sum::<Result<u32>>()?;
         let changes = f64::from(changes) / begun.elapsed().as_secs_f64();
-        // A phase in which nothing was replaced would have shown nothing.
+        // The phase proves nothing unless the balancers actually reloaded.
         for spec in specs.iter().filter(|spec| matches!(spec.kind, Kind::Balancer { .. })) {
-            let answer = http::get(&spec.kind.metrics_url(), PATIENCE).await?;
+            let answer = http::get(&spec.kind.metrics_url(), TIMEOUT).await?;
             let text = String::from_utf8_lossy(&answer.body).into_owned();
             let name = "balancer_config_generation ";
             let generation = text.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
             if generation.is_none_or(|generation| generation < f64::from(reloads / 2)) {
-                bail!("{} has had {generation:?} configurations, of {reloads}", spec.name);
+                bail!(
+                    "{} reloaded too rarely: config generation {generation:?} after {reloads} changes",
+                    spec.name
+                );
             }
         }
         Ok(changes)

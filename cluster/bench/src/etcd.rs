@@ -1,40 +1,37 @@
-//! etcd beside us: three local nodes as Debian's package has them, with their defaults, and the few messages of its
-//! gRPC API (etcd 3.4, api/etcdserverpb/rpc.proto) that are needed to ask them the same as us.
+//! The etcd baseline: three local nodes from Debian's package with default settings, and the few messages of its gRPC
+//! API (etcd 3.4, api/etcdserverpb/rpc.proto) that the comparisons need.
 
 use std::{
-    fs::File,
-    net::Ipv4Addr,
-    os::unix::process::CommandExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use http::uri::PathAndQuery;
-use tonic::{
-    Request, Status,
-    client::Grpc,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Request, Status, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use super::{load::Door, machine};
-use cluster::internal::is_free;
+use super::{
+    external::spawn,
+    load::Caller,
+    machine,
+    net::{connect, free_port},
+};
 
-/// How long three nodes may take until one leads.
+/// Time for the nodes to elect a leader.
 const READY_WITHIN: Duration = Duration::from_secs(30);
-/// How often they are asked.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+/// Interval between checks for a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// `etcd --version`, if it is installed.
+/// Returns etcd's version, or `None` if it is not installed.
 pub(crate) fn version() -> Option<String> {
-    let said = Command::new("etcd").arg("--version").stderr(Stdio::null()).output().ok()?;
-    let text = String::from_utf8_lossy(&said.stdout).into_owned();
+    let output = Command::new("etcd").arg("--version").stderr(Stdio::null()).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
     Some(text.lines().next()?.rsplit(' ').next()?.to_owned())
 }
 
-/// Three nodes; killed when dropped.
+/// A three-node etcd cluster, which is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Etcd {
     nodes: Vec<Child>,
@@ -42,7 +39,7 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three nodes on free ports and waits until one leads.
+    /// Starts three nodes on free ports and waits for a leader.
     pub async fn launch(dir: &Path) -> Result<Self> {
         let ports: Vec<[u16; 2]> = (0..3).map(|_| Ok([free_port()?, free_port()?])).collect::<Result<_>>()?;
         let peer = |n: usize| format!("http://127.0.0.1:{}", ports[n][1]);
@@ -70,19 +67,19 @@ impl Etcd {
         let deadline = Instant::now() + READY_WITHIN;
         while Instant::now() < deadline {
             for client in &clients {
-                if leads(client).await {
+                if is_leader(client).await {
                     etcd.leader.clone_from(client);
                     return Ok(etcd);
                 }
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let said = std::fs::read_to_string(dir.join("e0.log")).unwrap_or_default();
-        let last = said.lines().last().unwrap_or("nothing").to_owned();
-        bail!("etcd has elected no leader within {READY_WITHIN:?}; its last words: {last}")
+        let output = std::fs::read_to_string(dir.join("e0.log")).unwrap_or_default();
+        let last = output.lines().last().unwrap_or("(empty)").to_owned();
+        bail!("etcd elected no leader within {READY_WITHIN:?}; last log line: {last}")
     }
 
-    /// So many connections to the leader.
+    /// Opens `connections` connections to the leader.
     pub async fn clients(&self, connections: usize) -> Result<Vec<Client>> {
         let mut clients = Vec::with_capacity(connections);
         for _ in 0..connections {
@@ -91,17 +88,17 @@ impl Etcd {
         Ok(clients)
     }
 
-    /// Whether the leader still leads.
-    pub async fn still_leads(&self) -> bool {
-        leads(&self.leader).await
+    /// Returns whether the first leader is still the leader.
+    pub async fn leader_unchanged(&self) -> bool {
+        is_leader(&self.leader).await
     }
 
-    /// Processor time that all nodes have used.
+    /// Returns the total CPU time of all nodes.
     pub fn cpu_time(&self) -> Duration {
         self.nodes.iter().filter_map(|node| i32::try_from(node.id()).ok()).map(machine::cpu_time).sum()
     }
 
-    /// Resident memory of each node, in MiB.
+    /// Returns the resident memory of each node, in MiB.
     pub fn rss_mib(&self) -> Vec<f64> {
         self.nodes.iter().filter_map(|node| i32::try_from(node.id()).ok()).map(machine::rss_mib).collect()
     }
@@ -110,64 +107,22 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // Fails only for one that has gone already.
+            // This fails only if the process has already exited.
             drop(node.kill());
             drop(node.wait());
         }
     }
 }
 
-/// Starts a program that is not ours. Its own group, so that Ctrl-C reaches us alone; and the kernel kills it should we
-/// be killed.
-pub(super) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Child> {
-    let start = || {
-        std::fs::create_dir_all(log.parent().unwrap_or(Path::new(".")))?;
-        let output = File::create(log)?;
-        let mut command = match which("setpriv") {
-            Some(setpriv) => {
-                let mut command = Command::new(setpriv);
-                command.args(["--pdeathsig", "KILL", "--", program]);
-                command
-            }
-            None => Command::new(program),
-        };
-        command
-            .args(args)
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .process_group(0)
-            .spawn()
-    };
-    start().with_context(|| format!("cannot start {program}"))
-}
-
-fn which(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|path| path.is_file())
-}
-
-/// A port that nobody has at the moment.
-pub(super) fn free_port() -> Result<u16> {
-    let mut ports = (0..1_000).map(|_| fastrand::u16(12_000..30_000));
-    ports.find(|port| is_free(Ipv4Addr::LOCALHOST, *port)).context("found no free port")
-}
-
-/// A connection as our own clients have it.
-pub(crate) async fn connect(url: &str) -> Result<Channel> {
-    let endpoint = Endpoint::from_shared(url.to_owned()).context("not a URL")?.tcp_nodelay(true);
-    endpoint.connect().await.with_context(|| format!("cannot connect to {url}"))
-}
-
-async fn leads(client: &str) -> bool {
+async fn is_leader(client: &str) -> bool {
     let asked = async {
         let mut client = Grpc::new(connect(client).await.ok()?);
         let path = PathAndQuery::from_static("/etcdserverpb.Maintenance/Status");
         client.ready().await.ok()?;
-        let said =
-            client.unary(Request::new(Nothing {}), path, ProstCodec::<_, StatusResponse>::default()).await;
-        let said = said.ok()?.into_inner();
-        Some(said.leader != 0 && said.leader == said.header?.member_id)
+        let output =
+            client.unary(Request::new(Empty {}), path, ProstCodec::<_, StatusResponse>::default()).await;
+        let output = output.ok()?.into_inner();
+        Some(output.leader != 0 && output.leader == output.header?.member_id)
     };
     tokio::time::timeout(Duration::from_secs(1), asked).await.ok().flatten().unwrap_or(false)
 }
@@ -182,15 +137,15 @@ impl Client {
         self.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
         let put = Request::new(PutRequest { key, value });
-        self.0.unary(put, path, ProstCodec::<_, Nothing>::default()).await.map(drop)
+        self.0.unary(put, path, ProstCodec::<_, Empty>::default()).await.map(drop)
     }
 
-    /// Everything under a prefix, linearizable; how many there are.
+    /// Reads all keys with `prefix` linearizably and returns their number.
     pub async fn range(&mut self, prefix: Vec<u8>) -> Result<usize, Status> {
         self.ready().await?;
         let mut range_end = prefix.clone();
         if let Some(last) = range_end.last_mut() {
-            *last += 1; // our prefixes end with a slash
+            *last += 1; // the prefixes end with a slash, so this cannot overflow
         }
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
         let range = Request::new(RangeRequest { key: prefix, range_end });
@@ -203,7 +158,7 @@ impl Client {
     }
 }
 
-/// One caller that puts values of `value_bytes`.
+/// A caller that puts values of `value_bytes` bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Puts {
     pub client: Client,
@@ -211,14 +166,14 @@ pub(crate) struct Puts {
     pub value_bytes: usize,
 }
 
-impl Door for Puts {
+impl Caller for Puts {
     async fn call(&mut self, nth: u64) -> Result<(), Status> {
         self.client.put((self.key)(nth).into_bytes(), vec![b'v'; self.value_bytes]).await
     }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Nothing {}
+struct Empty {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Header {

@@ -9,13 +9,16 @@
 //! | `balancer` | Measures the balancer against HAProxy and nginx |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `machine` | Reads CPU and memory usage from the kernel |
+//! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
 
 mod balancer;
 mod deploys;
 mod etcd;
+mod external;
 mod load;
 mod machine;
+mod net;
 mod registry;
 mod report;
 

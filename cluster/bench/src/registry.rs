@@ -1,8 +1,8 @@
-//! `cluster bench registry`: three of our nodes, and three of etcd's beside them where it is installed.
+//! `cluster bench registry`: measures a three-node registry, and a three-node etcd cluster if etcd is installed.
 //!
-//! Everything runs on this machine and shares its processors: nodes, etcd and the load, which this process makes.
-//! What is compared is measured in turns within one run, in short windows, and each round gives one ratio; the
-//! figure is the median of the rounds. A section starts nodes of its own, so none inherits another's state.
+//! The nodes, etcd and the load generator (this process) share the machine's CPUs. The systems are measured in short
+//! alternating windows within one run. Each round yields one ratio, and the result is the median over the rounds. Each
+//! section starts new nodes, so it inherits no state from another.
 
 mod fanout;
 mod heartbeats;
@@ -28,66 +28,66 @@ use self::nodes::Nodes;
 use super::{
     etcd::{self, Etcd},
     machine,
-    report::{Line, Peer, Report},
+    report::{Baseline, Line, Report},
 };
 
-/// What to measure, and how.
+/// Arguments of the registry benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Measure these alone [default: all].
+    /// Run only these sections [default: all].
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SECTION")]
     only: Vec<Section>,
-    /// Rounds of what is measured beside etcd; the figure is their median.
+    /// Number of rounds of each comparison. The result is their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// How long one window is, in milliseconds.
+    /// Length of a measurement window, in milliseconds.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(100..=60_000))]
     window_ms: u64,
-    /// HTTP/2 connections of the load to whoever is measured; a pipeline is one stream on each.
+    /// Number of HTTP/2 connections to the system under test. A pipeline uses one stream on each.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     connections: u16,
-    /// Watchers of the fan-out, on one node.
+    /// Number of watchers on one node in the fanout section.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=9_000))]
     watchers: u16,
-    /// How often the leader is killed, and as often told to stop.
+    /// Number of times the leader is killed with SIGKILL, and also stopped with SIGTERM.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     kills: u32,
-    /// Instances of the large catalog.
+    /// Number of instances in the scale section.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000))]
     instances: u64,
-    /// Instances that are kept alive by heartbeats.
+    /// Number of instances that are kept alive by heartbeats.
     #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000))]
     live: u64,
-    /// Run everything to its end within a minute: tiny windows and counts, whose figures say nothing.
+    /// Run a smoke test of under a minute, with tiny windows and counts. The results are not meaningful.
     #[arg(long, conflicts_with = "check")]
     quick: bool,
-    /// Fail if etcd is not installed, instead of measuring us alone.
+    /// Fail if etcd is not installed, instead of skipping the comparison.
     #[arg(long)]
     require_etcd: bool,
-    /// Fail if a figure misses what must be.
+    /// Fail if a result misses its required bound.
     #[arg(long)]
     pub check: bool,
 }
 
-/// A group of figures.
+/// A group of measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Section {
-    /// Committed writes a second beside etcd's, by callers and by API.
+    /// Committed writes per second compared with etcd, by number of callers and by API.
     Writes,
-    /// Heartbeats acknowledged a second; many instances kept alive.
+    /// Heartbeat throughput, and keeping many instances alive.
     Heartbeats,
-    /// Many watchers on one node; what they cost.
+    /// Event delivery and memory with many watchers on one node.
     Fanout,
-    /// From a commit to the event at a watcher.
+    /// Latency from a commit to the event at a watcher.
     Latency,
-    /// Without a write when the leader is killed, or stops.
+    /// Write unavailability when the leader is killed or stopped.
     Kills,
-    /// A large catalog: memory, restart, reads, writes.
+    /// Memory, restart time, reads and writes with a large catalog.
     Scale,
 }
 
 impl Args {
-    /// The same, but tiny.
+    /// Returns these arguments with the small values of `--quick`.
     fn quick(&self) -> Self {
         let few = Self { rounds: 1, window_ms: 200, watchers: 50, kills: 1, ..self.clone() };
         Self { instances: 1_000, live: 1_000, ..few }
@@ -129,20 +129,20 @@ impl Section {
     }
 }
 
-/// One run: what is asked for, where it happens, and what has come of it.
+/// The state of one benchmark run.
 struct Run<'a> {
     args: &'a Args,
     dir: PathBuf,
-    beside_etcd: bool,
+    has_etcd: bool,
     note: fn(&str),
     report: Report,
     begun: Instant,
 }
 
-/// Beyond its estimate a run may take so many times as long, and a minute, before it is given up.
-const PATIENCE: u32 = 2;
+/// A run times out after this multiple of its estimated duration, plus one minute.
+const TIMEOUT_FACTOR: u32 = 2;
 
-/// Measures what `args` ask for.
+/// Runs the benchmark. `note` receives progress messages.
 pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let args = &if args.quick { args.quick() } else { args.clone() };
     let etcd = etcd::version();
@@ -151,22 +151,25 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         if args.require_etcd {
             bail!("{how}");
         }
-        note(&format!("{how}; measuring us alone"));
+        note(&format!("{how}; measuring without it"));
     }
     if cfg!(debug_assertions) {
-        note("this is no release build: the figures say little; use `cargo cluster bench`");
+        note("warning: results from a debug build are not meaningful; use `cargo cluster bench`");
     }
-    let dir = tempfile::Builder::new().prefix("flux-bench-").tempdir().context("no temporary directory")?;
+    let dir = tempfile::Builder::new()
+        .prefix("flux-bench-")
+        .tempdir()
+        .context("cannot create a temporary directory")?;
     let sections = match args.only.as_slice() {
         [] => Section::value_variants(),
         only => only,
     };
-    let peers = vec![Peer { name: "etcd", version: etcd.clone(), package: "etcd-server" }];
+    let peers = vec![Baseline { name: "etcd", version: etcd.clone(), package: "etcd-server" }];
     let report = Report { cores: machine::cores(), peers, ..Report::default() };
     let mut run = Run {
         args,
         dir: dir.path().to_owned(),
-        beside_etcd: etcd.is_some(),
+        has_etcd: etcd.is_some(),
         note,
         report,
         begun: Instant::now(),
@@ -178,9 +181,9 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         .zip(&estimates)
         .map(|(section, estimate)| format!("{} {:.0} s", section.name(), estimate.as_secs_f64()))
         .collect();
-    note(&format!("this takes about {:.0} s: {}", total.as_secs_f64(), names.join(", ")));
+    note(&format!("estimated duration: {:.0} s ({})", total.as_secs_f64(), names.join(", ")));
     run.report.load.push(("before".into(), machine::load_average()));
-    let limit = PATIENCE * total + Duration::from_secs(60);
+    let limit = TIMEOUT_FACTOR * total + Duration::from_secs(60);
     let measured = tokio::time::timeout(limit, async {
         for section in sections {
             run.progress(section.name());
@@ -193,7 +196,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         }
     });
     if measured.await.is_err() {
-        let failed = format!("not done within {limit:?}: the machine is too busy to measure");
+        let failed = format!("timed out after {limit:?}: the machine is too busy to measure");
         run.report.failed.push(failed);
     }
     run.report.method = run.method();
@@ -230,7 +233,7 @@ impl Run<'_> {
         self.args.live
     }
 
-    /// What fills a ring.
+    /// Returns the function that creates the instances with which the event history is filled.
     fn filler(&self) -> fn(u64) -> pb::Instance {
         if self.args.quick { nodes::large } else { nodes::instance }
     }
@@ -243,14 +246,14 @@ impl Run<'_> {
         (self.note)(&format!("{:5.1} s  {what}", self.begun.elapsed().as_secs_f64()));
     }
 
-    /// Three fresh nodes of ours.
+    /// Launches a new three-node registry.
     async fn nodes(&self, name: &str) -> Result<Nodes> {
         Nodes::launch(&self.dir.join(name)).await
     }
 
-    /// Three fresh nodes of etcd, if it is installed.
+    /// Launches a new three-node etcd cluster, if etcd is installed.
     async fn etcd(&self, name: &str) -> Result<Option<Etcd>> {
-        match self.beside_etcd {
+        match self.has_etcd {
             true => Etcd::launch(&self.dir.join(name)).await.map(Some),
             false => Ok(None),
         }
@@ -259,14 +262,15 @@ impl Run<'_> {
     fn method(&self) -> Vec<String> {
         vec![
             format!(
-                "median of {} rounds in windows of {} s, in turns; records and values of {} bytes; callers on {} \
-                 HTTP/2 connections to the leader, a pipeline is one stream on each; ours numbered as flux sends them",
+                "median of {} rounds with alternating {} s windows; records and values of {} bytes; callers share {} \
+                 HTTP/2 connections to the leader, with one pipeline stream on each; registry writes carry \
+                 sequence numbers, as those of flux do",
                 self.rounds(),
                 self.window().as_secs_f64(),
                 nodes::VALUE_BYTES,
                 self.connections(),
             ),
-            format!("nodes, etcd and load share the machine; data in {}", parent(&self.dir)),
+            format!("nodes, etcd and load generator share the machine; data in {}", parent(&self.dir)),
         ]
     }
 }

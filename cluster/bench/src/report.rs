@@ -1,4 +1,4 @@
-//! Figures, the bounds they are held against, and how they are printed. Pure.
+//! Benchmark results, the bounds that they must meet, and their formatting. Does no I/O.
 
 use std::fmt::Write as _;
 
@@ -9,58 +9,57 @@ use serde::Serialize;
 #[cfg(test)]
 mod tests;
 
-/// What a figure has to reach.
+/// The bound of a result: `must` is the requirement, and `goal` is the target.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Bound {
-    /// The more the better: what must be, and what is hoped for.
+    /// Higher is better.
     AtLeast { must: f64, goal: f64 },
-    /// The less the better.
+    /// Lower is better.
     AtMost { must: f64, goal: f64 },
 }
 
-/// Registrations and deregistrations a second that there must and should be beside requests: that fewer do them no harm says
-/// little.
+/// The required rate of registrations and deregistrations per second in the churn benchmarks. A lower rate would make
+/// their other results meaningless.
 pub(crate) const CHANGES: Bound = Bound::AtLeast { must: 90.0, goal: 95.0 };
 
-/// How a figure stands to its bound.
+/// How a result compares with its bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
-    /// What is hoped for is reached.
+    /// The goal is met.
     Goal,
-    /// What must be is reached.
+    /// The requirement is met, but the goal is not.
     Must,
-    /// It is not.
+    /// The requirement is not met.
     Missed,
-    /// It has no bound: it says how another came about.
+    /// The result has no bound and is informational.
     Info,
 }
 
-/// One figure.
+/// One result, which is one row of the report.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct Line {
-    /// The group it belongs to; sections are chosen by it.
+    /// The section that the result belongs to.
     pub section: &'static str,
-    /// What was measured.
+    /// The name of the measurement.
     pub what: String,
-    /// The figure: of several samples their median.
+    /// The result, usually the median of the samples.
     pub value: f64,
-    /// Of the value; `x` is a ratio to a peer in the same run.
+    /// The unit of `value`. `x` is a ratio to a baseline in the same run.
     pub unit: &'static str,
-    /// What it has to reach; none for what only explains.
+    /// The bound, or `None` for an informational result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
-    /// How it stands to it.
     pub verdict: Verdict,
-    /// What it was made from, for people.
+    /// Human-readable details, such as the figures behind a ratio.
     pub detail: String,
     /// Every measurement, in order.
     pub samples: Vec<f64>,
 }
 
 impl Line {
-    /// The median of `samples`, without a bound.
+    /// Returns the median of `samples` as a result without a bound.
     pub fn info(
         section: &'static str,
         what: impl Into<String>,
@@ -72,15 +71,15 @@ impl Line {
         Self { section, what, value, unit, bound: None, verdict: Verdict::Info, detail, samples }
     }
 
-    /// Holds it against a bound.
-    pub fn held_to(mut self, bound: Bound) -> Self {
+    /// Sets the bound and the verdict.
+    pub fn with_bound(mut self, bound: Bound) -> Self {
         self.verdict = bound.verdict(self.value);
         self.bound = Some(bound);
         self
     }
 
-    /// Says what it was made from.
-    pub fn with(mut self, detail: impl Into<String>) -> Self {
+    /// Sets the details.
+    pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = detail.into();
         self
     }
@@ -101,18 +100,17 @@ impl Bound {
     }
 }
 
-/// A program that is measured beside us.
+/// A third-party program that is measured for comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Peer {
-    /// Its name.
+pub(crate) struct Baseline {
     pub name: &'static str,
-    /// None if it is not installed.
+    /// The version, or `None` if the program is not installed.
     pub version: Option<String>,
-    /// The Debian package that has it.
+    /// The Debian package that provides the program.
     pub package: &'static str,
 }
 
-impl Peer {
+impl Baseline {
     fn describe(&self) -> String {
         match &self.version {
             Some(version) => format!("{}: {version}", self.name),
@@ -121,35 +119,35 @@ impl Peer {
     }
 }
 
-/// Everything of one run.
+/// The results of one benchmark run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
-    /// Processors of the machine; what is measured, its peers and the load share them.
+    /// The number of CPUs, which the servers, the baselines and the load generator share.
     pub cores: usize,
-    /// Who is measured beside us.
-    pub peers: Vec<Peer>,
-    /// Load averages over one minute: before, and after each section. Much above the cores' number before it
-    /// begins, or between: others were at work, and absolute figures are pessimistic.
+    /// The baselines. The field name is part of the JSON output.
+    pub peers: Vec<Baseline>,
+    /// One-minute load averages before the run and after each section. Values well above the number of CPUs before or
+    /// between sections indicate other activity, which makes absolute results pessimistic.
     pub load: Vec<(String, f64)>,
-    /// How it was measured.
+    /// Notes on the measurement method.
     pub method: Vec<String>,
-    /// How long it took.
+    /// The duration of the run.
     pub seconds: f64,
-    /// The figures, in order.
+    /// The results, in order.
     pub lines: Vec<Line>,
-    /// Sections that could not be measured to their end, and why.
+    /// The sections that failed, with their errors.
     pub failed: Vec<String>,
 }
 
 impl Report {
-    /// Figures that miss what must be.
+    /// Returns the number of results that miss their required bound.
     pub fn missed(&self) -> usize {
         self.lines.iter().filter(|line| line.verdict == Verdict::Missed).count()
     }
 
-    /// For people.
+    /// Formats the report as a human-readable table.
     pub fn table(&self) -> String {
-        let mut rows = vec![["WHAT", "VALUE", "MUST", "GOAL", "MET", "FROM"].map(String::from)];
+        let mut rows = vec![["NAME", "VALUE", "MUST", "GOAL", "MET", "DETAILS"].map(String::from)];
         let mut section = "";
         for line in &self.lines {
             if line.section != section {
@@ -174,7 +172,7 @@ impl Report {
             rows.push([line.what.clone(), value, must, goal, met.into(), line.detail.clone()]);
         }
         let mut text = columns(&rows);
-        let peers: Vec<String> = self.peers.iter().map(Peer::describe).collect();
+        let peers: Vec<String> = self.peers.iter().map(Baseline::describe).collect();
         let load: Vec<String> = self.load.iter().map(|(when, load)| format!("{when} {load:.1}")).collect();
         let _ =
             writeln!(text, "\n{} cores; load average: {}; {}", self.cores, load.join(", "), peers.join("; "));
@@ -187,7 +185,7 @@ impl Report {
     }
 }
 
-/// A figure with three digits that count.
+/// Formats a value with about three significant digits, grouped thousands and its unit.
 pub(crate) fn with_unit(value: f64, unit: &str) -> String {
     let digits = match value.abs() {
         v if v >= 100.0 || v == 0.0 => 0,
@@ -214,7 +212,7 @@ pub(crate) fn with_unit(value: f64, unit: &str) -> String {
     }
 }
 
-/// The middle one; of an even number the mean of the middle two. Not a number if there are none.
+/// Returns the median, or NaN if there are no samples.
 pub(crate) fn median(samples: &[f64]) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -1,8 +1,8 @@
-# Scrapes a system on the default ports of `cargo cluster up`:
+# Scrapes a cluster on the default ports of `cargo cluster up`:
 #
 #   prometheus --config.file cluster/deploy/prometheus/prometheus.yml
 #
-# A test holds this file and the ports together.
+# A test checks that the targets match those ports.
 global:
   scrape_interval: 5s
 
@@ -11,12 +11,12 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:8081", "127.0.0.1:8181", "127.0.0.1:8281"]
 
-  # On the port that takes requests: where older configurations look.
+  # Metrics on the proxy port, where older configurations scrape them.
   - job_name: balancer
     static_configs:
       - targets: ["127.0.0.1:8080", "127.0.0.1:8070"]
 
-  # The same metrics on the operators' port. What sums over balancers picks one of the two jobs.
+  # The same metrics on the admin port. A query that sums over balancers must select only one of the two jobs.
   - job_name: balancer-admin
     static_configs:
       - targets: ["127.0.0.1:8060", "127.0.0.1:8061"]

@@ -1,4 +1,4 @@
-//! What the sample backend answers: one route for each thing a balancer must carry well.
+//! The sample backend's request handlers: one route for each kind of traffic that a balancer must proxy.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -19,33 +19,33 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{metrics::Metrics, received::Received};
+use super::{metrics::Metrics, request_log::RequestLog};
 
-/// Longest delay of `/slow` and between two events of `/sse`.
+/// Maximum delay of `/slow`, and maximum interval between `/sse` events.
 const DELAY_MS_MAX: u64 = 60_000;
-/// Most events of one `/sse`.
+/// Maximum number of events in one `/sse` response.
 const EVENTS_MAX: u64 = 10_000;
 /// Longest WebSocket message that is echoed.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// Names a request on its way.
+/// The header that carries the request id.
 const REQUEST_ID: &str = "x-request-id";
 
-/// What every handler sees.
+/// The state that all handlers share.
 #[derive(Clone)]
 pub(super) struct Shared {
-    /// The id it registers as.
+    /// The instance id.
     pub instance: Arc<str>,
     pub metrics: Arc<Metrics>,
-    /// Where requests with an id are noted, if anywhere.
-    pub received: Option<Arc<Received>>,
-    /// Streams without an end of their own end with it.
+    /// The log of requests that have an id, if enabled.
+    pub received: Option<Arc<RequestLog>>,
+    /// Cancelled at shutdown, to end event streams and WebSockets.
     pub stopping: CancellationToken,
 }
 
-/// The service itself.
+/// Returns the router for the main port.
 pub(super) fn service(shared: Shared) -> Router {
     Router::new()
-        .route("/", get(who))
+        .route("/", get(identity))
         .route("/health", get(|| async { "ok\n" }))
         .route("/slow", get(slow))
         .route("/echo", any(echo))
@@ -55,38 +55,38 @@ pub(super) fn service(shared: Shared) -> Router {
         .with_state(shared)
 }
 
-/// `/metrics`, on a port of its own.
+/// Returns the router for the metrics port.
 pub(super) fn scrape(shared: Shared) -> Router {
     Router::new().route("/metrics", get(metrics)).with_state(shared)
 }
 
-/// Which instance answered.
+/// The response that identifies this instance.
 #[derive(Serialize)]
-struct Who {
+struct Identity {
     instance: Arc<str>,
 }
 
-async fn who(State(shared): State<Shared>) -> Json<Who> {
-    Json(Who { instance: shared.instance })
+async fn identity(State(shared): State<Shared>) -> Json<Identity> {
+    Json(Identity { instance: shared.instance })
 }
 
-/// `?ms=`: how long the answer takes.
+/// The query of `/slow`: `ms` is the delay before the response.
 #[derive(Deserialize)]
 struct Slow {
     #[serde(default)]
     ms: u64,
 }
 
-async fn slow(State(shared): State<Shared>, Query(Slow { ms }): Query<Slow>) -> Json<Who> {
+async fn slow(State(shared): State<Shared>, Query(Slow { ms }): Query<Slow>) -> Json<Identity> {
     tokio::time::sleep(delay(ms)).await;
-    who(State(shared)).await
+    identity(State(shared)).await
 }
 
 fn delay(ms: u64) -> Duration {
     Duration::from_millis(ms.min(DELAY_MS_MAX))
 }
 
-/// What arrived. The body is counted as it streams in, never held.
+/// A description of the received request. The body is measured as a stream and never buffered.
 #[derive(Serialize)]
 struct Echo {
     instance: Arc<str>,
@@ -99,7 +99,7 @@ struct Echo {
 
 async fn echo(State(shared): State<Shared>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    match weigh(body).await {
+    match measure(body).await {
         Ok((body_bytes, body_crc32c)) => Json(Echo {
             instance: shared.instance,
             method: head.method.to_string(),
@@ -109,12 +109,14 @@ async fn echo(State(shared): State<Shared>, request: Request) -> Response {
             body_crc32c,
         })
         .into_response(),
-        Err(error) => (StatusCode::BAD_REQUEST, format!("the body broke off: {error}\n")).into_response(),
+        Err(error) => {
+            (StatusCode::BAD_REQUEST, format!("failed to read the request body: {error}\n")).into_response()
+        }
     }
 }
 
-/// How long it is, and its CRC-32C.
-async fn weigh(body: Body) -> Result<(u64, u32), axum::Error> {
+/// Returns the length and the CRC-32C of `body`.
+async fn measure(body: Body) -> Result<(u64, u32), axum::Error> {
     let mut chunks = body.into_data_stream();
     let (mut bytes, mut crc) = (0, 0);
     while let Some(chunk) = chunks.next().await {
@@ -125,7 +127,7 @@ async fn weigh(body: Body) -> Result<(u64, u32), axum::Error> {
     Ok((bytes, crc))
 }
 
-/// Names in order; values of one name joined as RFC 9110 §5.3 says.
+/// Returns the headers sorted by name, with repeated values joined as in RFC 9110 §5.3.
 fn printable(headers: &HeaderMap) -> BTreeMap<String, String> {
     let mut printable: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in headers {
@@ -139,20 +141,20 @@ fn printable(headers: &HeaderMap) -> BTreeMap<String, String> {
     printable
 }
 
-/// `?n=&ms=`: how many events, and how far apart.
+/// The query of `/sse`: `n` events, `ms` milliseconds apart.
 #[derive(Deserialize)]
 struct Events {
-    #[serde(default = "ten")]
+    #[serde(default = "default_count")]
     n: u64,
-    #[serde(default = "hundred")]
+    #[serde(default = "default_interval_ms")]
     ms: u64,
 }
 
-fn ten() -> u64 {
+fn default_count() -> u64 {
     10
 }
 
-fn hundred() -> u64 {
+fn default_interval_ms() -> u64 {
     100
 }
 
@@ -190,7 +192,7 @@ async fn echo_messages(mut socket: WebSocket, stopping: CancellationToken) {
         };
         let sent = match message {
             Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => socket.send(message).await,
-            // The library answers pings.
+            // The WebSocket library replies to pings.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
             Some(Ok(Message::Close(_)) | Err(_)) | None => return,
         };
@@ -213,13 +215,13 @@ async fn count(
     request: Request,
     next: Next,
 ) -> Response {
-    // An answer says whose it is, to whoever gave the request an id.
+    // Echo the request id, so that the client can match the response to its request.
     let id = request.headers().get(REQUEST_ID).cloned();
     if let (Some(received), Some(Ok(id))) = (&shared.received, id.as_ref().map(|id| id.to_str())) {
-        received.note(request.method().as_str(), id);
+        received.record(request.method().as_str(), id);
     }
     let route = path.as_ref().map_or("none", MatchedPath::as_str);
-    // Dropped also when the caller goes away in between.
+    // The guard is also dropped if the client disconnects.
     let in_flight = InFlight::of(&shared.metrics);
     let mut response = next.run(request).await;
     if let Some(id) = id {

@@ -1,7 +1,7 @@
-//! An accept loop that can end: it stops accepting, lets what is in flight finish, and cuts off the rest.
+//! An accept loop with graceful shutdown: it stops accepting, waits for in-flight requests, then closes the rest.
 //!
 //! # Why not `axum::serve`
-//! Its graceful shutdown has no deadline: one slow caller would keep the process for ever.
+//! Its graceful shutdown has no deadline, so one slow client could keep the process alive indefinitely.
 
 use std::{
     future,
@@ -30,36 +30,36 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::debug;
 
-/// Connections at once, so that a flood meets the listen queue and not this process's memory.
+/// Maximum number of open connections. Further clients wait in the listen queue, which bounds memory use.
 const CONNECTIONS_MAX: usize = 4_096;
-/// A caller that has not sent its request's head by then is cut off, be it mute from its first byte on.
-const HEAD_WITHIN: Duration = Duration::from_secs(10);
-/// Bytes of a request's head; what is longer is refused with 431. As the registry and the balancer have it.
-const HEAD_BYTES_MAX: u32 = 64 << 10;
-/// Between failed accepts (no file descriptor left, say).
+/// Timeout for reading the request headers. It also applies to a client that sends nothing.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of the request headers, as in the registry and the balancer. Larger requests get 431.
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+/// Delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Serves `router` until `stop`, then for at most `grace` what is in flight.
+/// Serves `router` until `stop` is cancelled, then waits up to `grace` for in-flight requests.
 pub(super) async fn serve(listener: TcpListener, router: Router, stop: CancellationToken, grace: Duration) {
     let (graceful, connections) = (GracefulShutdown::new(), TaskTracker::new());
-    let cut = CancellationToken::new();
+    let abort = CancellationToken::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
-            // Full: look again soon.
+            // At the connection limit: check again shortly.
             () = tokio::time::sleep(ACCEPT_PAUSE), if connections.len() >= CONNECTIONS_MAX => continue,
             () = stop.cancelled() => break,
         };
         match accepted {
             Ok((stream, _)) => {
-                connections.spawn(cut.clone().run_until_cancelled_owned(connection(
+                connections.spawn(abort.clone().run_until_cancelled_owned(connection(
                     stream,
                     router.clone(),
                     &graceful,
                 )));
             }
             Err(error) => {
-                debug!(%error, "cannot accept");
+                debug!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -67,7 +67,7 @@ pub(super) async fn serve(listener: TcpListener, router: Router, stop: Cancellat
     drop(listener);
     connections.close();
     drop(timeout(grace, graceful.shutdown()).await);
-    cut.cancel();
+    abort.cancel();
     connections.wait().await;
 }
 
@@ -77,15 +77,15 @@ fn connection(
     graceful: &GracefulShutdown,
 ) -> impl Future<Output = ()> + use<> {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN);
-    builder.http1().max_buf_size(HEAD_BYTES_MAX as usize);
-    builder.http2().timer(TokioTimer::new()).max_header_list_size(HEAD_BYTES_MAX);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
+    builder.http1().max_buf_size(HEADER_BYTES_MAX as usize);
+    builder.http2().timer(TokioTimer::new()).max_header_list_size(HEADER_BYTES_MAX);
     drop(stream.set_nodelay(true));
-    let asked = Arc::new(AtomicBool::new(false));
+    let got_request = Arc::new(AtomicBool::new(false));
     let service = {
-        let (asked, router) = (asked.clone(), TowerToHyperService::new(router));
+        let (got_request, router) = (got_request.clone(), TowerToHyperService::new(router));
         service_fn(move |request: Request<Incoming>| {
-            asked.store(true, Ordering::Relaxed);
+            got_request.store(true, Ordering::Relaxed);
             router.call(request)
         })
     };
@@ -94,18 +94,18 @@ fn connection(
     async move {
         tokio::select! {
             ended = serving => if let Err(error) = ended {
-                debug!(%error, "connection ended");
+                debug!(%error, "connection closed with an error");
             },
-            () = still_silent(&asked) => debug!("connection without a request"),
+            () = first_request_timeout(&got_request) => debug!("closing a connection that sent no request"),
         }
     }
 }
 
-/// Returns when nothing has been asked in time; otherwise never. hyper's own limit begins only once it is clear
-/// which protocol is spoken.
-async fn still_silent(asked: &AtomicBool) {
-    tokio::time::sleep(HEAD_WITHIN).await;
-    if asked.load(Ordering::Relaxed) {
+/// Completes only if no request arrives within the header read timeout. hyper's own timeout starts only after the
+/// protocol has been detected.
+async fn first_request_timeout(got_request: &AtomicBool) {
+    tokio::time::sleep(HEADER_READ_TIMEOUT).await;
+    if got_request.load(Ordering::Relaxed) {
         future::pending::<()>().await;
     }
 }

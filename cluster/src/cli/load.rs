@@ -1,4 +1,4 @@
-//! `load`: requests through the balancers and writes to the registry, with a line a second that says what became of them.
+//! `load`: sends requests through the balancers and writes to the registry, and prints the results every second.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -14,37 +14,37 @@ use tokio::{
 
 use crate::{Cluster, Kind, http, output::print_line, signals::Signals, stats::quantile};
 
-/// What to offer, and for how long.
+/// Arguments of `load`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Load {
-    /// Requests a second, by turns to each balancer.
+    /// Requests per second, spread over the balancers.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     rate: u32,
-    /// Writes a second to the registry.
+    /// Registry writes per second.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     writes: u32,
-    /// How long, in seconds [default: until Ctrl-C].
+    /// Duration in seconds [default: until Ctrl-C].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: Option<u64>,
 }
 
-/// A call that takes longer has failed.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Calls of a kind that wait for an answer at once; what comes beyond them fails.
-const WAITING_MAX: usize = 1_000;
-/// The records that are written, over and over.
+/// Timeout of one request or write.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of requests, and of writes, in flight. Further calls count as failed.
+const IN_FLIGHT_MAX: usize = 1_000;
+/// Number of instances that are written repeatedly.
 const RECORDS: u64 = 16;
 
-/// What became of calls of one kind within a second.
+/// The results of the requests, or of the writes, during one second.
 #[derive(Debug, Default)]
-struct Seen {
+struct Stats {
     millis: Vec<f64>,
     failed: u64,
-    /// What the last failure said.
-    why: String,
+    /// The most recent error.
+    error: String,
 }
 
-type Tally = Arc<Mutex<Seen>>;
+type SharedStats = Arc<Mutex<Stats>>;
 
 pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let specs = cluster.specs()?;
@@ -53,18 +53,15 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     };
     let balancers = urls(|kind| if let Kind::Balancer { http, .. } = kind { Some(http) } else { None });
     let nodes = urls(|kind| if let Kind::Node { rest, .. } = kind { Some(rest) } else { None });
-    ensure!(
-        !balancers.is_empty(),
-        "this cluster has no balancer to ask; `up --balancers 1` starts one that has"
-    );
-    let registry = Client::builder(nodes).call_timeout(PATIENCE).name("load").build()?;
+    ensure!(!balancers.is_empty(), "this cluster has no balancer; start a cluster with `up --balancers 1`");
+    let registry = Client::builder(nodes).call_timeout(CALL_TIMEOUT).name("load").build()?;
 
-    let [requests, writes] = [Tally::default(), Tally::default()];
-    let ask = |nth: u64| {
+    let [requests, writes] = [SharedStats::default(), SharedStats::default()];
+    let request = |nth: u64| {
         let url = format!("{}/", balancers[nth as usize % balancers.len()]);
         async move {
-            let answer = http::get(&url, PATIENCE).await.map_err(|error| format!("{url}: {error}"))?;
-            if answer.is_ok() { Ok(()) } else { Err(format!("{url}: {}", answer.status)) }
+            let response = http::get(&url, CALL_TIMEOUT).await.map_err(|error| format!("{url}: {error}"))?;
+            if response.is_ok() { Ok(()) } else { Err(format!("{url}: {}", response.status)) }
         }
     };
     let write = |nth: u64| {
@@ -78,50 +75,50 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let end = load.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let mut signals = Signals::new()?;
     tokio::select! {
-        () = offer(load.rate, &requests, ask) => {}
-        () = offer(load.writes, &writes, write) => {}
-        () = tell(end, &requests, &writes) => {}
+        () = open_loop(load.rate, &requests, request) => {}
+        () = open_loop(load.writes, &writes, write) => {}
+        () = print_stats(end, &requests, &writes) => {}
         () = signals.recv() => {}
     }
     Ok(())
 }
 
-/// Begins so many calls a second, whatever becomes of those before.
-async fn offer<F>(per_second: u32, tally: &Tally, call: impl Fn(u64) -> F)
+/// Starts `per_second` calls per second without waiting for earlier calls (open loop).
+async fn open_loop<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
-    let mut turns = interval(Duration::from_secs(1) / per_second);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    let mut ticks = interval(Duration::from_secs(1) / per_second);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut calls = JoinSet::new();
     for nth in 0.. {
-        turns.tick().await;
+        ticks.tick().await;
         while calls.try_join_next().is_some() {}
-        if calls.len() >= WAITING_MAX {
-            tally.lock().unwrap_or_else(PoisonError::into_inner).fail("too many wait for an answer".into());
+        if calls.len() >= IN_FLIGHT_MAX {
+            shared.lock().unwrap_or_else(PoisonError::into_inner).fail("too many calls in flight".into());
             continue;
         }
-        let (call, tally) = (call(nth), tally.clone());
+        let (call, shared) = (call(nth), shared.clone());
         calls.spawn(async move {
             let began = Instant::now();
             let done = call.await;
-            let mut seen = tally.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut stats = shared.lock().unwrap_or_else(PoisonError::into_inner);
             match done {
-                Ok(()) => seen.millis.push(began.elapsed().as_secs_f64() * 1e3),
-                Err(why) => seen.fail(why),
+                Ok(()) => stats.millis.push(began.elapsed().as_secs_f64() * 1e3),
+                Err(error) => stats.fail(error),
             }
         });
     }
 }
 
-async fn tell(end: Option<Instant>, requests: &Tally, writes: &Tally) {
+async fn print_stats(end: Option<Instant>, requests: &SharedStats, writes: &SharedStats) {
     let mut seconds = interval(Duration::from_secs(1));
     seconds.tick().await;
     for second in 1.. {
         seconds.tick().await;
-        let line = [("requests", requests), ("writes", writes)].map(|(what, tally)| {
-            let seen = std::mem::take(&mut *tally.lock().unwrap_or_else(PoisonError::into_inner));
-            seen.line(what)
+        let line = [("requests", requests), ("writes", writes)].map(|(what, shared)| {
+            let stats = std::mem::take(&mut *shared.lock().unwrap_or_else(PoisonError::into_inner));
+            stats.line(what)
         });
         print_line(&format!("{second:4} s  {}", line.join("   ")));
         if end.is_some_and(|end| Instant::now() >= end) {
@@ -130,10 +127,10 @@ async fn tell(end: Option<Instant>, requests: &Tally, writes: &Tally) {
     }
 }
 
-impl Seen {
-    fn fail(&mut self, why: String) {
+impl Stats {
+    fn fail(&mut self, error: String) {
         self.failed += 1;
-        self.why = why;
+        self.error = error;
     }
 
     fn line(&self, what: &str) -> String {
@@ -142,7 +139,7 @@ impl Seen {
             false => (quantile(&self.millis, 0.5), quantile(&self.millis, 0.99)),
         };
         let answered = self.millis.len();
-        let why = if self.failed > 0 { format!(" ({})", self.why) } else { String::new() };
-        format!("{answered:5} {what}, p50 {p50:6.1} ms, p99 {p99:6.1} ms, {} failed{why}", self.failed)
+        let error = if self.failed > 0 { format!(" ({})", self.error) } else { String::new() };
+        format!("{answered:5} {what}, p50 {p50:6.1} ms, p99 {p99:6.1} ms, {} failed{error}", self.failed)
     }
 }

@@ -1,4 +1,4 @@
-//! Printing a log, and going on with what is added.
+//! `logs`: prints and follows the log of a process.
 
 use std::{
     fs::File,
@@ -10,10 +10,10 @@ use anyhow::{Context as _, Result};
 
 use crate::Cluster;
 
-/// How often a followed log is looked at.
+/// Interval between reads of a followed log.
 const POLL: Duration = Duration::from_millis(200);
 
-/// Prints the last `lines` of the log of `name`, then what is added until Ctrl-C or until the reader goes away.
+/// Prints the last `lines` of the log of `name`. With `follow`, prints new output until Ctrl-C or until stdout closes.
 pub(super) async fn print(cluster: &Cluster, name: &str, lines: usize, follow: bool) -> Result<()> {
     let path = cluster.logs(name);
     let mut file =

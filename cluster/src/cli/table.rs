@@ -1,13 +1,13 @@
-//! Status as a table. Pure.
+//! Formats the cluster's status as a table.
 
 use crate::{Status, output::columns};
 
 #[cfg(test)]
 mod tests;
 
-/// The whole status, a row for each process.
+/// Returns a table with one row per process.
 pub(super) fn status(status: &Status) -> String {
-    let mut rows = vec![["NAME", "STATE", "PID", "URL", "ALSO"].map(String::from)];
+    let mut rows = vec![["NAME", "STATE", "PID", "URL", "DETAILS"].map(String::from)];
     for node in &status.nodes {
         let also = format!("grpc {}  revision {}", node.grpc, node.revision);
         rows.push([node.name.clone(), node.role.to_string(), pid(node.pid), node.rest.clone(), also]);

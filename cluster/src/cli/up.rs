@@ -1,4 +1,4 @@
-//! `up`: starts a system, says where it is, stays, and cleans up.
+//! `up`: starts a cluster, prints its addresses, runs until interrupted, and cleans up.
 
 use std::{
     collections::BTreeMap,
@@ -17,8 +17,8 @@ use crate::{
     state::Recent,
 };
 
-/// How often it looks who has gone or come back.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Interval between checks for processes that have exited or restarted.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
     if cfg!(debug_assertions) {
@@ -27,51 +27,53 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
         );
     }
     let mut signals = Signals::new()?;
-    let recent = Recent::of_user().context("cannot keep the list of running clusters")?;
+    let recent = Recent::of_user().context("cannot open the list of running clusters")?;
     recent.sweep();
     let options = options(&up, dir.clone());
-    let begun = *BEGUN.get_or_init(Instant::now);
+    let started = *STARTED.get_or_init(Instant::now);
     let cluster = tokio::select! {
-        // Dropped half-way, it kills what it has started.
+        // Dropping this future kills the processes that it started.
         launched = Cluster::launch(options) => launched?,
         () = signals.recv() => {
-            note("interrupted while starting; nothing is left running");
+            note("interrupted during startup; all processes were stopped");
             return Ok(());
         }
     };
     if let Err(error) = recent.push(cluster.dir()) {
         let dir = cluster.dir().display();
-        note(&format!("warning: not noted as the most recent cluster ({error}): name it with --dir {dir}"));
+        note(&format!(
+            "warning: cannot record the cluster as the most recent one ({error}); select it with --dir {dir}"
+        ));
     }
-    note(&format!("{:5.1} s  requests flow", begun.elapsed().as_secs_f32()));
+    note(&format!("{:5.1} s  cluster is ready", started.elapsed().as_secs_f32()));
     print_line(&welcome(&cluster, dir.as_deref(), up.detach).await?);
     if up.detach {
         return Ok(());
     }
     let dir = cluster.dir().to_owned();
     tokio::select! {
-        () = signals.recv() => note("\nstopping balancers, backends and nodes, in this order (again: kill them)"),
+        () = signals.recv() => note("\nstopping balancers, then backends, then nodes (press Ctrl-C again to kill them)"),
         watched = watch(&cluster) => watched?,
     }
     tokio::select! {
         done = cluster.shutdown() => done?,
-        () = signals.recv() => note("killed what was left"),
+        () = signals.recv() => note("killed the remaining processes"),
     }
-    drop(recent.remove(&dir)); // what is gone is also left out by whoever reads the list
-    note("everything is stopped");
+    drop(recent.remove(&dir)); // readers of the list skip stopped clusters anyway
+    note("all processes stopped");
     Ok(())
 }
 
-/// When `up` began: `progress` is a plain function and has nowhere else to know it from.
-static BEGUN: OnceLock<Instant> = OnceLock::new();
+/// The start time of `up`. It is static because `progress` is passed as a function pointer and cannot capture it.
+static STARTED: OnceLock<Instant> = OnceLock::new();
 
 fn progress(line: &str) {
-    note(&format!("{:5.1} s  {line}", BEGUN.get_or_init(Instant::now).elapsed().as_secs_f32()));
+    note(&format!("{:5.1} s  {line}", STARTED.get_or_init(Instant::now).elapsed().as_secs_f32()));
 }
 
 fn options(up: &Up, dir: Option<PathBuf>) -> Options {
     let defaults = Options::default();
-    // A directory that holds a cluster says itself how large it is, and where.
+    // An existing cluster directory supplies the defaults for the process counts and the address.
     let stored = dir.as_deref().and_then(Cluster::layout);
     let usual = ((defaults.nodes, defaults.balancers, defaults.backends), defaults.host);
     let ((nodes, balancers, backends), host) = stored.unwrap_or(usual);
@@ -95,7 +97,7 @@ fn options(up: &Up, dir: Option<PathBuf>) -> Options {
     }
 }
 
-/// The table, and what one can do next.
+/// Returns the status table, followed by commands to try.
 async fn welcome(cluster: &Cluster, dir: Option<&Path>, detached: bool) -> Result<String> {
     let status = cluster.status().await?;
     let this = dir.map_or(String::new(), |_| format!(" --dir {}", cluster.dir().display()));
@@ -103,23 +105,26 @@ async fn welcome(cluster: &Cluster, dir: Option<&Path>, detached: bool) -> Resul
     let mut lines = vec![String::new(), table::status(&status)];
     let mut hint = |line: String, what: &str| lines.push(format!("  {line:<44}  # {what}"));
     if let Some(balancer) = status.balancers.first() {
-        hint(format!("curl {}/", balancer.http), "a request; again: the next backend");
+        hint(format!("curl {}/", balancer.http), "send a request; repeat it to reach the next backend");
     }
     if let Some(node) = status.nodes.first() {
-        hint(format!("curl {}/v1/instances", node.rest), "who is registered");
+        hint(format!("curl {}/v1/instances", node.rest), "list the registered instances");
     }
-    hint(format!("{command} kill leader"), "requests go on; then: start node-N");
-    hint(format!("{command} partition leader"), "the others elect another; then: heal");
-    hint(format!("{command} load"), "what requests and writes notice of it");
-    hint(format!("{command} status"), "who leads now");
-    hint(format!("{command} logs node-1 -f"), "what a process says");
-    hint(format!("{command} add backend"), "it gets requests at once");
-    hint(format!("{command} down"), if detached { "ends it" } else { "ends it, as Ctrl-C does here" });
+    hint(format!("{command} kill leader"), "requests keep working; undo with: start node-N");
+    hint(format!("{command} partition leader"), "the other nodes elect a leader; undo with: heal");
+    hint(format!("{command} load"), "generate load, and show latency and failures");
+    hint(format!("{command} status"), "show the processes and the current leader");
+    hint(format!("{command} logs node-1 -f"), "follow the log of a process");
+    hint(format!("{command} add backend"), "add a backend, which gets requests immediately");
+    hint(
+        format!("{command} down"),
+        if detached { "stop the cluster" } else { "stop the cluster, or press Ctrl-C here" },
+    );
     lines.push(format!("\n  logs and data: {}", cluster.dir().display()));
     Ok(lines.join("\n"))
 }
 
-/// How this program was called, to be typed again.
+/// Returns the command that started this program, for use in hints.
 fn program() -> String {
     if std::env::var_os("CARGO").is_some() {
         return "cargo cluster".into();
@@ -127,16 +132,18 @@ fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "cluster".into())
 }
 
-/// Says who goes and who comes. Returns when the cluster's directory is gone.
+/// Reports processes that start or exit. Fails when the cluster's directory is removed.
 async fn watch(cluster: &Cluster) -> Result<()> {
     let mut known: BTreeMap<String, Option<Pid>> = cluster.running()?.into_iter().collect();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         for (name, now) in cluster.running()? {
             let before = known.insert(name.clone(), now).flatten();
             match (before, now) {
                 (before, Some(pid)) if before != now => note(&format!("{name} is up, pid {}", pid.pid)),
-                (Some(_), None) => note(&format!("{name} is down; again: {} start {name}", program())),
+                (Some(_), None) => {
+                    note(&format!("{name} is down; to restart it: {} start {name}", program()))
+                }
                 _ => (),
             }
         }

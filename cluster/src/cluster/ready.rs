@@ -1,4 +1,4 @@
-//! Waiting until processes do their work, and telling why one does not.
+//! Waits for processes to become ready, and reports why a process did not.
 
 use std::{
     collections::BTreeSet,
@@ -13,27 +13,27 @@ use futures_util::future::try_join_all;
 use super::{Cluster, find};
 use crate::{Error, Kind, ProcessSpec, http, state::Process, status};
 
-/// How often readiness is asked for.
-const ASK_EVERY: Duration = Duration::from_millis(25);
-/// One question's deadline.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// Interval between readiness checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Timeout of one readiness check.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lines of a log shown with an error.
 const TAIL_LINES: usize = 12;
-/// Bytes read for them from the end of a log.
+/// Bytes read from the end of a log to find those lines.
 const TAIL_BYTES: u64 = 16 << 10;
 
 impl Cluster {
-    /// Waits until all running processes are ready, and requests flow through every balancer to every backend. Fails if one has
-    /// ended that was not told to.
+    /// Waits until all running processes are ready and every balancer has every backend in rotation. Fails if a process
+    /// has exited unexpectedly.
     pub async fn wait_ready(&self) -> Result<(), Error> {
         let state = self.state()?;
         let wanted = state.processes.iter().filter(|process| process.is_wanted());
         let names: Vec<&str> = wanted.map(|process| process.spec.name.as_str()).collect();
         self.wait_ready_of(&names).await?;
-        self.wait_flowing().await
+        self.wait_in_rotation().await
     }
 
-    /// Waits until each of `names` says that it is ready; fails as soon as one ends.
+    /// Waits until each of `names` reports that it is ready. Fails as soon as one of them exits.
     pub async fn wait_ready_of(&self, names: &[&str]) -> Result<(), Error> {
         let deadline = Instant::now() + self.ready_within;
         try_join_all(names.iter().map(|name| self.wait_one(name, deadline))).await.map(drop)
@@ -44,9 +44,9 @@ impl Cluster {
         let url = process.spec.kind.ready_url();
         loop {
             let running = process.running();
-            let said = match http::get(&url, ASK_WITHIN).await {
+            let said = match http::get(&url, REQUEST_TIMEOUT).await {
                 Ok(answer) if answer.is_ok() && running.is_some() => return Ok(()),
-                Ok(answer) => format!("{url} says {} {}", answer.status, first_line(&answer.body)),
+                Ok(answer) => format!("{url} returned {} {}", answer.status, first_line(&answer.body)),
                 Err(error) => format!("{url}: {error}"),
             };
             if running.is_none() {
@@ -62,18 +62,18 @@ impl Cluster {
                     tail,
                 });
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn died(&self, name: &str) -> Error {
         let status = self.exit_status(name).await.ok().flatten();
-        let how = status.map_or("nobody knows how".into(), |status| status.to_string());
+        let how = status.map_or("exit status unknown".into(), |status| status.to_string());
         Error::Died { name: name.into(), how, log: self.logs(name), tail: tail(&self.logs(name)) }
     }
 
-    /// Waits until every balancer that runs has every backend that runs in rotation.
-    pub(crate) async fn wait_flowing(&self) -> Result<(), Error> {
+    /// Waits until every running balancer has every running backend in rotation.
+    pub(crate) async fn wait_in_rotation(&self) -> Result<(), Error> {
         let state = self.state()?;
         let up = || state.processes.iter().filter(|process| process.running().is_some());
         let backends: BTreeSet<String> = up().filter_map(|process| backend_id(&process.spec)).collect();
@@ -82,14 +82,15 @@ impl Cluster {
         if backends.is_empty() || balancers.is_empty() {
             return Ok(());
         }
-        (self.progress)("waiting until requests flow through every balancer to every backend");
+        (self.progress)("waiting for every balancer to have every backend in rotation");
         let deadline = Instant::now() + self.ready_within;
-        let flows = balancers.iter().map(|balancer| self.wait_flowing_through(balancer, &backends, deadline));
+        let flows = balancers.iter().map(|balancer| self.wait_in_rotation_of(balancer, &backends, deadline));
         try_join_all(flows).await.map(drop)
     }
 
-    /// Asks the balancer itself: whom requests would reach depends on its strategy, and on who sends them.
-    async fn wait_flowing_through(
+    /// Queries the admin API. Test requests would not do: the backends that they reach depend on the strategy and the
+    /// client.
+    async fn wait_in_rotation_of(
         &self,
         balancer: &Process,
         backends: &BTreeSet<String>,
@@ -98,10 +99,10 @@ impl Cluster {
         let Kind::Balancer { admin, .. } = &balancer.spec.kind else { return Ok(()) };
         let (name, url) = (&balancer.spec.name, format!("{admin}/v1/endpoints"));
         loop {
-            let said = match http::get(&url, ASK_WITHIN).await {
-                Ok(answer) => match status::left_out(&answer.json().unwrap_or_default(), backends) {
-                    nobody if nobody.is_empty() => return Ok(()),
-                    some => some.join(", "),
+            let said = match http::get(&url, REQUEST_TIMEOUT).await {
+                Ok(answer) => match status::not_in_rotation(&answer.json().unwrap_or_default(), backends) {
+                    missing if missing.is_empty() => return Ok(()),
+                    missing => missing.join(", "),
                 },
                 Err(error) => format!("{url}: {error}"),
             };
@@ -111,7 +112,7 @@ impl Cluster {
             if Instant::now() >= deadline {
                 return Err(Error::NotFlowing { name: name.clone(), within: self.ready_within, said });
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -127,7 +128,7 @@ fn first_line(body: &[u8]) -> String {
     String::from_utf8_lossy(body).lines().next().unwrap_or_default().chars().take(200).collect()
 }
 
-/// The last lines of a log, indented.
+/// Returns the last lines of a log, indented.
 fn tail(log: &Path) -> String {
     let read = || {
         let mut file = File::open(log)?;

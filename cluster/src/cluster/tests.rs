@@ -1,4 +1,4 @@
-//! What a handle does with its directory. Its processes do nothing.
+//! Tests of the handle's bookkeeping, with `sleep` in place of the servers.
 
 use std::{collections::BTreeMap, os::unix::fs::symlink, path::Path};
 
@@ -21,25 +21,25 @@ fn spec(dir: &Path, name: &str, argv: &[&str]) -> ProcessSpec {
 }
 
 #[tokio::test]
-async fn a_directory_whose_cluster_runs_is_refused_whoever_has_planned_another() {
+async fn launch_is_rejected_while_the_cluster_is_running() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let specs = vec![spec(dir.path(), "x", &["sleep", "100"])];
     let first = Cluster::launch_specs(options(dir.path()), specs).await.expect("sleep runs");
     let second = Cluster::launch_specs(options(dir.path()), Vec::new()).await;
     assert!(matches!(second, Err(Error::AlreadyUp { .. })), "{second:?}");
-    assert_eq!(first.specs().expect("it is there").len(), 1);
+    assert_eq!(first.specs().expect("the cluster state is readable").len(), 1);
 }
 
-/// Nobody would know of it, and so nobody could end it.
+/// No later command could find the process to stop it.
 #[tokio::test]
-async fn a_process_that_cannot_be_noted_is_not_left_running() {
+async fn process_is_killed_if_its_pid_cannot_be_saved() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let detached = Options { lifetime: Lifetime::Detached, ..options(dir.path()) };
-    let cluster = Cluster::launch_specs(detached, Vec::new()).await.expect("there is nobody to start");
+    let cluster = Cluster::launch_specs(detached, Vec::new()).await.expect("an empty cluster launches");
     cluster.respecify(spec(dir.path(), "x", &["sleep", "100"])).expect("the name is new");
-    // What is written there before it becomes `cluster.json` finds the disk full.
+    // Make writes to the temporary file for `cluster.json` fail with ENOSPC.
     let beside = dir.path().join(format!("cluster.{}.new", std::process::id()));
-    symlink("/dev/full", beside).expect("the directory is ours");
+    symlink("/dev/full", beside).expect("the directory is writable");
     let refused = cluster.start("x").await.expect_err("the disk is full");
     assert!(matches!(refused, Error::Dir { .. }), "{refused}");
     let started: Vec<Pid> = cluster.exits().keys().copied().collect();
@@ -47,16 +47,16 @@ async fn a_process_that_cannot_be_noted_is_not_left_running() {
 }
 
 #[tokio::test]
-async fn only_who_ended_without_being_told_is_missed() {
+async fn only_an_unexpected_exit_fails_wait_ready() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let specs = ["a", "b"].map(|name| spec(dir.path(), name, &["sleep", "100"])).to_vec();
     let cluster = Cluster::launch_specs(options(dir.path()), specs).await.expect("sleep runs");
-    cluster.kill("a").await.expect("it runs");
-    cluster.stop("b").await.expect("it stops when told");
-    cluster.wait_ready().await.expect("there is nobody to wait for");
+    cluster.kill("a").await.expect("the process is running");
+    cluster.stop("b").await.expect("the process stops gracefully");
+    cluster.wait_ready().await.expect("stopped processes are not awaited");
 
     cluster.respecify(spec(dir.path(), "c", &["false"])).expect("the name is new");
-    cluster.start("c").await.expect("it did not run");
-    let missed = cluster.wait_ready().await.expect_err("it has ended");
+    cluster.start("c").await.expect("the stopped process starts");
+    let missed = cluster.wait_ready().await.expect_err("the process exited unexpectedly");
     assert!(matches!(&missed, Error::Died { name, .. } if name == "c"), "{missed}");
 }

@@ -9,7 +9,7 @@ fn args(text: &str) -> Vec<OsString> {
 }
 
 #[test]
-fn a_node_talks_to_all_members_but_itself() {
+fn peers_are_all_other_members() {
     let found = peers(&args("--id 2 --dir data --members 1=127.0.0.1:7,2=127.0.0.1:8,3=127.0.0.1:9"));
     assert_eq!(found, [([2, 1], "127.0.0.1:7".to_owned()), ([2, 3], "127.0.0.1:9".to_owned())]);
     assert_eq!(peers(&args("--id 1 --dir data")), []);
@@ -17,21 +17,22 @@ fn a_node_talks_to_all_members_but_itself() {
 }
 
 #[test]
-fn wires_between_two_sides_are_cut_and_those_within_one_are_not() {
-    let (now, mut cuts) = watch::channel(BTreeSet::from([1, 2]));
-    let mut carries = |ends| futures_util::FutureExt::now_or_never(whole(&mut cuts, ends)).is_some();
-    assert_eq!([[1, 2], [3, 4], [1, 3], [4, 2]].map(&mut carries), [true, true, false, false]);
-    now.send_replace(BTreeSet::new());
-    assert!(carries([1, 3]));
+fn partition_blocks_only_traffic_between_its_sides() {
+    let (sender, mut partition) = watch::channel(BTreeSet::from([1, 2]));
+    let mut forwards =
+        |ends| futures_util::FutureExt::now_or_never(wait_connected(&mut partition, ends)).is_some();
+    assert_eq!([[1, 2], [3, 4], [1, 3], [4, 2]].map(&mut forwards), [true, true, false, false]);
+    sender.send_replace(BTreeSet::new());
+    assert!(forwards([1, 3]));
 }
 
-/// A socket that does not listen lets nobody in, as one of a process that has no descriptor left.
+/// `accept` fails on a socket that is not listening, as it does when file descriptors run out.
 #[tokio::test]
-async fn a_wire_outlives_a_failed_accept() {
+async fn proxy_survives_a_failed_accept() {
     let socket = TcpSocket::new_v4().expect("a socket");
     let listener = socket.as_fd().try_clone_to_owned().expect("a descriptor").into();
-    let (_now, cuts) = watch::channel(BTreeSet::new());
-    let wire = Wire { ends: [1, 2], to: String::new(), listener };
-    let ended = timeout(ACCEPT_PAUSE, serve(wire, cuts)).await;
+    let (_now, partition) = watch::channel(BTreeSet::new());
+    let proxy = PeerProxy { ends: [1, 2], to: String::new(), listener };
+    let ended = timeout(ACCEPT_PAUSE, serve(proxy, partition)).await;
     assert!(ended.is_err(), "{ended:?}");
 }

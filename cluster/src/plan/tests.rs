@@ -1,4 +1,4 @@
-//! What is planned, and on which ports.
+//! Tests of planned ports, addresses and arguments.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ const EXE: &str = "/bin/cluster";
 
 fn planned(options: &Options, taken: &[u16]) -> (Vec<ProcessSpec>, Vec<String>) {
     let plan = plan(options, Path::new(DIR), Path::new(EXE), 32_768, |port| !taken.contains(&port))
-        .expect("it fits");
+        .expect("the options are valid");
     let moved = plan.moved.iter().map(|one| format!("{} {} -> {}", one.want.owner, one.want.port, one.port));
     (plan.specs, moved.collect())
 }
@@ -25,7 +25,7 @@ fn addresses(specs: &[ProcessSpec]) -> Vec<String> {
 }
 
 #[test]
-fn the_documented_ports_are_the_default() {
+fn default_options_use_the_documented_ports() {
     let (specs, moved) = planned(&Options::default(), &[]);
     assert_eq!(
         addresses(&specs),
@@ -44,7 +44,7 @@ fn the_documented_ports_are_the_default() {
 }
 
 #[test]
-fn a_moved_port_reaches_everyone_who_needs_it() {
+fn moved_port_is_passed_to_all_processes() {
     let (specs, moved) = planned(&Options::default(), &[7091, 8081, 8080]);
     assert_eq!(moved, ["node-1 rest 8081 -> 8085", "node-1 peer 7091 -> 7092", "lb-1 http 8080 -> 8086"]);
     let members = "1=127.0.0.1:7092,2=127.0.0.1:7191,3=127.0.0.1:7291";
@@ -58,25 +58,25 @@ fn a_moved_port_reaches_everyone_who_needs_it() {
 }
 
 #[test]
-fn a_further_backend_takes_the_first_free_name_and_nobodys_port() {
+fn added_backend_takes_the_first_free_name_and_ports() {
     let (mut specs, _) = planned(&Options::default(), &[]);
     specs.retain(|spec| spec.name != "backend-2");
     let options = Options::default();
-    let more =
-        plan_backend(&options, &specs, Path::new(DIR), Path::new(EXE), 32_768, |_| true).expect("it fits");
+    let more = plan_backend(&options, &specs, Path::new(DIR), Path::new(EXE), 32_768, |_| true)
+        .expect("the options are valid");
     assert_eq!(more.argv[1], "backend");
     assert_eq!(addresses(&[more]), ["backend-2 http 8083 metrics 9093"]);
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn count_out_of_range_is_rejected() {
     let options = Options { nodes: 0, ports: Ports::Free, ..Options::default() };
     let refused = plan(&options, Path::new(DIR), Path::new(EXE), 32_768, |_| true).map(|plan| plan.specs);
     assert_eq!(refused, Err(Error::Count { what: "nodes", count: 0, min: 1, max: 9 }));
 }
 
 #[test]
-fn everybody_lives_where_the_cluster_is_to_be() {
+fn all_processes_use_the_configured_address() {
     let (specs, _) = planned(&Options { host: [10, 0, 0, 7].into(), ..Options::default() }, &[]);
     for spec in &specs {
         let text = format!("{spec:?}");
@@ -85,7 +85,7 @@ fn everybody_lives_where_the_cluster_is_to_be() {
 }
 
 #[test]
-fn a_node_with_a_host_of_its_own_is_known_by_it() {
+fn node_on_a_separate_host_advertises_that_address() {
     let host = |last| Host { address: [10, 88, 0, last].into(), netns: Some(format!("ns-{last}")) };
     let options = Options { hosts: vec![host(2), host(3)], balancers: 1, backends: 0, ..Options::default() };
     let (specs, _) = planned(&options, &[]);

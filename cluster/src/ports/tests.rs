@@ -1,11 +1,11 @@
-//! Ports as a table: what is wanted, what is taken, what comes out.
+//! Tests of port assignment.
 
 use std::collections::BTreeSet;
 
-use super::{Error, Ports, Want, assign};
+use super::{Error, PortRequest, Ports, assign};
 
-fn wants(ports: &[u16]) -> Vec<Want> {
-    ports.iter().map(|port| Want { owner: format!("w{port}"), port: *port }).collect()
+fn wants(ports: &[u16]) -> Vec<PortRequest> {
+    ports.iter().map(|port| PortRequest { owner: format!("w{port}"), port: *port }).collect()
 }
 
 fn check(policy: Ports, wanted: &[u16], taken: &[u16], expected: Result<&[u16], Error>) {
@@ -15,7 +15,7 @@ fn check(policy: Ports, wanted: &[u16], taken: &[u16], expected: Result<&[u16], 
 }
 
 #[test]
-fn a_taken_port_moves_past_those_that_others_want() {
+fn moved_port_skips_the_preferred_ports_of_others() {
     check(Ports::Default, &[8081, 8082, 9091], &[], Ok(&[8081, 8082, 9091]));
     check(Ports::Default, &[8081, 8082, 9091], &[8081], Ok(&[8083, 8082, 9091]));
     check(Ports::Default, &[8081, 8082, 8083], &[8081, 8084], Ok(&[8085, 8082, 8083]));
@@ -23,12 +23,12 @@ fn a_taken_port_moves_past_those_that_others_want() {
 }
 
 #[test]
-fn two_who_want_the_same_port_do_not_share_it() {
+fn same_port_is_not_assigned_twice() {
     check(Ports::Default, &[8080, 8080], &[], Ok(&[8080, 8081]));
 }
 
 #[test]
-fn strict_refuses_and_names_who_wanted_which() {
+fn strict_policy_reports_the_port_and_its_owner() {
     check(Ports::Strict, &[8081, 8082], &[], Ok(&[8081, 8082]));
     check(Ports::Strict, &[8081, 8082], &[8082], Err(Error::Taken { owner: "w8082".into(), port: 8082 }));
 }

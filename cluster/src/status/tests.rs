@@ -1,15 +1,16 @@
-//! The JSON that others write and the JSON that others read.
+//! Tests of the JSON that `status` prints and of the responses that it parses.
 
 use std::collections::BTreeSet;
 
 use serde_json::json;
 
 use super::{
-    BackendStatus, BalancerStatus, NodeSays, NodeStatus, Role, Status, left_out, parse_node, ready_endpoints,
+    BackendStatus, BalancerStatus, NodeReport, NodeStatus, Role, Status, not_in_rotation, parse_node,
+    ready_endpoints,
 };
 
 #[test]
-fn the_shape_of_status_is_what_scripts_rely_on() {
+fn status_json_is_stable() {
     let status = Status {
         nodes: vec![NodeStatus {
             name: "node-1".into(),
@@ -42,18 +43,18 @@ fn the_shape_of_status_is_what_scripts_rely_on() {
                        "pid": null, "ready_endpoints": 3}],
         "backends": [{"name": "backend-1", "service": "hello", "url": "http://127.0.0.1:8082", "pid": 9}],
     });
-    assert_eq!(serde_json::to_value(status).expect("plain data"), expected);
+    assert_eq!(serde_json::to_value(status).expect("the value serializes"), expected);
 }
 
 #[test]
-fn a_nodes_answer_is_proto3_json() {
-    let says = |json: serde_json::Value| parse_node(json.to_string().as_bytes());
-    let leader = NodeSays { role: Role::Leader, term: 3, revision: 12 };
-    assert_eq!(says(json!({"header": {"term": "3", "revision": "12"}, "role": "LEADER"})), Some(leader));
-    let follower = NodeSays { role: Role::Follower, term: 0, revision: 0 };
-    assert_eq!(says(json!({"header": {}, "role": "FOLLOWER"})), Some(follower));
-    assert_eq!(says(json!({"title": "not ready"})), None);
-    assert_eq!(says(json!({"header": {"revision": "x"}})), None);
+fn node_status_is_parsed_as_proto3_json() {
+    let parse = |json: serde_json::Value| parse_node(json.to_string().as_bytes());
+    let leader = NodeReport { role: Role::Leader, term: 3, revision: 12 };
+    assert_eq!(parse(json!({"header": {"term": "3", "revision": "12"}, "role": "LEADER"})), Some(leader));
+    let follower = NodeReport { role: Role::Follower, term: 0, revision: 0 };
+    assert_eq!(parse(json!({"header": {}, "role": "FOLLOWER"})), Some(follower));
+    assert_eq!(parse(json!({"title": "not ready"})), None);
+    assert_eq!(parse(json!({"header": {"revision": "x"}})), None);
 }
 
 #[test]
@@ -64,7 +65,7 @@ fn only_ready_endpoints_count() {
 }
 
 #[test]
-fn who_is_not_up_or_not_in_rotation_gets_no_requests() {
+fn backends_out_of_rotation_are_reported_with_reasons() {
     let endpoints = json!([
         {"id": "a", "state": "up", "why": "probe passed", "in_rotation": true},
         {"id": "b", "state": "unproven", "why": "not probed yet", "in_rotation": true},
@@ -72,12 +73,12 @@ fn who_is_not_up_or_not_in_rotation_gets_no_requests() {
     ]);
     let backends = BTreeSet::from(["a", "b", "c", "d"].map(String::from));
     assert_eq!(
-        left_out(&json!({"ready": 2, "endpoints": endpoints}), &backends),
+        not_in_rotation(&json!({"ready": 2, "endpoints": endpoints}), &backends),
         [
-            "b gets none yet (unproven: not probed yet)",
-            "c gets none yet (up: probe passed)",
-            "d is not known to it",
+            "b receives no requests yet (unproven: not probed yet)",
+            "c receives no requests yet (up: probe passed)",
+            "d is unknown to the balancer",
         ]
     );
-    assert_eq!(left_out(&json!(null), &backends).len(), 4);
+    assert_eq!(not_in_rotation(&json!(null), &backends).len(), 4);
 }

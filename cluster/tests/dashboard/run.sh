@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# A real Prometheus scrapes a whole system as deploy/ has it, and every query of the Grafana dashboard returns data.
+# Checks that every query of the Grafana dashboard returns data when Prometheus scrapes a cluster as in deploy/.
 #
 #   cluster/tests/dashboard/run.sh PATH/TO/cluster
 #
-# Everything runs in a network namespace of its own, where the documented ports are free; that needs root. Installs
-# Prometheus from the distribution if it is not there. Takes about half a minute.
+# Requires root, because it runs in a network namespace in which the default ports are free. Installs Prometheus with
+# apt-get if it is missing. Takes about 30 s.
 set -euo pipefail
 cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 here=$(cd "$(dirname "$0")" && pwd)
 
-[[ -x $cluster ]] || { echo "dashboard: $cluster is no program: cargo build --release -p cluster" >&2; exit 1; }
+[[ -x $cluster ]] || { echo "dashboard: $cluster is not executable; run cargo build --release -p cluster" >&2; exit 1; }
 command -v prometheus >/dev/null || {
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus
@@ -20,6 +20,6 @@ done
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-# What is started in the namespace ends with the script: its processes are in a namespace of their own, too.
+# The PID namespace ensures that all processes exit with this script.
 timeout 300 unshare --net --pid --fork --kill-child --mount-proc \
   python3 "$here/queries.py" "$cluster" "$here/../../deploy" "$work"

@@ -1,4 +1,4 @@
-//! The sample backend by itself: what it answers, and that it leaves in order. Its registry never answers.
+//! Tests of the sample backend's routes and shutdown, with an unreachable registry.
 
 use std::{process::Stdio, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::support::{EXE, PATIENCE, eventually, get_json, request, run};
+use crate::support::{EXE, TIMEOUT, eventually, get_json, request, run};
 
 struct Backend {
     process: Child,
@@ -27,23 +27,23 @@ impl Backend {
         command.args(["backend", "--service", "echo", "--port", "0", "--metrics-port", "0"]);
         command.args(["--registry", "http://127.0.0.1:1"]).stderr(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().expect("the binary runs");
-        let mut lines = BufReader::new(process.stderr.take().expect("it is piped")).lines();
+        let mut lines = BufReader::new(process.stderr.take().expect("the output is piped")).lines();
         let listening = async {
             loop {
-                let line = lines.next_line().await.expect("text").expect("it says where it listens");
+                let line = lines.next_line().await.expect("text").expect("the backend logs its addresses");
                 if let (Some(url), Some(metrics)) = (field(&line, "http="), field(&line, "metrics=")) {
                     return (url, metrics);
                 }
             }
         };
-        let (url, metrics) = tokio::time::timeout(PATIENCE, listening).await.expect("it starts");
+        let (url, metrics) = tokio::time::timeout(TIMEOUT, listening).await.expect("the backend starts");
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         Backend { process, url, metrics }
     }
 
     fn terminate(&self) {
-        let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok()).expect("it runs");
-        kill(nix::unistd::Pid::from_raw(pid), Signal::SIGTERM).expect("it is ours");
+        let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok()).expect("the process is running");
+        kill(nix::unistd::Pid::from_raw(pid), Signal::SIGTERM).expect("the child belongs to this test");
     }
 }
 
@@ -53,7 +53,7 @@ fn field(line: &str, name: &str) -> Option<String> {
 }
 
 #[test]
-fn it_answers_what_a_balancer_must_carry() {
+fn all_routes_respond() {
     run(async {
         let Backend { process: _process, url, metrics } = Backend::start().await;
         let port = url.rsplit_once(':').expect("a port").1;
@@ -66,7 +66,7 @@ fn it_answers_what_a_balancer_must_carry() {
         );
 
         let (status, body) =
-            request(Method::PUT, &format!("{url}/echo?a=1"), Some(json!("x"))).await.expect("an answer");
+            request(Method::PUT, &format!("{url}/echo?a=1"), Some(json!("x"))).await.expect("a response");
         let echo: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
         assert_eq!((status, &echo["method"], &echo["uri"]), (200, &json!("PUT"), &json!("/echo?a=1")));
         assert_eq!(
@@ -75,37 +75,41 @@ fn it_answers_what_a_balancer_must_carry() {
         );
 
         let (status, body) =
-            request(Method::GET, &format!("{url}/sse?n=2&ms=1"), None).await.expect("an answer");
+            request(Method::GET, &format!("{url}/sse?n=2&ms=1"), None).await.expect("a response");
         let text = String::from_utf8_lossy(&body);
         assert_eq!((status, text.matches("data: ").count()), (200, 2), "{text}");
 
         let (mut socket, _) = tokio_tungstenite::connect_async(format!("{}/ws", url.replace("http", "ws")))
             .await
             .expect("a WebSocket");
-        socket.send(Message::text("hello")).await.expect("it is open");
-        assert_eq!(socket.next().await.expect("it is open").expect("a message"), Message::text("hello"));
+        socket.send(Message::text("hello")).await.expect("the WebSocket is open");
+        assert_eq!(
+            socket.next().await.expect("the WebSocket is open").expect("a message"),
+            Message::text("hello")
+        );
 
-        let (_, body) = request(Method::GET, &format!("{metrics}/metrics"), None).await.expect("an answer");
+        let (_, body) = request(Method::GET, &format!("{metrics}/metrics"), None).await.expect("a response");
         let text = String::from_utf8_lossy(&body);
         assert!(text.contains(r#"backend_requests_total{route="/",status="200"} 1"#), "{text}");
     });
 }
 
-/// What `url`'s server says to raw bytes, until it closes the connection.
-async fn answer_to(url: &str, bytes: &[u8]) -> String {
+/// Sends raw bytes to the server at `url` and returns all that it sends before it closes the connection.
+async fn raw_exchange(url: &str, bytes: &[u8]) -> String {
     let exchange = async {
         let address = url.trim_start_matches("http://");
-        let (mut read, mut write) = TcpStream::connect(address).await.expect("it listens").into_split();
+        let (mut read, mut write) =
+            TcpStream::connect(address).await.expect("the server accepts connections").into_split();
         let mut answer = Vec::new();
-        // It may answer and close before it has read everything; then either side fails, and neither matters.
+        // The server may respond and close before it has read everything. Errors from that are harmless.
         let (_, _) = tokio::join!(write.write_all(bytes), read.read_to_end(&mut answer));
         String::from_utf8_lossy(&answer).into_owned()
     };
-    tokio::time::timeout(PATIENCE, exchange).await.expect("it does not wait for more")
+    tokio::time::timeout(TIMEOUT, exchange).await.expect("the server closes the connection")
 }
 
 #[test]
-fn it_refuses_what_is_too_long_or_no_http_and_goes_on() {
+fn oversized_and_malformed_requests_are_rejected() {
     run(async {
         let Backend { process: _process, url, metrics } = Backend::start().await;
         let long = format!("GET / HTTP/1.1\r\nhost: h\r\nx-long: {}\r\n\r\n", "a".repeat(100 << 10));
@@ -120,7 +124,7 @@ fn it_refuses_what_is_too_long_or_no_http_and_goes_on() {
         ];
         for (what, bytes, expected) in cases {
             for url in [&url, &metrics] {
-                let answer = answer_to(url, bytes).await;
+                let answer = raw_exchange(url, bytes).await;
                 assert!(answer.starts_with(expected), "{what} to {url}: {:?}", answer.lines().next());
             }
         }
@@ -131,13 +135,13 @@ fn it_refuses_what_is_too_long_or_no_http_and_goes_on() {
 }
 
 #[test]
-fn it_cuts_off_who_never_asks() {
+fn connection_without_a_complete_request_is_closed() {
     run(async {
         let Backend { process: _process, url, metrics } = Backend::start().await;
-        // Nothing, what may become HTTP/2, and half a head.
+        // No bytes, a partial HTTP/2 preface, and partial HTTP/1 headers.
         let starts: [&[u8]; 3] = [b"", b"PRI * HT", b"GET / HTTP/1.1\r\nhost:"];
         let all = starts.iter().flat_map(|start| [(start, &url), (start, &metrics)]);
-        let answers = all.map(|(start, url)| answer_to(url, start));
+        let answers = all.map(|(start, url)| raw_exchange(url, start));
         for answer in futures_util::future::join_all(answers).await {
             assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
         }
@@ -146,30 +150,34 @@ fn it_cuts_off_who_never_asks() {
 }
 
 #[test]
-fn it_finishes_what_is_in_flight_before_it_goes() {
+fn shutdown_waits_for_in_flight_requests() {
     run(async {
         let mut backend = Backend::start().await;
-        // It is in flight until its body is whole, however slow this machine is.
+        // The request stays in flight until its body is complete, however slow the machine is.
         let address = backend.url.trim_start_matches("http://");
-        let mut upload = TcpStream::connect(address).await.expect("it listens");
+        let mut upload = TcpStream::connect(address).await.expect("the server accepts connections");
         let head = b"PUT /echo HTTP/1.1\r\nhost: h\r\ncontent-length: 1\r\n\r\n";
-        upload.write_all(head).await.expect("it reads");
+        upload.write_all(head).await.expect("the headers are sent");
         let metrics = format!("{}/metrics", backend.metrics);
-        eventually("the request is in flight", PATIENCE, async || {
+        eventually("the request is in flight", TIMEOUT, async || {
             let (_, body) = request(Method::GET, &metrics, None).await.ok()?;
             String::from_utf8_lossy(&body).contains("backend_in_flight 1").then_some(())
         })
         .await;
         backend.terminate();
         let root = backend.url.clone();
-        eventually("it takes no more", PATIENCE, async || get_json(&root).await.is_err().then_some(())).await;
-        upload.write_all(b"x").await.expect("it is not cut off");
+        eventually("the backend stops accepting connections", TIMEOUT, async || {
+            get_json(&root).await.is_err().then_some(())
+        })
+        .await;
+        upload.write_all(b"x").await.expect("the connection is still open");
         let mut answer = String::new();
-        let answered = tokio::time::timeout(PATIENCE, upload.read_to_string(&mut answer)).await;
-        answered.expect("it answers and closes").expect("it is not cut off");
-        assert!(answer.starts_with("HTTP/1.1 200"), "it was cut off: {answer:?}");
-        let ended =
-            tokio::time::timeout(Duration::from_secs(10), backend.process.wait()).await.expect("it ends");
-        assert!(ended.expect("it is ours").success());
+        let answered = tokio::time::timeout(TIMEOUT, upload.read_to_string(&mut answer)).await;
+        answered.expect("the backend responds and closes").expect("the connection is not reset");
+        assert!(answer.starts_with("HTTP/1.1 200"), "the request was aborted: {answer:?}");
+        let ended = tokio::time::timeout(Duration::from_secs(10), backend.process.wait())
+            .await
+            .expect("the process exits in time");
+        assert!(ended.expect("the child belongs to this test").success());
     });
 }

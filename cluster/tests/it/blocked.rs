@@ -1,4 +1,4 @@
-//! A network that lets HTTP/1.1 through and not gRPC: a balancer goes on over REST, and returns when it may.
+//! When the network blocks gRPC but allows HTTP/1.1, a balancer falls back to REST, and returns to gRPC afterwards.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener as StdListener},
@@ -15,14 +15,14 @@ use tokio::{
 };
 
 use crate::support::{
-    EXE, PATIENCE, eventually, get_json, instance_of, metric_with, options, own_address, request,
-    with_cluster,
+    EXE, TIMEOUT, eventually, get_json, instance_of, metric_with, options, own_address, request, with_cluster,
 };
 
-/// The address that the node gives out. It listens on another, so who believes it comes to the middlebox.
-const OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+/// The address that the node advertises. The node listens on another, so clients that use this one reach the middlebox.
+const ADVERTISED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-/// Sits in front of both ports of a node. While it blocks, it drops every connection that begins as HTTP/2 does.
+/// A proxy for both client ports of a node. While blocking, it drops every connection that starts with the HTTP/2
+/// preface.
 struct Middlebox {
     url: String,
     blocks: Arc<watch::Sender<bool>>,
@@ -30,17 +30,17 @@ struct Middlebox {
 
 impl Middlebox {
     async fn in_front_of(cluster: &Cluster) -> Self {
-        let Kind::Node { rest, grpc, .. } = cluster.spec("node-1").expect("there is one").kind else {
+        let Kind::Node { rest, grpc, .. } = cluster.spec("node-1").expect("node-1 exists").kind else {
             panic!("node-1 is a node");
         };
         let [rest, grpc]: [SocketAddr; 2] =
             [rest, grpc].map(|url| url.trim_start_matches("http://").parse().expect("an address"));
         let blocks = Arc::new(watch::Sender::new(false));
         for node in [rest, grpc] {
-            let listener = TcpListener::bind((OUTSIDE, node.port())).await.expect("a free port");
+            let listener = TcpListener::bind((ADVERTISED, node.port())).await.expect("a free port");
             tokio::spawn(guard(listener, node, blocks.clone()));
         }
-        Self { url: format!("http://{OUTSIDE}:{}", rest.port()), blocks }
+        Self { url: format!("http://{ADVERTISED}:{}", rest.port()), blocks }
     }
 
     fn block(&self, blocks: bool) {
@@ -68,7 +68,7 @@ async fn carry(mut client: TcpStream, node: SocketAddr, mut blocks: watch::Recei
     }
 }
 
-/// `PRI`: neither PUT nor POST nor PATCH.
+/// Returns whether the connection starts with `PRI`, as opposed to PUT, POST or PATCH.
 async fn starts_http2(client: &TcpStream) -> bool {
     let mut head = [0; 3];
     while let Ok(count) = client.peek(&mut head).await {
@@ -82,7 +82,7 @@ async fn starts_http2(client: &TcpStream) -> bool {
     false
 }
 
-/// A balancer of our own, because the cluster's would ask the nodes directly.
+/// A separately started balancer, because the cluster's balancers would connect to the nodes directly.
 struct Balancer {
     process: Child,
     http: String,
@@ -93,7 +93,7 @@ impl Balancer {
     fn start(registry: &str) -> Self {
         let host = own_address();
         let listeners = [(); 2].map(|()| StdListener::bind((host, 0)).expect("a free port"));
-        let [http, admin] = listeners.map(|listener| listener.local_addr().expect("it is bound"));
+        let [http, admin] = listeners.map(|listener| listener.local_addr().expect("the listener is bound"));
         let process = Command::new(EXE)
             .args(["balancer", "--host", &host.to_string(), "--port", &http.port().to_string()])
             .args(["--admin", &admin.to_string(), "--registry", registry])
@@ -103,17 +103,17 @@ impl Balancer {
         Self { process, http: format!("http://{http}"), admin: format!("http://{admin}") }
     }
 
-    async fn follows_over(&self, transport: &str) {
-        eventually(&format!("the balancer follows over {transport}"), PATIENCE, async || {
+    async fn wait_for_transport(&self, transport: &str) {
+        eventually(&format!("the balancer watches over {transport}"), TIMEOUT, async || {
             let connected = metric_with(&self.admin, "flux_watch_connected", transport).await?;
             (connected >= 1.0).then_some(())
         })
         .await;
     }
 
-    /// How many endpoints take requests.
-    async fn sees(&self, expected: usize) {
-        eventually(&format!("the balancer has {expected} endpoints"), PATIENCE, async || {
+    /// Waits until the balancer has `expected` endpoints.
+    async fn wait_for_endpoints(&self, expected: usize) {
+        eventually(&format!("the balancer has {expected} endpoints"), TIMEOUT, async || {
             let endpoints = get_json(&format!("{}/v1/endpoints", self.admin)).await.ok()?;
             (endpoints["endpoints"].as_array()?.len() == expected).then_some(())
         })
@@ -123,37 +123,37 @@ impl Balancer {
 
 impl Drop for Balancer {
     fn drop(&mut self) {
-        let _ = self.process.kill(); // it may have ended already
+        let _ = self.process.kill(); // it may have exited already
         let _ = self.process.wait();
     }
 }
 
 #[test]
-fn a_balancer_goes_on_over_rest_while_grpc_is_blocked_and_returns() {
-    let node_args = vec!["--advertise".to_owned(), OUTSIDE.to_string()];
+fn balancer_falls_back_to_rest_while_grpc_is_blocked() {
+    let node_args = vec!["--advertise".to_owned(), ADVERTISED.to_string()];
     let one = cluster::Options { nodes: 1, balancers: 0, backends: 1, node_args, ..options("grpc_blocked") };
     with_cluster(one, async |cluster| {
         let middlebox = Middlebox::in_front_of(cluster).await;
         let balancer = Balancer::start(&middlebox.url);
-        balancer.follows_over("grpc").await;
-        balancer.sees(1).await;
+        balancer.wait_for_transport("grpc").await;
+        balancer.wait_for_endpoints(1).await;
 
         middlebox.block(true);
-        balancer.follows_over("rest").await;
-        let added = cluster.add_backend().await.expect("there is room");
-        balancer.sees(2).await;
+        balancer.wait_for_transport("rest").await;
+        let added = cluster.add_backend().await.expect("a backend is added");
+        balancer.wait_for_endpoints(2).await;
         let id = instance_of(cluster, &added);
-        eventually("the new backend answers through the balancer", PATIENCE, async || {
+        eventually("the new backend answers through the balancer", TIMEOUT, async || {
             let answer = get_json(&format!("{}/", balancer.http)).await.ok()?;
             (answer["instance"] == id.as_str()).then_some(())
         })
         .await;
 
         middlebox.block(false);
-        balancer.follows_over("grpc").await;
-        cluster.stop(&added).await.expect("it runs");
-        balancer.sees(1).await;
-        let (status, _) = request(Method::GET, &balancer.http, None).await.expect("an answer");
+        balancer.wait_for_transport("grpc").await;
+        cluster.stop(&added).await.expect("the process is running");
+        balancer.wait_for_endpoints(1).await;
+        let (status, _) = request(Method::GET, &balancer.http, None).await.expect("a response");
         assert_eq!(status, 200);
     });
 }

@@ -1,4 +1,4 @@
-//! What requests notice of faults: nothing. Mostly beside 50 GETs a second on each of two balancers.
+//! Faults must not make requests fail. Most tests send 50 GET requests per second to each of two balancers.
 
 use std::{
     sync::{
@@ -15,39 +15,39 @@ use hyper::Method;
 use serde_json::json;
 
 use crate::{
-    load::{Load, Shot, assert_none_failed},
+    load::{Load, Sample, assert_none_failed},
     support::{
-        PATIENCE, balancers, eventually, follower, get_json, instance_of, leader, metric, options, put,
-        request, rests, with_cluster,
+        TIMEOUT, balancers, eventually, follower, get_json, instance_of, leader, metric, options, put,
+        request, rest_urls, with_cluster,
     },
 };
 
 const PER_SECOND: u32 = 50;
-/// The id of a backend beside the cluster's own.
+/// The instance id of a backend that the test runs in addition to the cluster's.
 const EXTRA: &str = "extra";
 
-async fn under_load(cluster: &Cluster, during: &str, fault: impl AsyncFnOnce(&Load)) -> Vec<Shot> {
+async fn under_load(cluster: &Cluster, during: &str, fault: impl AsyncFnOnce(&Load)) -> Vec<Sample> {
     let load = Load::start(&balancers(cluster), PER_SECOND);
-    load.go_on(1).await;
+    load.run_for(1).await;
     fault(&load).await;
-    load.go_on(1).await;
-    let shots = load.finish().await;
-    assert_none_failed(during, &shots, during.contains("backend"));
-    shots
+    load.run_for(1).await;
+    let samples = load.finish().await;
+    assert_none_failed(during, &samples, during.contains("backend"));
+    samples
 }
 
-async fn back(cluster: &Cluster, names: &[&str]) {
+async fn restart(cluster: &Cluster, names: &[&str]) {
     for name in names {
-        cluster.start(name).await.expect("it was down");
+        cluster.start(name).await.expect("the stopped process starts");
     }
     cluster.wait_ready_of(names).await.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Waits until another node than `led` leads. Only the others are asked: one that is paused does not answer.
-async fn another_leads(cluster: &Cluster, led: &str) {
-    let mut others = rests(cluster);
-    others.remove(led);
-    eventually("another node leads", PATIENCE, async || {
+/// Waits until a node other than `old_leader` is the leader. Does not query `old_leader`, which may be paused.
+async fn another_leads(cluster: &Cluster, old_leader: &str) {
+    let mut others = rest_urls(cluster);
+    others.remove(old_leader);
+    eventually("another node leads", TIMEOUT, async || {
         let asked = others.values().map(async |rest| get_json(&format!("{rest}/v1/status")).await);
         join_all(asked).await.iter().flatten().any(|status| status["role"] == "LEADER").then_some(())
     })
@@ -56,111 +56,120 @@ async fn another_leads(cluster: &Cluster, led: &str) {
 
 async fn ready_endpoints(cluster: &Cluster, expected: u64, within: Duration) {
     eventually(&format!("both balancers have {expected} ready endpoints"), within, async || {
-        let status = cluster.status().await.expect("it runs");
+        let status = cluster.status().await.expect("the cluster state is readable");
         status.balancers.iter().all(|balancer| balancer.ready_endpoints == expected).then_some(())
     })
     .await;
 }
 
 #[test]
-fn requests_go_on_without_a_leader_and_without_a_follower() {
+fn requests_survive_leader_and_follower_failures() {
     with_cluster(options("node_faults"), async |cluster| {
-        let led = leader(cluster).await;
+        let old_leader = leader(cluster).await;
         under_load(cluster, "kill -9 of the leader", async |load| {
-            cluster.kill(&led).await.expect("it ran");
-            another_leads(cluster, &led).await;
-            load.go_on(1).await;
-            back(cluster, &[&led]).await;
+            cluster.kill(&old_leader).await.expect("the process was running");
+            another_leads(cluster, &old_leader).await;
+            load.run_for(1).await;
+            restart(cluster, &[&old_leader]).await;
         })
         .await;
 
-        let led = leader(cluster).await;
-        under_load(cluster, "a leader that is paused and comes back", async |load| {
-            cluster.pause(&led).await.expect("it ran");
-            another_leads(cluster, &led).await;
-            cluster.resume(&led).await.expect("it was paused");
-            load.go_on(1).await;
+        let old_leader = leader(cluster).await;
+        under_load(cluster, "pause and resume of the leader", async |load| {
+            cluster.pause(&old_leader).await.expect("the process was running");
+            another_leads(cluster, &old_leader).await;
+            cluster.resume(&old_leader).await.expect("the paused node resumes");
+            load.run_for(1).await;
         })
         .await;
 
         let follows = follower(cluster).await;
         under_load(cluster, "kill -9 of a follower", async |load| {
-            cluster.kill(&follows).await.expect("it ran");
-            load.go_on(2).await;
-            back(cluster, &[&follows]).await;
+            cluster.kill(&follows).await.expect("the process was running");
+            load.run_for(2).await;
+            restart(cluster, &[&follows]).await;
         })
         .await;
     });
 }
 
 #[test]
-fn requests_go_on_without_any_registry_for_longer_than_a_lease() {
+fn requests_survive_a_registry_outage_longer_than_a_lease() {
     let backend_args = ["--ttl-ms", "5000"].map(String::from).to_vec();
     with_cluster(Options { backend_args, ..options("no_registry") }, async |cluster| {
         under_load(cluster, "all three nodes stopped", async |load| {
-            let names: Vec<String> = rests(cluster).into_keys().collect();
-            try_join_all(names.iter().map(|name| cluster.stop(name))).await.expect("they stop when told");
-            load.go_on(6).await;
-            back(cluster, &names.iter().map(String::as_str).collect::<Vec<_>>()).await;
-            load.go_on(2).await;
+            let names: Vec<String> = rest_urls(cluster).into_keys().collect();
+            try_join_all(names.iter().map(|name| cluster.stop(name)))
+                .await
+                .expect("the nodes stop gracefully");
+            load.run_for(6).await;
+            restart(cluster, &names.iter().map(String::as_str).collect::<Vec<_>>()).await;
+            load.run_for(2).await;
         })
         .await;
-        ready_endpoints(cluster, 3, PATIENCE).await;
+        ready_endpoints(cluster, 3, TIMEOUT).await;
     });
 }
 
 #[test]
-fn a_killed_backend_fails_no_request_and_leaves_the_rotation() {
+fn killed_backend_leaves_rotation_without_failed_requests() {
     with_cluster(options("backend_faults"), async |cluster| {
         let gone = instance_of(cluster, "backend-2");
         let failures = "balancer_upstream_connect_failures_total";
         under_load(cluster, "kill -9 of a backend", async |load| {
-            cluster.kill("backend-2").await.expect("it ran");
-            load.go_on(2).await;
-            // Its lease is 10 s.
+            cluster.kill("backend-2").await.expect("the process was running");
+            load.run_for(2).await;
+            // The lease TTL is 10 s.
             ready_endpoints(cluster, 2, Duration::from_secs(12)).await;
         })
         .await;
         for url in balancers(cluster) {
             let tried = metric(&url, failures).await;
-            // A third of the rotation: had it stayed there, it would be over 30 in the two seconds.
-            assert!(tried <= 15.0, "{url} tried {tried} times to reach one that is dead");
+            // The backend had a third of the traffic. Had it stayed in rotation, two seconds would cause over 30
+            // failures.
+            assert!(tried <= 15.0, "{url} made {tried} connection attempts to the killed backend");
         }
-        back(cluster, &["backend-2"]).await;
-        ready_endpoints(cluster, 3, PATIENCE).await;
-        under_load(cluster, "a backend that came back", async |load| {
-            eventually("it gets requests again", PATIENCE, async || {
-                load.shots().iter().any(|shot| shot.instance() == Some(&gone)).then_some(())
+        restart(cluster, &["backend-2"]).await;
+        ready_endpoints(cluster, 3, TIMEOUT).await;
+        under_load(cluster, "restart of a backend", async |load| {
+            eventually("the backend receives requests again", TIMEOUT, async || {
+                load.samples().iter().any(|sample| sample.instance() == Some(&gone)).then_some(())
             })
             .await;
         })
         .await;
-        under_load(cluster, "an orderly stop of a backend", async |_| {
-            cluster.stop("backend-1").await.expect("it stops when told");
+        under_load(cluster, "graceful stop of a backend", async |_| {
+            cluster.stop("backend-1").await.expect("the process stops gracefully");
         })
         .await;
     });
 }
 
-/// Here only the registry can tell: the instance answers, and passes every probe.
+/// The instance responds and passes every health check, so only the registry can remove it.
 #[test]
-fn an_instance_whose_lease_has_run_out_gets_nothing_though_it_is_well() {
+fn healthy_instance_with_an_expired_lease_gets_no_requests() {
     let node_args = ["--ttl-min-ms", "100"].map(String::from).to_vec();
     let small = Options { nodes: 1, balancers: 1, backends: 1, node_args, ..options("lease_run_out") };
     with_cluster(small, async |cluster| {
         let url = extra_backend().await;
-        let rest = &rests(cluster)["node-1"];
-        let balancer = cluster.status().await.expect("it runs").balancers.pop().expect("there is one");
-        // First a lease that lasts until it is reached, however slow this machine is, then one that runs out.
+        let rest = &rest_urls(cluster)["node-1"];
+        let balancer = cluster
+            .status()
+            .await
+            .expect("the cluster state is readable")
+            .balancers
+            .pop()
+            .expect("the cluster has a balancer");
+        // Use a long lease until a request arrives, however slow the machine is, then switch to a short one.
         put(rest, EXTRA, &url, 60_000).await;
-        eventually("a request reaches it", PATIENCE, async || {
+        eventually("a request reaches the extra backend", TIMEOUT, async || {
             let answer = get_json(&balancer.http).await.ok()?;
             (answer["instance"] == EXTRA).then_some(())
         })
         .await;
         put(rest, EXTRA, &url, 100).await;
         let instance = format!("{rest}/v1/instances/{EXTRA}");
-        eventually("its lease has run out", PATIENCE, async || {
+        eventually("the lease has expired", TIMEOUT, async || {
             let answer = request(Method::GET, &instance, None).await;
             matches!(answer, Ok((404, _))).then_some(())
         })
@@ -172,18 +181,18 @@ fn an_instance_whose_lease_has_run_out_gets_nothing_though_it_is_well() {
             get_json(&balancer.http).await.expect("the other backend answers");
         }
         let after = requests_of_extra(&url).await;
-        assert_eq!(after, before + 1, "the balancer still sends to it");
+        assert_eq!(after, before + 1, "the balancer still sends requests to the expired instance");
     });
 }
 
 #[test]
-fn a_new_endpoint_gets_requests_within_a_second_and_a_deregistered_one_none_after_250_ms() {
+fn registration_applies_within_1_s_and_deregistration_within_250_ms() {
     with_cluster(options("endpoints_come_and_go"), async |cluster| {
         let url = extra_backend().await;
-        // A machine that stands still for a moment makes one round late, but not all of them.
+        // A brief stall of the machine can delay one round, but not all of them.
         let mut late = Vec::new();
         while late.len() < 5 {
-            let (first, last) = come_and_go(cluster, &url).await;
+            let (first, last) = register_and_deregister(cluster, &url).await;
             println!(
                 "first request {first:?} after it was registered, last {last:?} after it was deregistered"
             );
@@ -196,24 +205,24 @@ fn a_new_endpoint_gets_requests_within_a_second_and_a_deregistered_one_none_afte
     });
 }
 
-/// Registers the backend at `url` and deregisters it, under load. Returns how long after the one the last balancer sent
-/// it a first request, and how long after the other any balancer sent it a last one. Whatever the time, a balancer that
-/// has stopped listing it sends it nothing.
-async fn come_and_go(cluster: &Cluster, url: &str) -> (Duration, Duration) {
-    let rest = rests(cluster).into_values().next().expect("there are nodes");
-    let balancers = cluster.status().await.expect("it runs").balancers;
+/// Registers and deregisters the backend at `url` under load. Returns the time from registration until every balancer
+/// had sent it a request, and the time from deregistration to its last request. Also asserts that a balancer sends it
+/// nothing once it no longer lists it.
+async fn register_and_deregister(cluster: &Cluster, url: &str) -> (Duration, Duration) {
+    let rest = rest_urls(cluster).into_values().next().expect("there are nodes");
+    let balancers = cluster.status().await.expect("the cluster state is readable").balancers;
     let (mut registered, mut deregistered) = (Instant::now(), Instant::now());
     let mut unlisted = Vec::new();
-    let shots = under_load(cluster, "a backend comes and goes", async |load| {
+    let samples = under_load(cluster, "registration and deregistration of a backend", async |load| {
         put(&rest, EXTRA, url, 60_000).await;
         registered = Instant::now();
-        eventually("every balancer sends to it", PATIENCE, async || {
-            let shots = load.shots();
-            balancers.iter().all(|balancer| !sent_to_extra(&shots, &balancer.http).is_empty()).then_some(())
+        eventually("every balancer sends requests to the extra backend", TIMEOUT, async || {
+            let samples = load.samples();
+            balancers.iter().all(|balancer| !sent_to_extra(&samples, &balancer.http).is_empty()).then_some(())
         })
         .await;
         let (status, _) =
-            request(Method::DELETE, &format!("{rest}/v1/instances/{EXTRA}"), None).await.expect("an answer");
+            request(Method::DELETE, &format!("{rest}/v1/instances/{EXTRA}"), None).await.expect("a response");
         deregistered = Instant::now();
         assert_eq!(status, 200);
         unlisted = join_all(balancers.iter().map(|balancer| extra_unlisted(&balancer.admin))).await;
@@ -221,26 +230,30 @@ async fn come_and_go(cluster: &Cluster, url: &str) -> (Duration, Duration) {
     .await;
     let (mut first, mut last) = (Duration::ZERO, Duration::ZERO);
     for (balancer, unlisted) in balancers.iter().zip(unlisted) {
-        let sent = sent_to_extra(&shots, &balancer.http);
+        let sent = sent_to_extra(&samples, &balancer.http);
         let (earliest, latest) = (sent.iter().min(), sent.iter().max());
-        let (earliest, latest) = earliest.zip(latest).expect("it was reached");
-        assert!(*latest <= unlisted, "{} sent to one that it did not list any more", balancer.name);
+        let (earliest, latest) = earliest.zip(latest).expect("the backend received requests");
+        assert!(
+            *latest <= unlisted,
+            "{} sent a request to an endpoint that it no longer listed",
+            balancer.name
+        );
         first = first.max(earliest.saturating_duration_since(registered));
         last = last.max(latest.saturating_duration_since(deregistered));
     }
     (first, last)
 }
 
-/// When the requests began that the extra backend answered through the balancer at `url`.
-fn sent_to_extra(shots: &[Shot], url: &str) -> Vec<Instant> {
-    let sent = |shot: &&Shot| shot.instance() == Some(EXTRA) && shot.via.starts_with(url);
-    shots.iter().filter(sent).map(|shot| shot.at).collect()
+/// Returns the start times of the requests that the extra backend served through the balancer at `url`.
+fn sent_to_extra(samples: &[Sample], url: &str) -> Vec<Instant> {
+    let sent = |sample: &&Sample| sample.instance() == Some(EXTRA) && sample.via.starts_with(url);
+    samples.iter().filter(sent).map(|sample| sample.at).collect()
 }
 
-/// Waits until the balancer with the admin server at `admin` does not list the extra backend. Returns when it had said so.
+/// Waits until the admin API at `admin` no longer lists the extra backend. Returns the time of that response.
 async fn extra_unlisted(admin: &str) -> Instant {
     let url = format!("{admin}/v1/endpoints");
-    eventually("the balancer does not list it any more", PATIENCE, async || {
+    eventually("the balancer no longer lists the extra backend", TIMEOUT, async || {
         let answer = get_json(&url).await.ok()?;
         let listed = answer["endpoints"].as_array()?.iter().any(|endpoint| endpoint["id"] == EXTRA);
         (!listed).then(Instant::now)
@@ -248,8 +261,8 @@ async fn extra_unlisted(admin: &str) -> Instant {
     .await
 }
 
-/// A backend that registers nothing itself, and says how many requests it has had; probes do not count. It ends with the
-/// runtime.
+/// Starts a backend that does not register itself and responds with its request count, excluding health checks. It runs
+/// until the runtime is dropped.
 async fn extra_backend() -> String {
     let requests = Arc::new(AtomicU64::new(0));
     let answer = move || async move {
@@ -258,13 +271,13 @@ async fn extra_backend() -> String {
     };
     let router = Router::new().route("/", get(answer)).route("/health", get(|| async { "ok" }));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
     tokio::spawn(async move { axum::serve(listener, router).await });
     url
 }
 
-/// How many requests the extra backend at `url` has had, with this one.
+/// Returns the request count of the extra backend at `url`, including this request.
 async fn requests_of_extra(url: &str) -> u64 {
-    let answer = get_json(url).await.expect("it is well");
+    let answer = get_json(url).await.expect("the extra backend responds");
     answer["requests"].as_u64().expect("a number")
 }

@@ -1,4 +1,4 @@
-//! The command line: what it starts, prints, finds, stops, and that it leaves nothing behind.
+//! Tests of the command line: starting, controlling and stopping clusters, and cleaning up afterwards.
 
 use std::{
     collections::BTreeSet,
@@ -15,9 +15,9 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::support::{EXE, PATIENCE, eventually, fresh_dir, get_json, own_address, run};
+use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, get_json, own_address, run};
 
-/// The command line of one user, who starts clusters at an address of their own.
+/// Runs `cluster` commands with a separate home directory and loopback address.
 struct Shell {
     home: PathBuf,
     host: Ipv4Addr,
@@ -28,7 +28,7 @@ impl Shell {
         Shell { home: fresh_dir(test), host: own_address() }
     }
 
-    /// `HOST` in `line` stands for that address.
+    /// Builds a command. `HOST` in `line` is replaced with the loopback address.
     fn command(&self, line: &str) -> Command {
         let (line, mut command) = (line.replace("HOST", &self.host.to_string()), Command::new(EXE));
         command.args(line.split_whitespace()).env("XDG_RUNTIME_DIR", &self.home).env("TMPDIR", &self.home);
@@ -37,8 +37,8 @@ impl Shell {
     }
 
     async fn run(&self, line: &str) -> Output {
-        let output = tokio::time::timeout(3 * PATIENCE, self.command(line).output()).await;
-        output.unwrap_or_else(|_| panic!("`{line}` does not end")).expect("the binary runs")
+        let output = tokio::time::timeout(3 * TIMEOUT, self.command(line).output()).await;
+        output.unwrap_or_else(|_| panic!("`{line}` timed out")).expect("the binary runs")
     }
 
     async fn ok(&self, line: &str) -> String {
@@ -59,23 +59,23 @@ impl Shell {
     }
 }
 
-/// An `up` in the foreground that has said that it is up.
+/// Runs `up` in the foreground. Returns the process and its output once the cluster is ready.
 async fn up(shell: &Shell, line: &str) -> (Child, String) {
     let mut child = shell.command(line).stdout(Stdio::piped()).spawn().expect("the binary runs");
-    let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-    let mut said = String::new();
+    let mut lines = BufReader::new(child.stdout.take().expect("the output is piped")).lines();
+    let mut text = String::new();
     let read = async {
         while let Some(line) = lines.next_line().await.expect("text") {
-            said.push_str(&line);
-            said.push('\n');
+            text.push_str(&line);
+            text.push('\n');
             if line.contains("logs and data") {
                 return;
             }
         }
-        panic!("it ended before it was up: {said}");
+        panic!("`up` exited before the cluster was ready: {text}");
     };
-    tokio::time::timeout(3 * PATIENCE, read).await.expect("it comes up");
-    (child, said)
+    tokio::time::timeout(3 * TIMEOUT, read).await.expect("the cluster becomes ready");
+    (child, text)
 }
 
 fn pids(status: &Status) -> Vec<Pid> {
@@ -86,33 +86,33 @@ fn pids(status: &Status) -> Vec<Pid> {
 }
 
 async fn all_gone(pids: &[Pid]) {
-    eventually("every process has gone", PATIENCE, async || {
+    eventually("every process has exited", TIMEOUT, async || {
         pids.iter().all(|pid| !pid.is_running()).then_some(())
     })
     .await;
 }
 
 fn signal(child: &Child, signal: Signal) {
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).expect("it runs");
-    kill(nix::unistd::Pid::from_raw(pid), signal).expect("it is ours");
+    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).expect("the process is running");
+    kill(nix::unistd::Pid::from_raw(pid), signal).expect("the child belongs to this test");
 }
 
 async fn rotates_over(balancer: &str, backends: usize) {
     let mut seen = BTreeSet::new();
     for _ in 0..2 * backends {
-        let answer = get_json(&format!("{balancer}/")).await.expect("requests flow");
+        let answer = get_json(&format!("{balancer}/")).await.expect("the request succeeds");
         seen.insert(answer["instance"].as_str().expect("an id").to_owned());
     }
     assert_eq!(seen.len(), backends, "{seen:?}");
 }
 
 #[test]
-fn up_starts_a_whole_system_and_ctrl_c_leaves_nothing_behind() {
+fn up_starts_a_cluster_and_ctrl_c_cleans_up() {
     run(async {
         let shell = Shell::new("up_and_ctrl_c");
-        let (mut child, said) = up(&shell, "up --host HOST --free-ports").await;
+        let (mut child, text) = up(&shell, "up --host HOST --free-ports").await;
         // On a busy machine another election may be under way.
-        let status = eventually("one node leads", PATIENCE, async || {
+        let status = eventually("one node leads", TIMEOUT, async || {
             let status = shell.status("").await;
             (status.leaders().count() == 1).then_some(status)
         })
@@ -126,7 +126,7 @@ fn up_starts_a_whole_system_and_ctrl_c_leaves_nothing_behind() {
             .map(|node| &node.rest)
             .chain(status.backends.iter().map(|backend| &backend.url))
         {
-            assert!(said.contains(url.as_str()), "{url} is not in\n{said}");
+            assert!(text.contains(url.as_str()), "{url} is not in\n{text}");
         }
         for balancer in &status.balancers {
             rotates_over(&balancer.http, 3).await;
@@ -134,22 +134,24 @@ fn up_starts_a_whole_system_and_ctrl_c_leaves_nothing_behind() {
         let pids = pids(&status);
         assert_eq!(pids.len(), 8);
         signal(&child, Signal::SIGINT);
-        let ended =
-            tokio::time::timeout(2 * PATIENCE, child.wait()).await.expect("it ends").expect("it is ours");
+        let ended = tokio::time::timeout(2 * TIMEOUT, child.wait())
+            .await
+            .expect("the process exits in time")
+            .expect("the child belongs to this test");
         assert!(ended.success(), "{ended}");
-        assert!(pids.iter().all(|pid| !pid.is_running()), "something was left running");
-        assert_eq!(temporary_dirs(&shell.home), 0, "its directory was left");
-        assert!(shell.fails("status").await.contains("no cluster of yours is running"));
+        assert!(pids.iter().all(|pid| !pid.is_running()), "a process is still running");
+        assert_eq!(temporary_dirs(&shell.home), 0, "the temporary directory was not removed");
+        assert!(shell.fails("status").await.contains("no running cluster found"));
     });
 }
 
 fn temporary_dirs(home: &Path) -> usize {
-    let entries = std::fs::read_dir(home).expect("it is ours").flatten();
+    let entries = std::fs::read_dir(home).expect("the test directory is accessible").flatten();
     entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("flux-cluster-")).count()
 }
 
 #[test]
-fn a_killed_supervisor_takes_everything_along_and_its_directory_starts_again() {
+fn cluster_exits_with_a_killed_owner_and_can_be_restarted() {
     run(async {
         let shell = Shell::new("killed_supervisor");
         let dir = "--dir state";
@@ -157,52 +159,52 @@ fn a_killed_supervisor_takes_everything_along_and_its_directory_starts_again() {
             up(&shell, &format!("{dir} up --host HOST --nodes 1 --balancers 1 --backends 1")).await;
         let before = shell.status(dir).await;
         assert!(shell.fails(&format!("{dir} up")).await.contains("already running"));
-        // A paused process cannot read; it goes too.
+        // A paused process cannot read the lifeline, but must exit too.
         shell.ok(&format!("{dir} pause backend-1")).await;
-        child.kill().await.expect("it is ours");
+        child.kill().await.expect("the child belongs to this test");
         all_gone(&pids(&before)).await;
 
         let refused = shell.fails(&format!("{dir} up --nodes 3")).await;
         assert!(refused.contains("1 node, 1 balancer and 1 backend"), "{refused}");
         let (mut child, _) = up(&shell, &format!("{dir} up")).await;
         let after = shell.status(dir).await;
-        assert_eq!(after.nodes[0].rest, before.nodes[0].rest, "its ports are part of it");
-        assert!(after.nodes[0].revision > before.nodes[0].revision, "it began anew: {after:?}");
+        assert_eq!(after.nodes[0].rest, before.nodes[0].rest, "the ports changed");
+        assert!(after.nodes[0].revision > before.nodes[0].revision, "the node lost its data: {after:?}");
         signal(&child, Signal::SIGTERM);
-        child.wait().await.expect("it is ours");
-        assert!(pids(&after).is_empty(), "something was left running");
-        assert!(shell.home.join("state/cluster.json").exists(), "--dir keeps what it has");
+        child.wait().await.expect("the child belongs to this test");
+        assert!(pids(&after).is_empty(), "a process is still running");
+        assert!(shell.home.join("state/cluster.json").exists(), "the --dir directory was removed");
     });
 }
 
 #[test]
-fn a_detached_system_is_steered_by_name() {
+fn detached_cluster_is_controlled_by_process_name() {
     run(async {
         let shell = Shell::new("detached");
-        let said = shell.ok("up --detach --host HOST --balancers 1 --backends 2").await;
-        assert!(said.contains("down"), "{said}");
+        let text = shell.ok("up --detach --host HOST --balancers 1 --backends 2").await;
+        assert!(text.contains("down"), "{text}");
         let status = shell.status("").await;
 
         let killed = shell.ok("kill leader").await;
-        let led = killed.strip_suffix(" killed\n").expect("it says whom");
+        let old_leader = killed.strip_suffix(" killed\n").expect("the output names the process");
         let now = shell.status("").await;
-        let node = now.nodes.iter().find(|node| node.name == led).expect("it is listed");
+        let node = now.nodes.iter().find(|node| node.name == old_leader).expect("the node is listed");
         assert_eq!((node.pid, node.role, node.revision), (None, Role::Down, 0));
-        assert!(shell.fails(&format!("kill {led}")).await.contains(&format!("start {led}")));
-        assert_eq!(shell.ok(&format!("start {led}")).await, format!("{led} ready\n"));
-        assert!(shell.fails(&format!("start {led}")).await.contains("already running"));
+        assert!(shell.fails(&format!("kill {old_leader}")).await.contains(&format!("start {old_leader}")));
+        assert_eq!(shell.ok(&format!("start {old_leader}")).await, format!("{old_leader} ready\n"));
+        assert!(shell.fails(&format!("start {old_leader}")).await.contains("already running"));
         let added = format!("backend-3 ready at http://{}:", shell.host);
         assert!(shell.ok("add backend").await.starts_with(&added));
 
         let cut_off = shell.ok("partition leader").await;
-        let (cut_off, _) = cut_off.split_once(" cut off").expect("it says whom");
-        eventually("another node leads", PATIENCE, async || {
+        let (cut_off, _) = cut_off.split_once(" partitioned").expect("the output names the node");
+        eventually("another node leads", TIMEOUT, async || {
             let status = shell.status("").await;
             status.leaders().any(|node| node.name != cut_off).then_some(())
         })
         .await;
-        assert_eq!(shell.ok("heal").await, "all nodes reach each other\n");
-        eventually("one node leads", PATIENCE, async || {
+        assert_eq!(shell.ok("heal").await, "partition removed; all nodes are connected\n");
+        eventually("one node leads", TIMEOUT, async || {
             let status = shell.status("").await;
             (status.leaders().count() == 1).then_some(())
         })
@@ -212,7 +214,7 @@ fn a_detached_system_is_steered_by_name() {
         assert_eq!(shell.status("").await.balancers[0].ready_endpoints, 0);
         shell.ok("resume lb-1").await;
         assert_eq!(shell.ok("stop backend-1 backend-2").await.lines().count(), 2);
-        eventually("only the new one is in rotation", PATIENCE, async || {
+        eventually("only the new backend is in rotation", TIMEOUT, async || {
             let status = shell.status("").await;
             (status.balancers[0].ready_endpoints == 1).then_some(())
         })
@@ -222,22 +224,22 @@ fn a_detached_system_is_steered_by_name() {
         let load = shell.ok("load --seconds 1").await;
         assert!(load.contains(" requests, p50 ") && load.contains(" writes, p50 "), "{load}");
         let written = format!("{}/v1/instances/load-0", status.nodes[0].rest);
-        eventually("its writes are there", PATIENCE, async || get_json(&written).await.ok()).await;
+        eventually("the writes of `load` are visible", TIMEOUT, async || get_json(&written).await.ok()).await;
 
         assert!(shell.ok("status").await.contains("backend-3"));
         assert!(!shell.ok("logs node-1 -n 5").await.is_empty());
         assert!(shell.fails("logs node-9").await.contains("node-1, node-2, node-3"));
         let pids = pids(&shell.status("").await);
-        assert_eq!(shell.ok("down").await, "everything is stopped\n");
-        assert!(pids.iter().all(|pid| !pid.is_running()), "something was left running");
-        assert_eq!(temporary_dirs(&shell.home), 0, "its directory was left");
+        assert_eq!(shell.ok("down").await, "all processes stopped\n");
+        assert!(pids.iter().all(|pid| !pid.is_running()), "a process is still running");
+        assert_eq!(temporary_dirs(&shell.home), 0, "the temporary directory was not removed");
     });
 }
 
-/// The runs that a directory's file knows of.
+/// Returns the pids recorded in a `cluster.json`.
 fn runs(file: &Path) -> Vec<Pid> {
     let Ok(bytes) = std::fs::read(file) else { return Vec::new() };
-    let state: serde_json::Value = serde_json::from_slice(&bytes).expect("it is replaced in one step");
+    let state: serde_json::Value = serde_json::from_slice(&bytes).expect("the file is replaced atomically");
     let processes = state["processes"].as_array().expect("processes").iter();
     processes
         .filter_map(|process| serde_json::from_value(process["run"].clone()).expect("a pid or null"))
@@ -245,101 +247,103 @@ fn runs(file: &Path) -> Vec<Pid> {
 }
 
 #[test]
-fn an_interrupted_detached_launch_leaves_nothing_running() {
+fn interrupted_detached_launch_stops_all_processes() {
     run(async {
         let shell = Shell::new("interrupted_detached");
-        // Its balancers know no way to the backends, so it waits for requests to flow until it is interrupted.
+        // No route leads to the backends, so the launch waits until it is interrupted.
         let nowhere = shell.home.join("nowhere.yaml");
-        std::fs::write(&nowhere, "routes:\n- service: nobody\n").expect("it is ours");
+        std::fs::write(&nowhere, "routes:\n- service: unused\n").expect("the test directory is accessible");
         let mut command = shell.command("--dir state up --detach --host HOST");
         command.env("BALANCER_CONFIG", &nowhere);
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
         let file = shell.home.join("state/cluster.json");
-        eventually("something is started", PATIENCE, async || (!runs(&file).is_empty()).then_some(())).await;
+        eventually("a process has started", TIMEOUT, async || (!runs(&file).is_empty()).then_some(())).await;
         let meanwhile = shell.fails("--dir state up --detach").await;
         assert!(meanwhile.contains("already running"), "{meanwhile}");
         signal(&child, Signal::SIGINT);
-        let ended = tokio::time::timeout(PATIENCE, child.wait_with_output()).await.expect("it ends");
-        let said = String::from_utf8(ended.expect("it is ours").stderr).expect("text");
-        assert!(said.contains("nothing is left running"), "{said}");
+        let ended =
+            tokio::time::timeout(TIMEOUT, child.wait_with_output()).await.expect("the process exits in time");
+        let text = String::from_utf8(ended.expect("the child belongs to this test").stderr).expect("text");
+        assert!(text.contains("all processes were stopped"), "{text}");
         let runs = runs(&file);
         assert!(!runs.is_empty() && runs.iter().all(|pid| !pid.is_running()), "{runs:?}");
-        assert!(shell.fails("status").await.contains("no cluster of yours is running"));
+        assert!(shell.fails("status").await.contains("no running cluster found"));
     });
 }
 
 #[test]
-fn of_two_launches_in_one_directory_one_is_refused() {
+fn only_one_of_two_concurrent_launches_succeeds() {
     run(async {
         let shell = Shell::new("two_launches");
         let line = "--dir state up --detach --host HOST --nodes 1 --balancers 0 --backends 0";
         let (one, two) = tokio::join!(shell.run(line), shell.run(line));
         let refused = if one.status.success() { &two } else { &one };
         assert!(one.status.success() != two.status.success(), "{one:?}\n{two:?}");
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert!(said.contains("already running"), "{said}");
+        let text = String::from_utf8_lossy(&refused.stderr);
+        assert!(text.contains("already running"), "{text}");
         assert_eq!(shell.status("--dir state").await.leaders().count(), 1);
         shell.ok("--dir state down").await;
     });
 }
 
 #[test]
-fn a_launch_that_cannot_be_noted_as_recent_is_up_all_the_same() {
+fn launch_succeeds_if_the_recent_list_is_unwritable() {
     run(async {
         let shell = Shell::new("not_noted");
-        // Where the list should be, a directory is.
-        std::fs::create_dir_all(shell.home.join("flux-cluster/clusters")).expect("it is ours");
+        // Put a directory in place of the list.
+        std::fs::create_dir_all(shell.home.join("flux-cluster/clusters"))
+            .expect("the test directory is accessible");
         let line = "--dir state up --detach --host HOST --nodes 1 --balancers 0 --backends 0";
         let output = shell.run(line).await;
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && said.contains("name it with --dir"), "{said}");
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && text.contains("select it with --dir"), "{text}");
         assert_eq!(shell.status("--dir state").await.leaders().count(), 1);
         shell.ok("--dir state down").await;
     });
 }
 
 #[test]
-fn strict_ports_refuse_a_taken_port_before_anything_starts() {
+fn strict_ports_fail_before_any_process_starts() {
     run(async {
         let shell = Shell::new("strict_ports");
-        // If somebody has it at all addresses, all the better.
+        // If this fails, another process has the port on all addresses, which has the same effect.
         let _taken = TcpListener::bind((shell.host, 8081));
-        let said = shell.fails("up --host HOST --strict-ports").await;
-        assert!(said.contains("port 8081") && said.contains("node-1 rest"), "{said}");
-        assert_eq!(temporary_dirs(&shell.home), 0, "a directory was left");
+        let text = shell.fails("up --host HOST --strict-ports").await;
+        assert!(text.contains("port 8081") && text.contains("node-1 rest"), "{text}");
+        assert_eq!(temporary_dirs(&shell.home), 0, "the temporary directory was not removed");
     });
 }
 
 #[test]
-fn an_address_of_no_use_is_refused_before_anything_starts() {
+fn unusable_address_is_rejected_before_any_process_starts() {
     run(async {
         let shell = Shell::new("no_address");
-        // One for documentation (RFC 5737), and the one that stands for all.
+        // A documentation address (RFC 5737) and the wildcard address.
         for host in ["192.0.2.1", "0.0.0.0"] {
-            let said = shell.fails(&format!("up --host {host}")).await;
-            assert!(said.contains(&format!("{host} is no address of this machine")), "{said}");
+            let text = shell.fails(&format!("up --host {host}")).await;
+            assert!(text.contains(&format!("{host} is not an address of this machine")), "{text}");
         }
-        assert_eq!(temporary_dirs(&shell.home), 0, "a directory was left");
+        assert_eq!(temporary_dirs(&shell.home), 0, "the temporary directory was not removed");
     });
 }
 
 #[test]
-fn a_process_that_cannot_start_shows_its_last_words_and_the_rest_is_cleaned_up() {
+fn failed_start_shows_the_log_and_stops_all_processes() {
     run(async {
         let shell = Shell::new("cannot_start");
-        let said = shell.fails("--dir state up --host HOST --nodes 1 --strategy upside_down").await;
+        let text = shell.fails("--dir state up --host HOST --nodes 1 --strategy upside_down").await;
         assert!(
-            said.contains("lb-1 ended") && said.contains("upside_down") && said.contains("lb-1.log"),
-            "{said}"
+            text.contains("lb-1 exited") && text.contains("upside_down") && text.contains("lb-1.log"),
+            "{text}"
         );
         let state: serde_json::Value = serde_json::from_slice(
-            &std::fs::read(shell.home.join("state/cluster.json")).expect("it was written"),
+            &std::fs::read(shell.home.join("state/cluster.json")).expect("the state file exists"),
         )
         .expect("JSON");
         for process in state["processes"].as_array().expect("processes") {
             let run: Option<Pid> = serde_json::from_value(process["run"].clone()).expect("a pid or null");
             let gone = async || run.is_none_or(|pid| !pid.is_running()).then_some(());
-            eventually("it is gone", Duration::from_secs(5), gone).await;
+            eventually("the process has exited", Duration::from_secs(5), gone).await;
         }
     });
 }

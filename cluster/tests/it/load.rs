@@ -1,4 +1,4 @@
-//! An open-loop load: requests begin on the clock, whether or not the earlier ones have ended, so that a stall shows.
+//! An open-loop load generator. Requests start on schedule even if earlier ones are unfinished, so stalls are visible.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -14,16 +14,16 @@ use hyper_util::{
 use tokio::time::MissedTickBehavior;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TIMEOUT, eventually};
 
-/// Longer than any time-out of a caller that people would accept.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// A forgotten load ends by itself.
+/// Request timeout. It is longer than any that a real client would accept.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// A load that is never stopped ends after this time.
 const LOAD_MAX: Duration = Duration::from_secs(120);
 
-/// One request and what became of it.
+/// One request and its outcome.
 #[derive(Clone, Debug)]
-pub struct Shot {
+pub struct Sample {
     pub at: Instant,
     pub took: Duration,
     pub via: String,
@@ -32,17 +32,17 @@ pub struct Shot {
 
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// The instance that answered.
-    Answered(String),
-    /// The head of a good answer came, and then its body broke off.
-    BrokeOff(String),
+    /// A successful response, with the id of the instance that sent it.
+    Success(String),
+    /// The response headers arrived, but the body was truncated.
+    Truncated(String),
     Failed(String),
 }
 
-impl Shot {
+impl Sample {
     pub fn instance(&self) -> Option<&str> {
         match &self.outcome {
-            Outcome::Answered(instance) => Some(instance),
+            Outcome::Success(instance) => Some(instance),
             _ => None,
         }
     }
@@ -50,7 +50,7 @@ impl Shot {
 
 /// A running load on several URLs.
 pub struct Load {
-    shots: Arc<Mutex<Vec<Shot>>>,
+    samples: Arc<Mutex<Vec<Sample>>>,
     stop: CancellationToken,
     tasks: TaskTracker,
     begun: Instant,
@@ -59,10 +59,11 @@ pub struct Load {
 }
 
 impl Load {
-    /// Sends `per_second` GETs to each of `urls`: every second one on a connection of its own, the others on kept ones.
+    /// Sends `per_second` GET requests per second to each of `urls`, alternating between new and keep-alive
+    /// connections.
     pub fn start(urls: &[String], per_second: u32) -> Load {
         let load = Load {
-            shots: Arc::default(),
+            samples: Arc::default(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
             begun: Instant::now(),
@@ -70,40 +71,47 @@ impl Load {
             urls: urls.len(),
         };
         for url in urls {
-            let (shots, tasks) = (load.shots.clone(), load.tasks.clone());
-            let firing = fire(format!("{url}/"), per_second, shots, tasks);
-            load.tasks.spawn(load.stop.clone().run_until_cancelled_owned(firing));
+            let (samples, tasks) = (load.samples.clone(), load.tasks.clone());
+            let generator = generate(format!("{url}/"), per_second, samples, tasks);
+            load.tasks.spawn(load.stop.clone().run_until_cancelled_owned(generator));
         }
         load
     }
 
-    /// What has ended so far.
-    pub fn shots(&self) -> Vec<Shot> {
-        self.shots.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Returns the requests that have finished so far.
+    pub fn samples(&self) -> Vec<Sample> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Goes on until so many more seconds' worth of requests have ended.
-    pub async fn go_on(&self, seconds: u32) {
+    /// Waits until another `seconds` worth of requests have finished.
+    pub async fn run_for(&self, seconds: u32) {
         let more = (seconds * self.per_second) as usize * self.urls;
-        let enough = self.shots().len() + more;
-        let within = PATIENCE + Duration::from_secs(seconds.into());
-        eventually("the load goes on", within, async || (self.shots().len() >= enough).then_some(())).await;
+        let enough = self.samples().len() + more;
+        let within = TIMEOUT + Duration::from_secs(seconds.into());
+        eventually("enough requests have finished", within, async || {
+            (self.samples().len() >= enough).then_some(())
+        })
+        .await;
     }
 
-    /// Stops, waits for what is under way, and returns everything. Panics if the load was not what it claims.
-    pub async fn finish(self) -> Vec<Shot> {
+    /// Stops the load, waits for in-flight requests and returns all requests. Panics if the rate was too low.
+    pub async fn finish(self) -> Vec<Sample> {
         self.stop.cancel();
         let lasted = self.begun.elapsed();
         self.tasks.close();
         self.tasks.wait().await;
-        let shots = self.shots();
+        let samples = self.samples();
         let promised = lasted.as_secs_f64() * f64::from(self.per_second) * self.urls as f64;
-        assert!(shots.len() as f64 >= promised * 0.9 - 10.0, "only {} requests in {lasted:?}", shots.len());
-        shots
+        assert!(
+            samples.len() as f64 >= promised * 0.9 - 10.0,
+            "only {} requests in {lasted:?}",
+            samples.len()
+        );
+        samples
     }
 }
 
-async fn fire(url: String, per_second: u32, shots: Arc<Mutex<Vec<Shot>>>, tasks: TaskTracker) {
+async fn generate(url: String, per_second: u32, samples: Arc<Mutex<Vec<Sample>>>, tasks: TaskTracker) {
     let kept = Client::builder(TokioExecutor::new()).build_http();
     let mut clock = tokio::time::interval(Duration::from_secs(1) / per_second);
     clock.set_missed_tick_behavior(MissedTickBehavior::Burst);
@@ -113,13 +121,13 @@ async fn fire(url: String, per_second: u32, shots: Arc<Mutex<Vec<Shot>>>, tasks:
         clock.tick().await;
         number += 1;
         let client = if number.is_multiple_of(2) { kept.clone() } else { once() };
-        let (url, shots) = (url.clone(), shots.clone());
+        let (url, samples) = (url.clone(), samples.clone());
         tasks.spawn(async move {
             let at = Instant::now();
-            let outcome = tokio::time::timeout(ANSWER_WITHIN, shoot(client, &url)).await;
-            let outcome = outcome.unwrap_or_else(|_| Outcome::Failed("time-out".into()));
-            let shot = Shot { at, took: at.elapsed(), via: url, outcome };
-            shots.lock().unwrap_or_else(PoisonError::into_inner).push(shot);
+            let outcome = tokio::time::timeout(REQUEST_TIMEOUT, send(client, &url)).await;
+            let outcome = outcome.unwrap_or_else(|_| Outcome::Failed("timeout".into()));
+            let sample = Sample { at, took: at.elapsed(), via: url, outcome };
+            samples.lock().unwrap_or_else(PoisonError::into_inner).push(sample);
         });
     }
 }
@@ -130,7 +138,7 @@ fn once() -> Http {
     Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http()
 }
 
-async fn shoot(client: Http, url: &str) -> Outcome {
+async fn send(client: Http, url: &str) -> Outcome {
     let request = Request::get(url).body(Empty::new()).expect("a valid request");
     let answer = match client.request(request).await {
         Ok(answer) => answer,
@@ -139,35 +147,41 @@ async fn shoot(client: Http, url: &str) -> Outcome {
     let status = answer.status();
     let body = match answer.into_body().collect().await {
         Ok(body) => body.to_bytes(),
-        Err(error) => return Outcome::BrokeOff(error.to_string()),
+        Err(error) => return Outcome::Truncated(error.to_string()),
     };
     let json: Option<serde_json::Value> = serde_json::from_slice(&body).ok();
     match json.as_ref().and_then(|json| json.get("instance")?.as_str()) {
-        Some(instance) if status == 200 => Outcome::Answered(instance.to_owned()),
+        Some(instance) if status == 200 => Outcome::Success(instance.to_owned()),
         _ => Outcome::Failed(format!("{status} {}", String::from_utf8_lossy(&body))),
     }
 }
 
-/// Panics unless every request was answered; `may_break_off` allows a body to end early.
-pub fn assert_none_failed(during: &str, shots: &[Shot], may_break_off: bool) {
-    let bad = |shot: &&Shot| match shot.outcome {
-        Outcome::Answered(_) => false,
-        Outcome::BrokeOff(_) => !may_break_off,
+/// Panics unless every request succeeded. `allow_truncated` allows truncated bodies.
+pub fn assert_none_failed(during: &str, samples: &[Sample], allow_truncated: bool) {
+    let bad = |sample: &&Sample| match sample.outcome {
+        Outcome::Success(_) => false,
+        Outcome::Truncated(_) => !allow_truncated,
         Outcome::Failed(_) => true,
     };
-    let failed: Vec<&Shot> = shots.iter().filter(bad).collect();
-    let begun = shots.iter().map(|shot| shot.at).min();
-    let line = |shot: &&Shot| {
-        let at = begun.map_or(Duration::ZERO, |begun| shot.at - begun);
-        let how = match &shot.outcome {
-            Outcome::Answered(instance) => format!("answered by {instance}"),
-            Outcome::BrokeOff(why) => format!("broke off: {why}"),
+    let failed: Vec<&Sample> = samples.iter().filter(bad).collect();
+    let begun = samples.iter().map(|sample| sample.at).min();
+    let line = |sample: &&Sample| {
+        let at = begun.map_or(Duration::ZERO, |begun| sample.at - begun);
+        let how = match &sample.outcome {
+            Outcome::Success(instance) => format!("served by {instance}"),
+            Outcome::Truncated(why) => format!("truncated: {why}"),
             Outcome::Failed(why) => format!("failed: {why}"),
         };
-        format!("{at:?} {} after {:?} {how}", shot.via, shot.took)
+        format!("{at:?} {} after {:?} {how}", sample.via, sample.took)
     };
     let first: Vec<String> = failed.iter().take(10).map(line).collect();
-    assert!(failed.is_empty(), "{during}: {} of {} failed\n{}", failed.len(), shots.len(), first.join("\n"));
-    let slowest = shots.iter().map(|shot| shot.took).max().unwrap_or_default();
-    println!("{during}: {} requests, none failed, slowest {slowest:?}", shots.len());
+    assert!(
+        failed.is_empty(),
+        "{during}: {} of {} failed\n{}",
+        failed.len(),
+        samples.len(),
+        first.join("\n")
+    );
+    let slowest = samples.iter().map(|sample| sample.took).max().unwrap_or_default();
+    println!("{during}: {} requests, none failed, slowest {slowest:?}", samples.len());
 }

@@ -1,7 +1,7 @@
-//! The whole system as its users see it: real processes, real ports of loopback addresses, real signals.
+//! End-to-end tests with real processes, loopback ports and signals.
 //!
-//! The tests mostly wait, and run side by side. What a cluster wrote stays under the target directory (`tmp/<test>`)
-//! until the test runs again, so that a failure can be read.
+//! The tests mostly wait, so they run in parallel. Each cluster's files stay in `tmp/<test>` under the target directory
+//! until the test runs again, so that a failure can be investigated.
 
 mod backend;
 mod bench;

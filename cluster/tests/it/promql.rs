@@ -1,13 +1,13 @@
-//! The metric names in a PromQL expression. A tokenizer, not a parser: enough to tell a metric from a function, a label
-//! and a keyword.
+//! Extracts the metric names from a PromQL expression. A tokenizer is enough to distinguish them from functions, labels
+//! and keywords.
 
 use std::collections::BTreeSet;
 
 const OPERATORS: [&str; 6] = ["and", "or", "unless", "bool", "offset", "atan2"];
-/// Are followed by a list of labels in parentheses.
+/// Keywords that are followed by a list of labels in parentheses.
 const LABELLING: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
 
-/// Every metric that `expression` reads.
+/// Returns every metric that `expression` reads.
 pub fn metrics(expression: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let mut rest = expression;
@@ -49,7 +49,7 @@ fn after(text: &str, end: char) -> &str {
 }
 
 #[test]
-fn metrics_are_told_from_functions_labels_and_keywords() {
+fn functions_labels_and_keywords_are_not_metrics() {
     let check = |expression, expected: &[&str]| {
         let names: Vec<String> = metrics(expression).into_iter().collect();
         assert_eq!(names, expected, "{expression}");

@@ -1,4 +1,4 @@
-//! `deploy/` tells the truth: every target of the Prometheus file answers, every metric of the dashboard exists.
+//! Checks `deploy/` against a live cluster: every Prometheus target responds, and every dashboard metric exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use crate::{
     promql,
-    support::{PATIENCE, balancers, eventually, options, request, with_cluster},
+    support::{TIMEOUT, balancers, eventually, options, request, with_cluster},
 };
 
 const PROMETHEUS: &str = include_str!("../../deploy/prometheus/prometheus.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/dashboards/flux.json");
 
-/// The documented addresses that serve metrics, and whose they are.
+/// The default addresses that serve metrics, with their process and listener.
 const DOCUMENTED: [(&str, &str, &str); 10] = [
     ("127.0.0.1:8081", "node-1", "rest"),
     ("127.0.0.1:8181", "node-2", "rest"),
@@ -72,11 +72,11 @@ fn dashboard_metrics() -> BTreeSet<String> {
     found.iter().flat_map(|expression| promql::metrics(expression)).filter(|name| name != "up").collect()
 }
 
-/// Where the process that has the documented `target` really is.
+/// Returns the actual URL of the listener whose default address is `target`.
 fn actual(cluster: &Cluster, target: &str) -> String {
     let (_, name, what) =
         DOCUMENTED.into_iter().find(|(address, ..)| *address == target).expect("a documented port");
-    match (cluster.spec(name).expect("it is there").kind, what) {
+    match (cluster.spec(name).expect("the process is in the cluster").kind, what) {
         (Kind::Node { rest, .. }, "rest") => rest,
         (Kind::Balancer { http, .. }, "http") => http,
         (Kind::Balancer { admin, .. }, "admin") => admin,
@@ -85,29 +85,29 @@ fn actual(cluster: &Cluster, target: &str) -> String {
     }
 }
 
-/// The names in a text exposition: first words of sample lines.
+/// Returns the metric names in a text exposition.
 fn names(exposition: &str) -> BTreeSet<String> {
     let samples = exposition.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     samples.filter_map(|line| line.split(['{', ' ']).next().map(String::from)).collect()
 }
 
 #[test]
-fn the_prometheus_file_has_every_documented_target_once_and_no_other() {
+fn prometheus_config_lists_each_default_target_once() {
     let targets: Vec<String> = targets().into_iter().map(|(_, target)| target).collect();
     let distinct: BTreeSet<&str> = targets.iter().map(String::as_str).collect();
-    assert_eq!(distinct.len(), targets.len(), "twice: {targets:?}");
+    assert_eq!(distinct.len(), targets.len(), "duplicate targets: {targets:?}");
     assert_eq!(distinct, DOCUMENTED.iter().map(|(address, ..)| *address).collect());
 }
 
 #[test]
-fn every_metric_of_the_dashboard_and_every_target_exists_in_a_live_scrape() {
-    // Heartbeats have series too, and the first comes after a third of the lease.
+fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
+    // Use a short lease: the heartbeat series appear with the first heartbeat, after a third of the TTL.
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
     with_cluster(Options { backend_args, ..options("scrape") }, async |cluster| {
         let wanted = dashboard_metrics();
-        assert!(wanted.len() > 10, "the dashboard shows hardly anything: {wanted:?}");
+        assert!(wanted.len() > 10, "too few metrics found in the dashboard: {wanted:?}");
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        // Some series begin with the first event of their kind, so traffic flows while it is looked for them.
+        // Some series appear only after their first event, so send requests between scrapes.
         let missing = async |seen: &mut BTreeMap<String, BTreeSet<String>>| {
             for url in balancers(cluster) {
                 drop(request(Method::GET, &url, None).await);
@@ -123,8 +123,8 @@ fn every_metric_of_the_dashboard_and_every_target_exists_in_a_live_scrape() {
             let all: BTreeSet<&String> = seen.values().flatten().collect();
             wanted.iter().filter(|name| !all.contains(name)).cloned().collect::<Vec<_>>()
         };
-        let deadline = std::time::Instant::now() + PATIENCE;
-        eventually("every metric is there", 2 * PATIENCE, async || {
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        eventually("every metric has been scraped", 2 * TIMEOUT, async || {
             let missing = missing(&mut seen).await;
             assert!(
                 missing.is_empty() || std::time::Instant::now() < deadline,
@@ -134,7 +134,7 @@ fn every_metric_of_the_dashboard_and_every_target_exists_in_a_live_scrape() {
         })
         .await;
         for (target, names) in &seen {
-            assert!(names.len() > 3, "{target} says hardly anything: {names:?}");
+            assert!(names.len() > 3, "{target} exports too few metrics: {names:?}");
         }
     });
 }

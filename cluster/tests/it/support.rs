@@ -1,4 +1,4 @@
-//! A cluster for a test, conditions with deadlines, and plain HTTP.
+//! Test helpers: launching clusters, waiting for conditions and sending HTTP requests.
 
 use std::{
     collections::BTreeMap,
@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 /// The binary under test.
 pub const EXE: &str = env!("CARGO_BIN_EXE_cluster");
 
-/// How long anything may take on a busy machine before it counts as not happening.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// The default timeout. It is generous, to allow for a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `test` in a runtime.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
@@ -25,19 +25,19 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
     runtime.expect("a runtime can be built").block_on(test)
 }
 
-/// An empty directory that outlives the test called `name`.
+/// Returns an empty directory for the test `name`. The directory is kept after the test.
 pub fn fresh_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     match std::fs::remove_dir_all(&dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             panic!("cannot clear {}: {error}", dir.display())
         }
-        _ => std::fs::create_dir_all(&dir).expect("the target directory is ours"),
+        _ => std::fs::create_dir_all(&dir).expect("the target directory is writable"),
     }
     dir
 }
 
-/// The documented system on free ports of an address of its own.
+/// Returns options for the default cluster, on free ports of a loopback address of its own.
 pub fn options(name: &str) -> Options {
     Options {
         dir: Some(fresh_dir(name)),
@@ -49,18 +49,18 @@ pub fn options(name: &str) -> Options {
     }
 }
 
-/// Only registry nodes.
+/// Returns options for a cluster without balancers or backends.
 pub fn only_nodes(name: &str) -> Options {
     Options { balancers: 0, backends: 0, ..options(name) }
 }
 
-/// A loopback address, one of eight million: nobody else listens there. A process that was down finds its ports free: other
-/// clusters live elsewhere, and whoever connects from this machine does so from a port of 127.0.0.1.
+/// Returns one of eight million loopback addresses at random. A restarted process finds its ports free there: other
+/// clusters use other addresses, and outgoing connections use source ports on 127.0.0.1.
 pub fn own_address() -> Ipv4Addr {
     Ipv4Addr::new(127, fastrand::u8(128..255), fastrand::u8(..), fastrand::u8(..))
 }
 
-/// Launches, runs `test`, and kills everything: that a cluster stops in order is for the tests of the command line.
+/// Launches a cluster, runs `test` and kills all processes. The `lifecycle` tests cover graceful shutdown.
 pub fn with_cluster(options: Options, test: impl AsyncFnOnce(&Cluster)) {
     run(async {
         let cluster = Cluster::launch(options).await.unwrap_or_else(|error| panic!("{error}"));
@@ -68,57 +68,57 @@ pub fn with_cluster(options: Options, test: impl AsyncFnOnce(&Cluster)) {
     });
 }
 
-/// Waits until `condition` gives a value, or panics saying `what` did not happen.
+/// Polls until `condition` returns a value. Panics with `what` after `within`.
 pub async fn eventually<T>(what: &str, within: Duration, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + within;
     loop {
         if let Some(value) = condition().await {
             return value;
         }
-        assert!(Instant::now() < deadline, "not within {within:?}: {what}");
+        assert!(Instant::now() < deadline, "timed out after {within:?} waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// REST URLs of the nodes, by name.
-pub fn rests(cluster: &Cluster) -> BTreeMap<String, String> {
+/// Returns the REST URLs of the nodes, by name.
+pub fn rest_urls(cluster: &Cluster) -> BTreeMap<String, String> {
     let rest = |spec: ProcessSpec| match spec.kind {
         Kind::Node { rest, .. } => Some((spec.name, rest)),
         _ => None,
     };
-    cluster.specs().expect("it runs").into_iter().filter_map(rest).collect()
+    cluster.specs().expect("the cluster state is readable").into_iter().filter_map(rest).collect()
 }
 
-/// URLs of the balancers.
+/// Returns the URLs of the balancers.
 pub fn balancers(cluster: &Cluster) -> Vec<String> {
     let url = |spec: ProcessSpec| match spec.kind {
         Kind::Balancer { http, .. } => Some(http),
         _ => None,
     };
-    cluster.specs().expect("it runs").into_iter().filter_map(url).collect()
+    cluster.specs().expect("the cluster state is readable").into_iter().filter_map(url).collect()
 }
 
-/// What a sample backend registers as.
+/// Returns the instance id of the sample backend `name`.
 pub fn instance_of(cluster: &Cluster, name: &str) -> String {
-    match cluster.spec(name).expect("it is there").kind {
+    match cluster.spec(name).expect("the process is in the cluster").kind {
         Kind::Backend { id, .. } => id,
         other => panic!("{name} is {other:?}"),
     }
 }
 
-/// The name of the leader, once there is one.
+/// Waits for a leader and returns its name.
 pub async fn leader(cluster: &Cluster) -> String {
-    eventually("a node leads", PATIENCE, async || cluster.leader().await.expect("the directory is readable"))
+    eventually("a node leads", TIMEOUT, async || cluster.leader().await.expect("the directory is readable"))
         .await
 }
 
-/// The name of a node that does not lead.
+/// Returns the name of a follower.
 pub async fn follower(cluster: &Cluster) -> String {
     let leader = leader(cluster).await;
-    rests(cluster).into_keys().find(|name| *name != leader).expect("there are three")
+    rest_urls(cluster).into_keys().find(|name| *name != leader).expect("the cluster has three nodes")
 }
 
-/// One request; `Err` when there is no whole answer within 10 s.
+/// Sends one request. Fails if the response is not complete within 10 s.
 pub async fn request(method: Method, url: &str, body: Option<Value>) -> Result<(u16, Bytes), String> {
     let exchange = async {
         let client: Client<_, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
@@ -135,10 +135,10 @@ pub async fn request(method: Method, url: &str, body: Option<Value>) -> Result<(
         let body = answer.into_body().collect().await.map_err(|e| format!("{e:?}"))?;
         Ok((status, body.to_bytes()))
     };
-    tokio::time::timeout(Duration::from_secs(10), exchange).await.unwrap_or_else(|_| Err("time-out".into()))
+    tokio::time::timeout(Duration::from_secs(10), exchange).await.unwrap_or_else(|_| Err("timeout".into()))
 }
 
-/// A GET that must answer 200 with JSON.
+/// Sends a GET request. Fails unless the response is a 200 with a JSON body.
 pub async fn get_json(url: &str) -> Result<Value, String> {
     let (status, body) = request(Method::GET, url, None).await?;
     if status != 200 {
@@ -150,14 +150,14 @@ pub async fn get_json(url: &str) -> Result<Value, String> {
 /// Registers through any node, retrying until it is acknowledged.
 pub async fn put(rest: &str, id: &str, url: &str, ttl_ms: u64) {
     let body = json!({"service": "hello", "url": url, "healthPath": "/health", "ttlMs": ttl_ms});
-    eventually("the registration is acknowledged", PATIENCE, async || {
+    eventually("the registration is acknowledged", TIMEOUT, async || {
         let answer = request(Method::PUT, &format!("{rest}/v1/instances/{id}"), Some(body.clone())).await;
         matches!(answer, Ok((200 | 201, _))).then_some(())
     })
     .await;
 }
 
-/// The sum over all series of one metric in the exposition at `url`.
+/// Returns the sum of all series of the metric `name` at `url`.
 pub async fn metric(url: &str, name: &str) -> f64 {
     let (_, body) = request(Method::GET, &format!("{url}/metrics"), None).await.expect("a scrape");
     let text = String::from_utf8_lossy(&body);
@@ -166,7 +166,7 @@ pub async fn metric(url: &str, name: &str) -> f64 {
     text.lines().filter(of_name).filter_map(value).sum()
 }
 
-/// The value of the series of `name` that has `label` among its labels' values, if there is one.
+/// Returns the value of the series of `name` that has the label value `label`, if there is one.
 pub async fn metric_with(url: &str, name: &str, label: &str) -> Option<f64> {
     let (_, body) = request(Method::GET, &format!("{url}/metrics"), None).await.ok()?;
     let text = String::from_utf8_lossy(&body).into_owned();

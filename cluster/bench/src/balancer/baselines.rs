@@ -1,6 +1,8 @@
-//! Who proxies: our balancer as the cluster runs it, HAProxy and nginx as Debian has them, set up for the same work: two
-//! worker threads, kept connections to three backends, no access log. They add `X-Forwarded-For` and no more, while ours also gives each
-//! request an id and all of `X-Forwarded-*`, counts it and judges its backend. Buffers are as each has them by default.
+//! Starts the proxies under test: the balancer, and Debian's HAProxy and nginx as baselines.
+//!
+//! Each has two worker threads, keep-alive connections to three backends, no access log and its default buffer sizes.
+//! The baselines only add `X-Forwarded-For`. The balancer also adds a request id and all `X-Forwarded-*` headers,
+//! updates its metrics and runs outlier detection.
 
 use std::{
     net::SocketAddr,
@@ -10,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
+use cluster::{Cluster, Kind, Options, Ports};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -19,51 +22,51 @@ use proto::registry::v1::registry_client::RegistryClient;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::load::{self, Callers, Work};
+use super::load::{self, Callers, Workload};
 use crate::{
-    etcd::{connect, free_port, spawn},
+    external::spawn,
     machine,
-    report::Peer,
+    net::{connect, free_port},
+    report::Baseline,
 };
-use cluster::{Cluster, Kind, Options, Ports};
 
-/// How long one may take until it proxies.
+/// Time for a proxy to start serving requests.
 const READY_WITHIN: Duration = Duration::from_secs(30);
-const ASK_EVERY: Duration = Duration::from_millis(50);
-/// Connections that HAProxy provides for: two descriptors each, of what a process usually may have.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// HAProxy's `maxconn`. Each connection needs two file descriptors, which must fit in the usual limit of a process.
 const CONNECTIONS_MAX: usize = 9_500;
-/// Longer than any run.
+/// A lease TTL that is longer than any run.
 const TTL_MS: u32 = 3_600_000;
 
-/// What `program`'s first line about itself says last, if it is installed.
+/// Returns the version in the first line that `program flag` prints, or `None` if the program is not installed.
 fn version(program: &str, flag: &str) -> Option<String> {
-    let said = Command::new(program).arg(flag).stdin(Stdio::null()).output().ok()?;
-    let text = [said.stdout, said.stderr].concat();
+    let output = Command::new(program).arg(flag).stdin(Stdio::null()).output().ok()?;
+    let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
     let version =
         text.lines().next()?.split_whitespace().find(|w| w.contains(|c: char| c.is_ascii_digit()))?;
     Some(version.trim_start_matches("nginx/").to_owned())
 }
 
-/// What a program has said last.
-fn last_words(log: &Path) -> String {
+/// Returns the last line of a log, for an error message.
+fn last_log_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
-    format!("it said {:?}", text.lines().last().unwrap_or_default())
+    format!("last log line: {:?}", text.lines().last().unwrap_or_default())
 }
 
-/// HAProxy and nginx, installed or not.
-pub(super) fn peers() -> Vec<Peer> {
+/// Returns HAProxy and nginx, with their versions if they are installed.
+pub(super) fn detect() -> Vec<Baseline> {
     vec![
-        Peer { name: "haproxy", version: version("haproxy", "-v"), package: "haproxy" },
-        Peer { name: "nginx", version: version("nginx", "-v"), package: "nginx-light" },
+        Baseline { name: "haproxy", version: version("haproxy", "-v"), package: "haproxy" },
+        Baseline { name: "nginx", version: version("nginx", "-v"), package: "nginx-light" },
     ]
 }
 
-/// A registry of one node.
+/// A client of a single-node registry.
 #[derive(Clone, Debug)]
 pub(super) struct Registry(RegistryClient<tonic::transport::Channel>);
 
-/// It, with so many balancers that follow it.
+/// Launches a single-node registry and the given number of balancers.
 async fn launch(
     dir: PathBuf,
     balancers: usize,
@@ -77,13 +80,13 @@ async fn launch(
         Kind::Node { grpc, .. } => Some(grpc),
         _ => None,
     });
-    let registry = Registry(RegistryClient::new(connect(&grpc.context("no node runs")?).await?));
+    let registry = Registry(RegistryClient::new(connect(&grpc.context("no node is running")?).await?));
     Ok((cluster, registry))
 }
 
 impl Registry {
-    /// One that nobody follows, for as long as its cluster is kept.
-    pub async fn unfollowed(dir: &Path) -> Result<(Box<Cluster>, Registry)> {
+    /// Launches a registry without balancers. It runs until the returned cluster is dropped.
+    pub async fn standalone(dir: &Path) -> Result<(Box<Cluster>, Registry)> {
         launch(dir.join("unfollowed"), 0, Vec::new()).await
     }
 
@@ -102,7 +105,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Takes it out.
+    /// Deregisters an instance.
     pub async fn deregister(&self, id: &str) -> Result<()> {
         let request = pb::DeregisterRequest { id: id.into(), ..pb::DeregisterRequest::default() };
         self.0.clone().deregister(request).await.context("cannot deregister a backend")?;
@@ -110,34 +113,34 @@ impl Registry {
     }
 }
 
-/// Somebody who proxies to the backends.
+/// A running proxy.
 #[derive(Debug)]
 pub(super) struct Proxy {
     pub name: &'static str,
     pub address: SocketAddr,
-    /// Where it speaks HTTP/2.
+    /// The address for HTTP/2.
     http2: SocketAddr,
     pub pid: i32,
     process: Process,
 }
 
-/// How our balancer is set up.
+/// The configuration of the balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Setup {
-    /// As it comes: one pool, metrics, retries, outlier detection.
+    /// The defaults: one pool, metrics, retries and outlier detection.
     Bare,
-    /// The same, for slow clients to come to.
-    Beset,
-    /// With routes and an access log besides.
+    /// The defaults, for the balancer that the slow clients connect to.
+    SlowClients,
+    /// The defaults, plus routes and an access log.
     Full,
-    /// With a route to one service among many others.
-    Among,
+    /// A route to one service among many.
+    ManyServices,
 }
 
 impl Setup {
     fn config(self, dir: &Path) -> Option<String> {
         match self {
-            Setup::Bare | Setup::Beset => None,
+            Setup::Bare | Setup::SlowClients => None,
             Setup::Full => {
                 let elsewhere: String = (0..20)
                     .map(|n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n"))
@@ -149,9 +152,9 @@ impl Setup {
                     dir.join("access.log").display()
                 ))
             }
-            // Instances are probed when they come, and not again: 10 000 of them every 5 s would be 2 000 connections a second
-            // to this process, on the processors that it shares with the balancer.
-            Setup::Among => Some("healthCheckInterval: 1h\nroutes:\n- {service: bench}\n".to_owned()),
+            // Check each instance only once, when it appears. Checking 10,000 instances every 5 s would open 2,000
+            // connections per second to this process, on the CPUs that it shares with the balancer.
+            Setup::ManyServices => Some("healthCheckInterval: 1h\nroutes:\n- {service: bench}\n".to_owned()),
         }
     }
 }
@@ -159,27 +162,27 @@ impl Setup {
 #[derive(Debug)]
 enum Process {
     Ours(Box<Cluster>),
-    Theirs(Killed),
+    Theirs(KillOnDrop),
 }
 
-/// Killed when dropped.
+/// A child process that is killed on drop.
 #[derive(Debug)]
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // nginx's workers outlive a master that is killed.
         for pid in machine::children(self.0.id() as i32) {
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
-        // Fails only for one that has gone already.
+        // This fails only if the process has already exited.
         drop(self.0.kill());
         drop(self.0.wait());
     }
 }
 
 impl Proxy {
-    /// Our balancer, with a registry of one node that knows the backends.
+    /// Starts the balancer and a single-node registry in which the backends are registered.
     pub async fn ours(dir: &Path, setup: Setup, backends: &[SocketAddr]) -> Result<(Proxy, Registry)> {
         let dir = dir.join(format!("{setup:?}").to_lowercase());
         std::fs::create_dir_all(&dir)?;
@@ -195,16 +198,16 @@ impl Proxy {
             Kind::Balancer { http, .. } => Some((http, running?.pid)),
             _ => None,
         });
-        let (http, pid) = balancer.context("no balancer runs")?;
+        let (http, pid) = balancer.context("no balancer is running")?;
         for (nth, backend) in backends.iter().enumerate() {
             registry.register("bench", &format!("bench-{nth}"), *backend).await?;
         }
-        let address = http.trim_start_matches("http://").parse().context("not an address")?;
+        let address = http.trim_start_matches("http://").parse().context("invalid balancer address")?;
         let proxy = Proxy { name: "balancer", address, http2: address, pid, process: Process::Ours(cluster) };
         Ok((proxy.ready(backends.len()).await?, registry))
     }
 
-    /// HAProxy.
+    /// Starts HAProxy.
     pub async fn haproxy(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
         let name = "haproxy";
         let (port, http2) = (free_port()?, free_port()?);
@@ -226,10 +229,10 @@ impl Proxy {
         let args = vec!["-db".into(), "-f".into(), file.display().to_string()];
         Self::theirs(name, [port, http2], spawn("haproxy", args, &log)?, backends.len())
             .await
-            .with_context(|| last_words(&log))
+            .with_context(|| last_log_line(&log))
     }
 
-    /// nginx.
+    /// Starts nginx.
     pub async fn nginx(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
         let name = "nginx";
         let (port, http2) = (free_port()?, free_port()?);
@@ -258,46 +261,46 @@ impl Proxy {
         let args = vec!["-c".into(), file.display().to_string(), "-p".into(), dir.display().to_string()];
         Self::theirs(name, [port, http2], spawn("nginx", args, &log)?, backends.len())
             .await
-            .with_context(|| last_words(&log))
+            .with_context(|| last_log_line(&log))
     }
 
     async fn theirs(name: &'static str, ports: [u16; 2], child: Child, backends: usize) -> Result<Proxy> {
-        let pid = i32::try_from(child.id()).context("no process id")?;
+        let pid = i32::try_from(child.id()).context("invalid process id")?;
         let [address, http2] = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        Proxy { name, address, http2, pid, process: Process::Theirs(Killed(child)) }.ready(backends).await
+        Proxy { name, address, http2, pid, process: Process::Theirs(KillOnDrop(child)) }.ready(backends).await
     }
 
-    /// Returns when it answers as often as there are backends.
+    /// Waits until the proxy has served as many requests as there are backends.
     async fn ready(self, backends: usize) -> Result<Proxy> {
         let deadline = Instant::now() + READY_WITHIN;
-        let mut answered = 0;
-        while answered < backends {
+        let mut completed = 0;
+        while completed < backends {
             if Instant::now() >= deadline {
-                bail!("{} does not proxy within {READY_WITHIN:?}", self.name);
+                bail!("{} did not serve requests within {READY_WITHIN:?}", self.name);
             }
             match load::once(self.address).await {
-                Ok(()) => answered += 1,
-                Err(_) => tokio::time::sleep(ASK_EVERY).await,
+                Ok(()) => completed += 1,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
         Ok(self)
     }
 
-    /// Who asks it for `work`.
-    pub fn callers(&self, work: &Work) -> Callers {
+    /// Returns clients that send `work` to this proxy.
+    pub fn callers(&self, work: &Workload) -> Callers {
         Callers::new(if work.http2_streams.is_some() { self.http2 } else { self.address }, work)
     }
 
-    /// So many connections, each of which has served a request.
-    pub async fn rest(&self, count: usize) -> Result<Vec<TcpStream>> {
-        let mut resting = Vec::with_capacity(count);
+    /// Opens `count` idle connections, each of which has served one request.
+    pub async fn open_idle(&self, count: usize) -> Result<Vec<TcpStream>> {
+        let mut idle = Vec::with_capacity(count);
         for _ in 0..count {
-            resting.push(load::resting(self.address).await?);
+            idle.push(load::idle(self.address).await?);
         }
-        Ok(resting)
+        Ok(idle)
     }
 
-    /// Ends it in order.
+    /// Stops the proxy.
     pub async fn shutdown(self) -> Result<()> {
         match self.process {
             Process::Ours(cluster) => Ok(cluster.shutdown().await?),

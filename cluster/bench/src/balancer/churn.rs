@@ -1,4 +1,4 @@
-//! Many services, of which some change all the time.
+//! Service churn: many registered services, with instances that keep deregistering and registering.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -10,23 +10,23 @@ use tokio_util::sync::CancellationToken;
 use super::baselines::Registry;
 
 const SERVICES: usize = 1_000;
-/// Instances of each.
+/// Instances per service.
 const INSTANCES: usize = 10;
-/// Registrations under way at once, while they are made.
-const AT_ONCE: usize = 64;
-/// Between changes: a hundred a second.
-const EVERY: Duration = Duration::from_millis(10);
+/// Concurrent registrations during setup.
+const CONCURRENCY: usize = 64;
+/// Interval between changes, for 100 changes per second.
+const INTERVAL: Duration = Duration::from_millis(10);
 
-/// They are all registered.
+/// The registered services.
 #[derive(Debug)]
-pub(super) struct Many {
+pub(super) struct Services {
     registry: Registry,
     address: SocketAddr,
 }
 
-/// Changes under way.
+/// A running task that changes the services.
 #[derive(Debug)]
-pub(super) struct Changing {
+pub(super) struct Churn {
     stop: CancellationToken,
     task: tokio::task::JoinHandle<Result<u64>>,
 }
@@ -35,9 +35,9 @@ fn name(n: usize) -> (String, String) {
     (format!("other-{}", n % SERVICES), format!("other-{}-{}", n % SERVICES, n / SERVICES))
 }
 
-impl Many {
-    /// Registers them all at `address`.
-    pub async fn register(registry: Registry, address: SocketAddr) -> Result<Many> {
+impl Services {
+    /// Registers all instances with the address `address`.
+    pub async fn register(registry: Registry, address: SocketAddr) -> Result<Services> {
         let all = stream::iter(0..SERVICES * INSTANCES).map(|n| {
             let registry = registry.clone();
             async move {
@@ -45,19 +45,19 @@ impl Many {
                 registry.register(&service, &id, address).await
             }
         });
-        all.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
-        Ok(Many { registry, address })
+        all.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+        Ok(Services { registry, address })
     }
 
-    /// Takes one after the other out and in again, until [`Changing::end`].
-    pub fn change(&self) -> Changing {
+    /// Deregisters and registers one instance after another, until [`Churn::end`] is called.
+    pub fn change(&self) -> Churn {
         let stop = CancellationToken::new();
         let (registry, address, stopped) = (self.registry.clone(), self.address, stop.clone());
         let task = tokio::spawn(async move {
-            let mut ticks = tokio::time::interval(EVERY);
+            let mut ticks = tokio::time::interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
             let mut changes = 0;
-            // To the end of a pair: everybody is there again.
+            // Stop only after a complete pair, so that all instances are registered afterwards.
             for n in (0..SERVICES * INSTANCES).cycle().skip(fastrand::usize(..SERVICES * INSTANCES)) {
                 if stopped.is_cancelled() {
                     break;
@@ -71,14 +71,14 @@ impl Many {
             }
             Ok(changes)
         });
-        Changing { stop, task }
+        Churn { stop, task }
     }
 }
 
-impl Changing {
-    /// Ends them. Returns how many there were.
+impl Churn {
+    /// Stops the changes and returns their number.
     pub async fn end(self) -> Result<u64> {
         self.stop.cancel();
-        self.task.await.context("the changes have panicked")?
+        self.task.await.context("the churn task panicked")?
     }
 }

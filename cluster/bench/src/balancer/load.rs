@@ -1,4 +1,4 @@
-//! The load and the backends, as cheap as can be: what they cost is paid by everybody alike.
+//! The HTTP load generator and the backends. Both are minimal, because they share the CPUs with the proxies.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -14,40 +14,40 @@ use tokio::{
     time::Instant,
 };
 
-/// No answer takes as long.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout of a request.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes of a small body.
+/// The size of a small body in bytes.
 const SMALL: usize = 1 << 10;
-/// Bytes of a large one.
+/// The size of a large body in bytes.
 pub(super) const LARGE: usize = 64 << 10;
 
-/// What is asked for, and how.
+/// The requests to send and the connections to send them on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Work {
+pub(super) struct Workload {
     pub what: &'static str,
     pub connections: usize,
     pub posts: bool,
-    pub answer_bytes: usize,
-    /// A connection for each request.
+    pub response_bytes: usize,
+    /// Whether each request uses a new connection.
     pub closes: bool,
-    /// Over HTTP/2, with so many requests at once on each connection.
+    /// If set, use HTTP/2 with this many concurrent streams per connection.
     pub http2_streams: Option<usize>,
 }
 
-/// The plainest work.
-pub(super) const GET: Work = Work {
+/// The basic workload.
+pub(super) const GET: Workload = Workload {
     what: "GET 1 KiB, 64 connections",
     connections: 64,
     posts: false,
-    answer_bytes: SMALL,
+    response_bytes: SMALL,
     closes: false,
     http2_streams: None,
 };
 
-impl Work {
+impl Workload {
     fn request(&self) -> Vec<u8> {
-        let path = if self.answer_bytes == LARGE { "/large" } else { "/small" };
+        let path = if self.response_bytes == LARGE { "/large" } else { "/small" };
         let close = if self.closes { "connection: close\r\n" } else { "" };
         match self.posts {
             false => format!("GET {path} HTTP/1.1\r\nhost: bench\r\n{close}\r\n").into_bytes(),
@@ -60,23 +60,23 @@ impl Work {
     }
 }
 
-/// One connection to whoever is measured.
+/// One HTTP/1 client connection to a proxy.
 struct Caller {
     address: SocketAddr,
     request: Vec<u8>,
-    answer_bytes: usize,
+    response_bytes: usize,
     closes: bool,
     stream: Option<TcpStream>,
     bytes: Vec<u8>,
 }
 
 impl Caller {
-    fn new(address: SocketAddr, work: &Work) -> Caller {
-        let (request, answer_bytes, closes) = (work.request(), work.answer_bytes, work.closes);
-        Caller { address, request, answer_bytes, closes, stream: None, bytes: vec![0; 96 << 10] }
+    fn new(address: SocketAddr, work: &Workload) -> Caller {
+        let (request, response_bytes, closes) = (work.request(), work.response_bytes, work.closes);
+        Caller { address, request, response_bytes, closes, stream: None, bytes: vec![0; 96 << 10] }
     }
 
-    /// Asks once and reads all of the answer.
+    /// Sends one request and reads the whole response.
     async fn call(&mut self) -> Result<()> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
@@ -90,20 +90,20 @@ impl Caller {
         let (mut have, mut want) = (0, usize::MAX);
         while have < want {
             if have == self.bytes.len() {
-                bail!("an answer of more than {have} bytes");
+                bail!("the response exceeds {have} bytes");
             }
             let n = stream.read(&mut self.bytes[have..]).await?;
             if n == 0 {
-                bail!("the connection was closed within an answer");
+                bail!("the connection closed before the response was complete");
             }
             have += n;
             if want == usize::MAX
                 && let Some(head) = self.bytes[..have].windows(4).position(|w| w == b"\r\n\r\n")
             {
                 if !self.bytes.starts_with(b"HTTP/1.1 200 ") {
-                    bail!("answered {:?}", String::from_utf8_lossy(&self.bytes[..head.min(100)]));
+                    bail!("unexpected response: {:?}", String::from_utf8_lossy(&self.bytes[..head.min(100)]));
                 }
-                want = head + 4 + self.answer_bytes;
+                want = head + 4 + self.response_bytes;
             }
         }
         if !self.closes {
@@ -113,49 +113,50 @@ impl Caller {
     }
 }
 
-/// Asks once, on a connection of its own.
+/// Sends one request on a new connection.
 pub(super) async fn once(address: SocketAddr) -> Result<()> {
-    resting(address).await.map(drop)
+    idle(address).await.map(drop)
 }
 
-/// A connection that has served a request.
-pub(super) async fn resting(address: SocketAddr) -> Result<TcpStream> {
+/// Returns an idle connection that has served one request.
+pub(super) async fn idle(address: SocketAddr) -> Result<TcpStream> {
     let mut caller = Caller::new(address, &GET);
-    tokio::time::timeout(PATIENCE, caller.call()).await.context("no answer")??;
-    caller.stream.context("the connection was not kept")
+    tokio::time::timeout(TIMEOUT, caller.call()).await.context("the request timed out")??;
+    caller.stream.context("the connection was not kept alive")
 }
 
 type Sender = hyper::client::conn::http2::SendRequest<Empty<Bytes>>;
 
-/// All who ask for one kind of work. Connections are kept from one time to the next.
+/// The clients of one workload. Their connections are reused across calls.
 pub(super) struct Callers {
     address: SocketAddr,
-    work: Work,
-    resting: Vec<Caller>,
+    work: Workload,
+    idle: Vec<Caller>,
     senders: Vec<Sender>,
 }
 
 impl Callers {
-    /// Nobody has connected yet.
-    pub fn new(address: SocketAddr, work: &Work) -> Callers {
-        Callers { address, work: *work, resting: Vec::new(), senders: Vec::new() }
+    /// Creates the clients without connecting them.
+    pub fn new(address: SocketAddr, work: &Workload) -> Callers {
+        Callers { address, work: *work, idle: Vec::new(), senders: Vec::new() }
     }
 
-    /// Each asks as soon as it has been answered, for so long and at least once. Returns how many requests that were; fails if any does.
+    /// Sends requests in a closed loop for `window`, at least one per HTTP/1 client. Returns the number of requests,
+    /// and fails if any request fails.
     pub async fn closed_loop(&mut self, window: Duration) -> Result<u64> {
         if let Some(streams) = self.work.http2_streams {
             return self.closed_loop_http2(streams, window).await;
         }
         let end = Instant::now() + window;
-        let ask = |_, mut caller: Caller| async move {
-            let mut answered = 0;
-            while answered == 0 || Instant::now() < end {
+        let task_for = |_, mut caller: Caller| async move {
+            let mut completed = 0;
+            while completed == 0 || Instant::now() < end {
                 caller.call().await?;
-                answered += 1;
+                completed += 1;
             }
-            Ok((caller, answered))
+            Ok((caller, completed))
         };
-        Ok(self.each(window, ask).await?.iter().sum())
+        Ok(self.each(window, task_for).await?.iter().sum())
     }
 
     async fn closed_loop_http2(&mut self, streams: usize, window: Duration) -> Result<u64> {
@@ -163,27 +164,28 @@ impl Callers {
             self.senders.push(connect_http2(self.address).await?);
         }
         let end = Instant::now() + window;
-        let ask = |sender: &Sender| {
+        let task_for = |sender: &Sender| {
             try_join_all(
-                (0..streams).map(|_| stream_loop(sender.clone(), self.address, self.work.answer_bytes, end)),
+                (0..streams)
+                    .map(|_| stream_loop(sender.clone(), self.address, self.work.response_bytes, end)),
             )
         };
-        let tasks = self.senders.iter().map(ask).collect();
+        let tasks = self.senders.iter().map(task_for).collect();
         Ok(gather(tasks, self.work.what, window).await?.iter().flatten().sum())
     }
 
-    /// `rate` requests a second over HTTP/1, one connection after the other. Returns how long each took, in milliseconds.
+    /// Sends `rate` HTTP/1 requests per second, rotating over the connections. Returns the latencies in milliseconds.
     ///
-    /// One that has to wait for the answer before it counts from when it was due. Any other counts from
-    /// when it is sent: timers here are up to a millisecond late, several times what a proxy takes.
+    /// A request that is delayed by the previous response is timed from its scheduled start. Any other request is timed
+    /// from when it is sent, because timers fire up to a millisecond late, which is several times a proxy's latency.
     pub async fn fixed_rate(&mut self, rate: u32, window: Duration) -> Result<Vec<f64>> {
-        if self.resting.is_empty() {
-            // All connect first.
+        if self.idle.is_empty() {
+            // Open all connections first.
             self.closed_loop(Duration::ZERO).await?;
         }
         let (begin, apart) = (Instant::now(), Duration::from_secs(1) / rate);
         let between = apart * u32::try_from(self.work.connections)?;
-        let ask = |nth, mut caller: Caller| async move {
+        let task_for = |nth, mut caller: Caller| async move {
             let (mut due, mut millis) = (begin + apart * (nth + 1), Vec::new());
             while due <= begin + window {
                 let mut since = due;
@@ -197,29 +199,29 @@ impl Callers {
             }
             Ok((caller, millis))
         };
-        Ok(self.each(window, ask).await?.concat())
+        Ok(self.each(window, task_for).await?.concat())
     }
 
-    /// Lends each caller, with its number, to a task that lasts for a `window`.
-    async fn each<T, F>(&mut self, window: Duration, ask: impl Fn(u32, Caller) -> F) -> Result<Vec<T>>
+    /// Runs one task per client, passing it the client and its index. The tasks are expected to last for `window`.
+    async fn each<T, F>(&mut self, window: Duration, task_for: impl Fn(u32, Caller) -> F) -> Result<Vec<T>>
     where
         T: Send + 'static,
         F: Future<Output = Result<(Caller, T)>> + Send + 'static,
     {
-        self.resting.resize_with(self.work.connections, || Caller::new(self.address, &self.work));
-        let tasks = (0..).zip(self.resting.drain(..)).map(|(nth, caller)| ask(nth, caller)).collect();
+        self.idle.resize_with(self.work.connections, || Caller::new(self.address, &self.work));
+        let tasks = (0..).zip(self.idle.drain(..)).map(|(nth, caller)| task_for(nth, caller)).collect();
         let (callers, seen) = gather(tasks, self.work.what, window).await?.into_iter().unzip();
-        self.resting = callers;
+        self.idle = callers;
         Ok(seen)
     }
 }
 
-/// A connection of HTTP/2, which the proxy takes without being asked first. It ends with its last sender.
+/// Opens an HTTP/2 connection with prior knowledge. It closes when its last sender is dropped.
 async fn connect_http2(address: SocketAddr) -> Result<Sender> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-    let (sender, connection) = handshake.await.context("no HTTP/2")?;
+    let (sender, connection) = handshake.await.context("the HTTP/2 handshake failed")?;
     tokio::spawn(connection);
     Ok(sender)
 }
@@ -227,39 +229,39 @@ async fn connect_http2(address: SocketAddr) -> Result<Sender> {
 async fn stream_loop(
     mut sender: Sender,
     address: SocketAddr,
-    answer_bytes: usize,
+    response_bytes: usize,
     end: Instant,
 ) -> Result<u64> {
-    let mut answered = 0;
+    let mut completed = 0;
     while Instant::now() < end {
         let request = hyper::Request::get(format!("http://{address}/small")).body(Empty::new())?;
         sender.ready().await?;
         let response = sender.send_request(request).await?;
         if response.status() != hyper::StatusCode::OK {
-            bail!("answered {}", response.status());
+            bail!("unexpected status {}", response.status());
         }
         let body = response.into_body().collect().await?.to_bytes();
-        if body.len() != answer_bytes {
-            bail!("answered {} bytes instead of {answer_bytes}", body.len());
+        if body.len() != response_bytes {
+            bail!("the response body has {} bytes, expected {response_bytes}", body.len());
         }
-        answered += 1;
+        completed += 1;
     }
-    Ok(answered)
+    Ok(completed)
 }
 
 async fn gather<T: 'static>(mut callers: JoinSet<Result<T>>, what: &str, window: Duration) -> Result<Vec<T>> {
     let all = async {
         let mut all = Vec::new();
         while let Some(ended) = callers.join_next().await {
-            let ended = ended.context("a caller has panicked")?;
+            let ended = ended.context("a client task panicked")?;
             all.push(ended.with_context(|| format!("{what}: a request failed"))?);
         }
         Ok(all)
     };
-    tokio::time::timeout(window + PATIENCE, all).await.with_context(|| format!("{what}: no answer"))?
+    tokio::time::timeout(window + TIMEOUT, all).await.with_context(|| format!("{what}: timed out"))?
 }
 
-/// A backend in this process: it answers each request with a small or a large body. Ends when dropped.
+/// An in-process backend that responds with a small or a large body. It stops accepting connections when dropped.
 #[derive(Debug)]
 pub(super) struct Backend {
     pub address: SocketAddr,
@@ -270,14 +272,14 @@ impl Backend {
     pub async fn start() -> Result<Backend> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let answer = |len: usize| {
+        let response = |len: usize| {
             format!(
                 "HTTP/1.1 200 OK\r\ncontent-length: {len}\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n{}",
                 "x".repeat(len)
             )
             .into_bytes()
         };
-        let (small, large): (&'static [u8], &'static [u8]) = (answer(SMALL).leak(), answer(LARGE).leak());
+        let (small, large): (&'static [u8], &'static [u8]) = (response(SMALL).leak(), response(LARGE).leak());
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 drop(stream.set_nodelay(true));
@@ -294,7 +296,7 @@ impl Drop for Backend {
     }
 }
 
-/// Requests come one at a time, and bodies are of [`SMALL`] bytes.
+/// Serves one connection. Assumes that requests are not pipelined and that POST bodies have [`SMALL`] bytes.
 async fn serve(mut stream: TcpStream, small: &'static [u8], large: &'static [u8]) {
     let mut bytes = vec![0; 8 << 10];
     let mut have = 0;
@@ -305,9 +307,9 @@ async fn serve(mut stream: TcpStream, small: &'static [u8], large: &'static [u8]
         if have < head + 4 + body {
             continue;
         }
-        let answer = if bytes[..head].windows(6).any(|w| w == b"/large") { large } else { small };
+        let response = if bytes[..head].windows(6).any(|w| w == b"/large") { large } else { small };
         have = 0;
-        if stream.write_all(answer).await.is_err() {
+        if stream.write_all(response).await.is_err() {
             return;
         }
     }

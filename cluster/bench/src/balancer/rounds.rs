@@ -1,7 +1,7 @@
-//! Rounds in which proxies take turns under the same load.
+//! Measurement rounds, in which the proxies alternate under the same load.
 //!
-//! A shared machine's speed wanders by a third within seconds. So no window is measured in one piece: it is cut into turns, which
-//! are taken in random order with those of the others, and all meet the same machine.
+//! The speed of a shared machine can vary by a third within seconds. Each window is therefore split into short slices,
+//! which are interleaved in random order with those of the other proxies, so that all see the same conditions.
 
 use std::time::Duration;
 
@@ -10,23 +10,24 @@ use tokio::time::Instant;
 
 use super::{
     baselines::Proxy,
-    churn::Many,
-    load::{Callers, Work},
+    churn::Services,
+    load::{Callers, Workload},
 };
 use crate::machine;
 
-/// Thousands of requests, so that the first and the last ones do not count.
-const TURN_MAX: Duration = Duration::from_millis(200);
+/// Maximum length of a slice. It spans thousands of requests, so the first and last ones have little effect.
+const SLICE_MAX: Duration = Duration::from_millis(200);
 
-/// Of a turn, not measured, where services change: what a balancer puts off has begun by then, and that of the turn before is over.
-const RUN_UP: Duration = Duration::from_millis(100);
+/// Unmeasured time before each slice when services change. By its end, the balancer's deferred work has started and
+/// that of the previous slice has finished.
+const WARM_UP: Duration = Duration::from_millis(100);
 
-/// Who takes part.
+/// One side of a comparison.
 #[derive(Clone, Copy)]
 pub(super) struct Side<'a> {
     pub proxy: &'a Proxy,
-    /// Services that change during its turns.
-    pub changing: Option<&'a Many>,
+    /// Services that change during this side's slices.
+    pub changing: Option<&'a Services>,
 }
 
 impl<'a> From<&'a Proxy> for Side<'a> {
@@ -35,49 +36,49 @@ impl<'a> From<&'a Proxy> for Side<'a> {
     }
 }
 
-/// One window of one side.
+/// The measurements of one side in one round.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sample {
-    answered: u64,
+    completed: u64,
     took: Duration,
-    /// Of the whole round: what a proxy puts off until after its turn counts, too.
+    /// CPU time over the whole round, which includes work that a proxy defers until after its slice.
     cpu: Duration,
     changes: u64,
     changes_took: Duration,
 }
 
 impl Sample {
-    /// Microseconds of processor time for a request, in a round in which nothing changes.
+    /// Returns the CPU time per request in microseconds. Valid only for rounds without service changes.
     pub fn micros(&self) -> f64 {
-        self.cpu.as_secs_f64() * 1e6 / self.answered as f64
+        self.cpu.as_secs_f64() * 1e6 / self.completed as f64
     }
 
-    /// Requests a second.
+    /// Returns the number of requests per second.
     pub fn rate(&self) -> f64 {
-        self.answered as f64 / self.took.as_secs_f64()
+        self.completed as f64 / self.took.as_secs_f64()
     }
 
-    /// Changes of services a second.
+    /// Returns the number of service changes per second.
     pub fn change_rate(&self) -> f64 {
         self.changes as f64 / self.changes_took.as_secs_f64()
     }
 }
 
-/// A `window` of `work` for each of `sides`; fails if any request does.
-pub(super) async fn round(sides: &[Side<'_>], work: &Work, window: Duration) -> Result<Vec<Sample>> {
+/// Runs `work` for one `window` on each of `sides`. Fails if any request fails.
+pub(super) async fn round(sides: &[Side<'_>], work: &Workload, window: Duration) -> Result<Vec<Sample>> {
     let cpu = |side: &Side<'_>| machine::tree_cpu_time(side.proxy.pid);
     let before: Vec<Duration> = sides.iter().map(cpu).collect();
     let mut callers: Vec<Callers> = sides.iter().map(|side| side.proxy.callers(work)).collect();
     let mut samples = vec![Sample::default(); sides.len()];
-    for (nth, turn) in order(sides.len(), window) {
+    for (nth, slice) in order(sides.len(), window) {
         let (Side { proxy, changing }, sample) = (sides[nth], &mut samples[nth]);
-        let (changing, changing_since) = (changing.map(Many::change), Instant::now());
+        let (changing, changing_since) = (changing.map(Services::change), Instant::now());
         if sides.iter().any(|side| side.changing.is_some()) {
-            callers[nth].closed_loop(RUN_UP).await?;
+            callers[nth].closed_loop(WARM_UP).await?;
         }
         let begun = Instant::now();
-        let answered = callers[nth].closed_loop(turn).await;
-        sample.answered += answered.with_context(|| format!("by way of {}", proxy.name))?;
+        let completed = callers[nth].closed_loop(slice).await;
+        sample.completed += completed.with_context(|| format!("through {}", proxy.name))?;
         sample.took += begun.elapsed();
         if let Some(changing) = changing {
             sample.changes += changing.end().await?;
@@ -90,29 +91,29 @@ pub(super) async fn round(sides: &[Side<'_>], work: &Work, window: Duration) -> 
     Ok(samples)
 }
 
-/// A `window` of `work` at `rate` requests a second for each of `proxies`: how many milliseconds each request took.
-/// `begins` is told whose turn does.
+/// Runs `work` at `rate` requests per second for one `window` on each of `proxies`, and returns the latencies in
+/// milliseconds. Calls `begins` with the proxy's index at the start of each slice.
 pub(super) async fn round_at_rate(
     proxies: &[&Proxy],
-    work: &Work,
+    work: &Workload,
     rate: u32,
     window: Duration,
     begins: impl Fn(usize),
 ) -> Result<Vec<Vec<f64>>> {
     let mut callers: Vec<Callers> = proxies.iter().map(|proxy| proxy.callers(work)).collect();
     let mut millis = vec![Vec::new(); proxies.len()];
-    for (nth, turn) in order(proxies.len(), window) {
+    for (nth, slice) in order(proxies.len(), window) {
         begins(nth);
-        millis[nth].extend(callers[nth].fixed_rate(rate, turn).await?);
+        millis[nth].extend(callers[nth].fixed_rate(rate, slice).await?);
     }
     Ok(millis)
 }
 
-/// Whose turn it is and for how long, until each of so many `sides` has had its `window`.
+/// Returns the side and duration of each slice, so that each of `sides` gets one `window` in total.
 fn order(sides: usize, window: Duration) -> impl Iterator<Item = (usize, Duration)> {
-    let turns = window.as_millis().div_ceil(TURN_MAX.as_millis()) as u32;
-    (0..turns).flat_map(move |_| {
-        let mut each: Vec<_> = (0..sides).map(|nth| (nth, window / turns)).collect();
+    let slices = window.as_millis().div_ceil(SLICE_MAX.as_millis()) as u32;
+    (0..slices).flat_map(move |_| {
+        let mut each: Vec<_> = (0..sides).map(|nth| (nth, window / slices)).collect();
         fastrand::shuffle(&mut each);
         each
     })

@@ -1,4 +1,4 @@
-//! Clients that never get to the end of a request's head (slowloris): they cost connections, and nobody else's time.
+//! Slow clients that never finish their request headers (slowloris). They must not delay other clients.
 
 use std::{
     net::SocketAddr,
@@ -19,16 +19,16 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// So many of them.
+/// The number of slow clients.
 pub(super) const CONNECTIONS: usize = 2_000;
-/// A byte of a head from each.
-const EVERY: Duration = Duration::from_millis(500);
-/// Connections that are opened at once, so that none waits for the kernel.
-const AT_ONCE: usize = 64;
-/// No connection takes as long to open.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Each client sends one header byte per interval.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Concurrent connection attempts, few enough not to overflow the listen queue.
+const CONCURRENCY: usize = 64;
+/// The connect timeout.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Goes on until dropped; a connection that is closed is opened again.
+/// The slow clients. They run until this is dropped, and reconnect when a connection is closed.
 #[derive(Debug)]
 pub(super) struct Slow {
     sends: Arc<AtomicBool>,
@@ -36,35 +36,36 @@ pub(super) struct Slow {
 }
 
 impl Slow {
-    /// All of them have begun. They have a thread of their own: those who are measured must not queue behind them here.
+    /// Returns once all clients have started a request. They run on a separate thread, so that they do not delay the
+    /// measured clients within this process.
     pub async fn begin(address: SocketAddr) -> Result<Slow> {
-        let (stop, (tell, told)) = (CancellationToken::new(), oneshot::channel());
+        let (stop, (sender, receiver)) = (CancellationToken::new(), oneshot::channel());
         let sends = Arc::new(AtomicBool::new(true));
         let slow = Slow { sends: sends.clone(), _stop: stop.clone().drop_guard() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
-            drop(tell.send(runtime.block_on(spawn_all(address, sends))));
+            drop(sender.send(runtime.block_on(spawn_all(address, sends))));
             runtime.block_on(stop.cancelled());
         });
-        told.await?.context("slow heads")?;
+        receiver.await?.context("cannot start the slow clients")?;
         Ok(slow)
     }
 
-    /// Whether they go on with their heads. They stay connected either way.
+    /// Sets whether the clients send header bytes. They stay connected either way.
     pub fn send(&self, sends: bool) {
         self.sends.store(sends, Ordering::Relaxed);
     }
 }
 
 async fn spawn_all(address: SocketAddr, sends: Arc<AtomicBool>) -> Result<()> {
-    let opened = stream::iter(0..CONNECTIONS).map(|_| begun(address));
-    let streams: Vec<_> = opened.buffer_unordered(AT_ONCE).try_collect().await?;
+    let opened = stream::iter(0..CONNECTIONS).map(|_| start_request(address));
+    let streams: Vec<_> = opened.buffer_unordered(CONCURRENCY).try_collect().await?;
     for (nth, stream) in streams.into_iter().enumerate() {
         let sends = sends.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(EVERY.mul_f64(nth as f64 / CONNECTIONS as f64)).await;
+            tokio::time::sleep(INTERVAL.mul_f64(nth as f64 / CONNECTIONS as f64)).await;
             trickle(stream, &sends).await;
-            while let Ok(again) = begun(address).await {
+            while let Ok(again) = start_request(address).await {
                 trickle(again, &sends).await;
             }
         });
@@ -72,23 +73,24 @@ async fn spawn_all(address: SocketAddr, sends: Arc<AtomicBool>) -> Result<()> {
     Ok(())
 }
 
-/// A head has begun.
-async fn begun(address: SocketAddr) -> Result<TcpStream> {
-    let mut stream = timeout(PATIENCE, TcpStream::connect(address)).await.context("not accepted")??;
+/// Opens a connection and sends the start of a request.
+async fn start_request(address: SocketAddr) -> Result<TcpStream> {
+    let mut stream =
+        timeout(TIMEOUT, TcpStream::connect(address)).await.context("the connection attempt timed out")??;
     stream.write_all(b"GET /small HTTP/1.1\r\nhost: bench\r\nx-slow: ").await?;
     Ok(stream)
 }
 
-/// Goes on with it, byte by byte while it `sends`, until the other side has had enough.
+/// Sends header bytes one at a time while `sends` is set, until the server closes the connection.
 async fn trickle(mut stream: TcpStream, sends: &AtomicBool) {
-    let mut answer = [0; 256];
+    let mut response = [0; 256];
     loop {
         tokio::select! {
-            read = stream.read(&mut answer) => match read {
+            read = stream.read(&mut response) => match read {
                 Ok(1..) => {}
                 Ok(0) | Err(_) => return,
             },
-            () = tokio::time::sleep(EVERY) => {
+            () = tokio::time::sleep(INTERVAL) => {
                 if sends.load(Ordering::Relaxed) && stream.write_all(b"x").await.is_err() {
                     return;
                 }

@@ -1,4 +1,4 @@
-//! Heartbeats through `Pipeline`: how many a second are acknowledged, and whether so many instances live.
+//! Measures heartbeat throughput through `Pipeline`, and checks that many instances stay alive.
 
 use std::{
     sync::{
@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use proto::registry::v1 as pb;
 use proto::registry::v1::{
-    admin_client::AdminClient, pipeline_request::Call, pipeline_response::Result as Answer,
+    admin_client::AdminClient, pipeline_request::Call, pipeline_response::Result as Response,
 };
 use tokio::{
     sync::Semaphore,
@@ -26,39 +26,39 @@ use super::{
     pipeline::Pipeline,
 };
 use crate::{
-    etcd::connect,
-    load::{Door, closed_loop, explain},
+    load::{Caller, closed_loop, explain},
+    net::connect,
     report::{Bound, Line, median, with_unit},
 };
 
 pub(super) const NAME: &str = "heartbeats";
 
-/// What flux asks for, and how often it beats.
+/// The lease TTL and the heartbeat interval that `flux` uses.
 const TTL: Duration = Duration::from_secs(10);
 const BEAT_EVERY: Duration = Duration::from_millis(3_333);
-/// Beats of one message: those of one process that keeps many instances alive, or of one agent's.
+/// Heartbeats per message, as sent by a process or agent that keeps many instances alive.
 const PER_MESSAGE: u64 = 100;
-/// Messages on their way at once.
+/// Concurrent messages when heartbeats are batched. `IN_FLIGHT` is the limit in all other cases.
 const CALLERS: usize = 16;
 const IN_FLIGHT: usize = 256;
-/// Registrations on their way at once while the instances are made.
-const MAKERS: usize = 256;
-/// How often a registration is sent that fails, as all do that are under way when another node is elected.
+/// Concurrent registrations during setup.
+const REGISTRARS: usize = 256;
+/// Attempts per registration. All in-flight calls fail when the leader changes.
 const TRIES_MAX: u32 = 3;
-/// Three leases: that none runs out early shows only when their time is over.
+/// Three lease TTLs. A lease that is not being renewed becomes visible only after its TTL.
 const LIVE: Duration = Duration::from_secs(30);
-/// Looks at the nodes' brake meanwhile. Once it holds expiries back it does so for a lease: none is missed.
-const LOOKS: u32 = 4;
-/// Beats are sent in slices of this.
+/// The number of checks for mass-expiry protection. It stays active for one TTL, so these checks cannot miss it.
+const PROTECTION_CHECKS: u32 = 4;
+/// Heartbeats are sent in batches at this interval.
 const SLICE: Duration = Duration::from_millis(20);
 
-/// How long all instances are kept alive once they are there.
+/// Returns how long the instances are kept alive after all are registered.
 fn live(run: &Run<'_>) -> Duration {
     if run.args.quick { BEAT_EVERY } else { LIVE }
 }
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    // Registered at 6 000/s.
+    // Assumes 6,000 registrations per second.
     Duration::from_secs(run.live() / 6_000) + live(run) + run.window().mul_f64(1.15) * run.rounds() * 2 + TTL
 }
 
@@ -73,17 +73,17 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let rate = run.live() as f64 / begun.elapsed().as_secs_f64();
     run.line(Line::info(
         NAME,
-        format!("{} instances registered under heartbeats", run.live()),
+        format!("registration of {} instances during heartbeats", run.live()),
         vec![rate],
         "/s",
     ));
     run.progress("heartbeats: registered");
     let (before, since) = (population.renewed.load(Ordering::Relaxed), Instant::now());
-    let mut braked = 0_u32;
-    for _ in 0..LOOKS {
-        tokio::time::sleep(live(run) / LOOKS).await;
+    let mut protected = 0_u32;
+    for _ in 0..PROTECTION_CHECKS {
+        tokio::time::sleep(live(run) / PROTECTION_CHECKS).await;
         for node in nodes.running()? {
-            braked += u32::from(node.metric("registry_expiry_brake").await? > 0.0);
+            protected += u32::from(node.metric("registry_expiry_brake").await? > 0.0);
         }
     }
     let renewed = population.renewed.load(Ordering::Relaxed) - before;
@@ -92,32 +92,34 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let lost = population.lost.load(Ordering::Relaxed);
     run.line(
         Line::info(NAME, format!("instances alive after {} s", live(run).as_secs()), vec![alive], "")
-            .held_to(Bound::AtLeast { must: run.live() as f64, goal: run.live() as f64 })
-            .with(format!(
-                "{lost} leases lost early, leases of {} s, {} beats/s, {PER_MESSAGE} in a message, {} of them failed",
+            .with_bound(Bound::AtLeast { must: run.live() as f64, goal: run.live() as f64 })
+            .with_detail(format!(
+                "{lost} leases lost, TTL {} s, {} heartbeats/s, {PER_MESSAGE} per message, {} messages failed",
                 TTL.as_secs(),
                 with_unit(rate, ""),
                 population.failed.load(Ordering::Relaxed),
             )),
     );
     run.line(
-        Line::info(NAME, "looks that found expiries held back", vec![f64::from(braked)], "")
-            .held_to(Bound::AtMost { must: 0.0, goal: 0.0 })
-            .with(format!("of {LOOKS}; where many leases run out at once, late heartbeats still save them")),
+        Line::info(NAME, "checks that found mass-expiry protection active", vec![f64::from(protected)], "")
+            .with_bound(Bound::AtMost { must: 0.0, goal: 0.0 })
+            .with_detail(format!(
+                "of {PROTECTION_CHECKS}; while it is active, late heartbeats still renew expired leases"
+            )),
     );
-    ceiling(run, &nodes, pipelines, &population).await?;
+    max_rate(run, &nodes, pipelines, &population).await?;
     stop.store(true, Ordering::Relaxed);
-    keeper.await.context("the keeper has panicked")??;
+    keeper.await.context("the keep-alive task panicked")??;
     nodes.shutdown().await
 }
 
-/// Instances by number, and the fencing token of each.
+/// The instances, indexed by number, and their heartbeat counters.
 struct Population {
-    /// Zero until it is registered.
+    /// The fencing token of each instance, or zero until it is registered.
     reg_revs: Vec<AtomicU64>,
     renewed: AtomicU64,
     lost: AtomicU64,
-    /// Messages that failed while they kept instances alive: the next one comes within the lease.
+    /// The number of failed keep-alive messages. The next message still arrives within the TTL.
     failed: AtomicU64,
 }
 
@@ -128,7 +130,7 @@ impl Population {
         Self { reg_revs, renewed: none(), lost: none(), failed: none() }
     }
 
-    /// The heartbeats of the registered ones of a range.
+    /// Returns a heartbeat request for the registered instances in `range`.
     fn beats(&self, range: std::ops::Range<u64>) -> pb::HeartbeatRequest {
         let beat = |nth: u64| {
             let reg_rev = self.reg_revs.get(nth as usize)?.load(Ordering::Relaxed);
@@ -137,11 +139,12 @@ impl Population {
         pb::HeartbeatRequest { beats: range.filter_map(beat).collect() }
     }
 
-    fn note(&self, answer: &pb::HeartbeatResponse) {
+    fn note(&self, response: &pb::HeartbeatResponse) {
         let renewed =
-            answer.results.iter().filter(|result| **result == pb::BeatResult::Renewed as i32).count() as u64;
+            response.results.iter().filter(|result| **result == pb::BeatResult::Renewed as i32).count()
+                as u64;
         self.renewed.fetch_add(renewed, Ordering::Relaxed);
-        self.lost.fetch_add(answer.results.len() as u64 - renewed, Ordering::Relaxed);
+        self.lost.fetch_add(response.results.len() as u64 - renewed, Ordering::Relaxed);
     }
 }
 
@@ -154,23 +157,23 @@ async fn beat(
     if beats.beats.is_empty() {
         return Ok(());
     }
-    match pipeline.ask(Call::Heartbeat(beats)).await? {
-        Answer::Heartbeat(answer) => {
-            population.note(&answer);
+    match pipeline.request(Call::Heartbeat(beats)).await? {
+        Response::Heartbeat(response) => {
+            population.note(&response);
             Ok(())
         }
-        _ => Err(Status::internal("a heartbeat was answered with something else")),
+        _ => Err(Status::internal("unexpected response type for a heartbeat")),
     }
 }
 
-/// Sends every instance's heartbeat in its turn, evenly over the interval, until told to stop.
+/// Sends the heartbeats of all instances, spread evenly over the interval, until `stop` is set.
 async fn keep_alive(
     pipelines: Vec<Pipeline>,
     population: Arc<Population>,
     stop: Arc<AtomicBool>,
 ) -> Result<()> {
     let messages = (population.reg_revs.len() as u64).div_ceil(PER_MESSAGE);
-    let places = Arc::new(Semaphore::new(IN_FLIGHT));
+    let permits = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut slices = tokio::time::interval(SLICE);
     slices.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut calls: JoinSet<Result<(), Status>> = JoinSet::new();
@@ -179,14 +182,14 @@ async fn keep_alive(
         slices.tick().await;
         let due = (begun.elapsed().as_secs_f64() / BEAT_EVERY.as_secs_f64() * messages as f64) as u64;
         while sent < due {
-            let place = places.clone().acquire_owned().await.context("the semaphore is never closed")?;
+            let permit = permits.clone().acquire_owned().await.context("the semaphore is never closed")?;
             let nth = sent % messages;
             let pipeline = pipelines[sent as usize % pipelines.len()].clone();
             let population = population.clone();
             sent += 1;
             calls.spawn(async move {
                 let done = beat(&pipeline, &population, nth * PER_MESSAGE..(nth + 1) * PER_MESSAGE).await;
-                drop(place);
+                drop(permit);
                 done
             });
         }
@@ -199,11 +202,11 @@ async fn keep_alive(
 
 async fn register_all(pipelines: &[Pipeline], population: &Arc<Population>) -> Result<()> {
     let next = Arc::new(AtomicU64::new(0));
-    let mut makers = JoinSet::new();
-    for pipeline in pipelines.iter().cycle().take(MAKERS) {
+    let mut registrars = JoinSet::new();
+    for pipeline in pipelines.iter().cycle().take(REGISTRARS) {
         let pipeline = pipeline.clone();
         let (next, population) = (next.clone(), population.clone());
-        makers.spawn(async move {
+        registrars.spawn(async move {
             let (client, mut seq) = (name(), 0);
             loop {
                 let nth = next.fetch_add(1, Ordering::Relaxed);
@@ -215,36 +218,36 @@ async fn register_all(pipelines: &[Pipeline], population: &Arc<Population>) -> R
                 let register =
                     pb::RegisterRequest { instance: Some(instance), client, seq, ..Default::default() };
                 let mut tries = 1;
-                let answer = loop {
-                    match pipeline.ask(Call::Register(register.clone())).await {
-                        Err(_) if tries < TRIES_MAX => tries += 1, // numbered: it takes effect once
-                        answer => break answer?,
+                let response = loop {
+                    match pipeline.request(Call::Register(register.clone())).await {
+                        Err(_) if tries < TRIES_MAX => tries += 1, // the sequence number makes the retry idempotent
+                        response => break response?,
                     }
                 };
-                match answer {
-                    Answer::Register(answer) => {
-                        reg_rev.store(answer.instance.map_or(0, |made| made.reg_rev), Ordering::Relaxed);
+                match response {
+                    Response::Register(response) => {
+                        reg_rev.store(response.instance.map_or(0, |made| made.reg_rev), Ordering::Relaxed);
                     }
-                    _ => return Err(Status::internal("a registration was answered with something else")),
+                    _ => return Err(Status::internal("unexpected response type for a registration")),
                 }
             }
         });
     }
-    while let Some(done) = makers.join_next().await {
+    while let Some(done) = registrars.join_next().await {
         done?.map_err(|status| anyhow::anyhow!("a registration failed: {}", explain(&status)))?;
     }
     Ok(())
 }
 
-/// Instances that are registered, by the leader's count.
+/// Returns the number of registered instances according to the leader.
 async fn alive(nodes: &Nodes) -> Result<f64> {
     let mut leader = AdminClient::new(connect(&nodes.leader().await?.grpc).await?);
     Ok(leader.status(pb::StatusRequest {}).await?.into_inner().instances as f64)
 }
 
-/// As many as go: callers that send the next message when the last is answered. A window in which one failed, as all do
-/// that are under way when another node is elected, is measured again, at whoever leads then.
-async fn ceiling(
+/// Measures the maximum heartbeat rate in a closed loop. A window with failures, such as a leader change causes, is
+/// repeated on the current leader.
+async fn max_rate(
     run: &mut Run<'_>,
     nodes: &Nodes,
     mut pipelines: Vec<Pipeline>,
@@ -258,48 +261,48 @@ async fn ceiling(
         let mut tails = Vec::new();
         let mut again = 0;
         while rates.len() < run.rounds() as usize {
-            let door = |pipeline: &Pipeline| Beats {
+            let caller = |pipeline: &Pipeline| Beats {
                 pipeline: pipeline.clone(),
                 population: population.clone(),
                 per_message,
             };
-            let doors: Vec<Beats> = pipelines.iter().cycle().take(callers).map(door).collect();
-            let window = closed_loop(doors, run.live() / per_message, run.window()).await;
+            let callers: Vec<Beats> = pipelines.iter().cycle().take(callers).map(caller).collect();
+            let window = closed_loop(callers, run.live() / per_message, run.window()).await;
             if window.failed > 0 && again < run.rounds() {
                 again += 1;
                 pipelines = Pipeline::open(&nodes.clients(run.connections()).await?).await?;
                 continue;
             }
-            let window = window.whole("heartbeats")?;
+            let window = window.require_success("heartbeats")?;
             rates.push(window.rate() * per_message as f64);
             tails.push(window.quantile(0.99));
         }
         if population.lost.load(Ordering::Relaxed) > 0 {
-            bail!("leases were lost under the load: the rate counts for nothing");
+            bail!("leases were lost under load, so the heartbeat rate is invalid");
         }
-        let what = format!("heartbeats acknowledged, {per_message} in a message, {callers} callers");
-        let line = Line::info(NAME, what, rates, "/s").with(format!(
-            "message p99 {}; beside the {} beats/s that keep {} instances alive; {again} windows measured again",
+        let what = format!("heartbeats acknowledged, {per_message} per message, {callers} callers");
+        let line = Line::info(NAME, what, rates, "/s").with_detail(format!(
+            "message p99 {}; in addition to the {} heartbeats/s that keep {} instances alive; {again} windows repeated",
             with_unit(median(&tails), "ms"),
             with_unit(run.live() as f64 / BEAT_EVERY.as_secs_f64(), ""),
             run.live(),
         ));
         run.line(match bound {
-            Some(bound) => line.held_to(bound),
+            Some(bound) => line.with_bound(bound),
             None => line,
         });
     }
     Ok(())
 }
 
-/// One caller that beats for a run of instances.
+/// A caller that sends heartbeats for a range of instances.
 struct Beats {
     pipeline: Pipeline,
     population: Arc<Population>,
     per_message: u64,
 }
 
-impl Door for Beats {
+impl Caller for Beats {
     async fn call(&mut self, nth: u64) -> Result<(), Status> {
         beat(&self.pipeline, &self.population, nth * self.per_message..(nth + 1) * self.per_message).await
     }

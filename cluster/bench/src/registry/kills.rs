@@ -1,4 +1,4 @@
-//! How long no write is acknowledged when the leader goes.
+//! Measures how long writes are unavailable when the leader is killed or stopped.
 
 use std::time::Duration;
 
@@ -15,23 +15,23 @@ use super::{
     nodes::{Node, Nodes, Unary, client},
 };
 use crate::{
-    load::Door as _,
+    load::Caller as _,
     report::{Bound, Line, quantile},
 };
 
 pub(super) const NAME: &str = "kills";
 
-/// Writers on each node that stays.
+/// Writers per surviving node.
 const WRITERS: usize = 2;
-/// Instances they write in turns.
+/// The number of distinct instances that are written.
 const INSTANCES: u64 = 1_000;
-/// Without a write for so long, the cluster has not recovered.
+/// The benchmark fails if no write succeeds for this long.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(20);
-/// After a failure a writer asks again at once, but not in a tight loop.
-const AGAIN: Duration = Duration::from_millis(2);
-/// A process must be gone by then, however it was told.
-const GONE_WITHIN: Duration = Duration::from_secs(15);
-/// One cycle: a failover, a restart, and until the node answers again.
+/// Delay before a writer retries, to avoid a busy loop.
+const RETRY_DELAY: Duration = Duration::from_millis(2);
+/// Time for the leader to exit after either signal.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// The estimated duration of one failover and restart.
 const CYCLE: Duration = Duration::from_millis(2_500);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
@@ -49,11 +49,11 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         }
         run.progress(&format!("kills, {what}: done"));
         let of = |share| vec![quantile(&gaps, share)];
-        let what = format!("{what} of the leader, {} times: no write acknowledged", gaps.len());
+        let what = format!("{what} of the leader, {} times: write outage", gaps.len());
         let all = format!("p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms", of(0.5)[0], of(0.99)[0], of(1.0)[0]);
         let mut line = Line::info(NAME, format!("{what}: p99"), of(0.99), "ms")
-            .held_to(Bound::AtMost { must, goal })
-            .with(all);
+            .with_bound(Bound::AtMost { must, goal })
+            .with_detail(all);
         line.samples = gaps;
         run.line(line);
     }
@@ -63,8 +63,8 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
 /// When a write was sent, and when it was acknowledged.
 type Acknowledged = (Instant, Instant);
 
-/// Ends the leader under writes to the others, and starts it again. Returns the longest time without an acknowledged
-/// write from the signal until one that was sent when the process had gone.
+/// Signals the leader while the other nodes receive writes, then restarts it. Returns the longest gap between
+/// acknowledged writes, from the signal until the first write that was sent after the leader exited.
 async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
     let leader = nodes.leader().await?;
     let others: Vec<Node> = nodes.running()?.into_iter().filter(|node| node.name != leader.name).collect();
@@ -78,36 +78,37 @@ async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
             tokio::spawn(stop.clone().run_until_cancelled_owned(writes));
         }
     }
-    writes.recv().await.context("no write before the leader goes")?;
-    let told = Instant::now();
+    writes.recv().await.context("no write succeeded before the leader was signalled")?;
+    let signalled = Instant::now();
     nodes.signal(&leader, signal)?;
     let gone = async {
-        match leader.pid.gone(GONE_WITHIN).await {
+        match leader.pid.wait_exit(EXIT_TIMEOUT).await {
             true => Ok(Instant::now()),
-            false => bail!("{} has not gone within {GONE_WITHIN:?}", leader.name),
+            false => bail!("{} did not exit within {EXIT_TIMEOUT:?}", leader.name),
         }
     };
-    let gap = longest(&mut writes, told, gone).await?;
+    let gap = longest(&mut writes, signalled, gone).await?;
     nodes.start(&leader.name).await?;
     nodes.ready(&leader.name).await?;
     Ok(gap)
 }
 
-/// The longest time between two acknowledged writes that were sent since `told`, until the first sent after `gone`.
+/// Returns the longest gap between acknowledged writes sent since `signalled`, up to the first one sent after `gone`
+/// completes.
 async fn longest(
     writes: &mut mpsc::UnboundedReceiver<Acknowledged>,
-    told: Instant,
+    signalled: Instant,
     gone: impl Future<Output = Result<Instant>>,
 ) -> Result<Duration> {
     let mut gone = std::pin::pin!(gone);
-    let (mut last, mut longest, mut gone_at) = (told, Duration::ZERO, None);
+    let (mut last, mut longest, mut gone_at) = (signalled, Duration::ZERO, None);
     loop {
         tokio::select! {
             at = &mut gone, if gone_at.is_none() => gone_at = Some(at?),
             write = timeout_at(last + RECOVERED_WITHIN, writes.recv()) => {
-                let write = write.with_context(|| format!("no write for {RECOVERED_WITHIN:?}"))?;
-                let (sent, at) = write.context("the writers have ended")?;
-                if sent < told {
+                let write = write.with_context(|| format!("no write succeeded for {RECOVERED_WITHIN:?}"))?;
+                let (sent, at) = write.context("the writers have stopped")?;
+                if sent < signalled {
                     continue;
                 }
                 longest = longest.max(at.saturating_duration_since(last));
@@ -120,14 +121,14 @@ async fn longest(
     }
 }
 
-/// Writes one after the other, for ever.
+/// Writes sequentially until the receiver is dropped.
 async fn write(mut writer: Unary, acknowledged: mpsc::UnboundedSender<Acknowledged>) {
     loop {
         let sent = Instant::now();
         match writer.call(fastrand::u64(..INSTANCES)).await {
             Ok(()) if acknowledged.send((sent, Instant::now())).is_ok() => {}
             Ok(()) => return,
-            Err(_) => tokio::time::sleep(AGAIN).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }

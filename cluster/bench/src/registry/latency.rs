@@ -1,4 +1,4 @@
-//! From a commit to the event at a watcher.
+//! Measures the latency from a commit to the event at a watcher.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{
     watchers::{Watch, follow},
 };
 use crate::{
-    etcd::connect,
+    net::connect,
     report::{Bound, Line, quantile},
 };
 
@@ -22,7 +22,7 @@ pub(super) fn estimate(run: &Run<'_>) -> Duration {
     run.window() * run.rounds() * 2 + Duration::from_secs(5)
 }
 
-/// A watcher on the leader and one on a follower, each by itself: they do not disturb each other's figure.
+/// Measures a watcher on the leader, then one on a follower, so that they do not affect each other.
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let nodes = run.nodes("latency").await?;
     let leader = nodes.leader().await?;
@@ -35,9 +35,13 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
             let writers = Unary::callers(&[client(&leader.grpc).await?, client(&leader.grpc).await?], 2);
             let (received, clock) = follow(vec![watch], writers, WRITES_PER_SECOND, run.window()).await?;
             ensure!(received.failed == 0, "{} writes failed", received.failed);
-            // Those on their way at the end were waited for.
+            // `follow` has already waited for the events that were in flight at the end.
             let missing = clock.writes().saturating_sub(received.events);
-            ensure!(missing == 0, "{missing} of {} events never came to the {who}'s watcher", clock.writes());
+            ensure!(
+                missing == 0,
+                "{missing} of {} events did not reach the watcher on the {who}",
+                clock.writes()
+            );
             p50.push(quantile(&received.since_acknowledged, 0.5));
             p99.push(quantile(&received.since_acknowledged, 0.99));
             described = received.describe();
@@ -45,9 +49,11 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         let bound = |must, goal| Bound::AtMost { must, goal };
         let what = format!("commit to event, watcher on the {who}");
         run.line(
-            Line::info(NAME, format!("{what}: p50"), p50, "ms").held_to(bound(2.0, 2.0)).with(described),
+            Line::info(NAME, format!("{what}: p50"), p50, "ms")
+                .with_bound(bound(2.0, 2.0))
+                .with_detail(described),
         );
-        run.line(Line::info(NAME, format!("{what}: p99"), p99, "ms").held_to(bound(20.0, 5.0)));
+        run.line(Line::info(NAME, format!("{what}: p99"), p99, "ms").with_bound(bound(20.0, 5.0)));
     }
     nodes.shutdown().await
 }

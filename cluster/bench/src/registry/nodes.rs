@@ -1,8 +1,9 @@
-//! Our three nodes and connections to them.
+//! The three registry nodes under test, their clients and the test instances.
 
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
+use cluster::{Cluster, Error, Kind, Options, Pid, Ports, internal::http};
 use nix::sys::signal::Signal;
 use prost::Message as _;
 use proto::registry::v1 as pb;
@@ -11,45 +12,44 @@ use tokio::{task::JoinSet, time::Instant};
 use tonic::{Status, transport::Channel};
 
 use crate::{
-    etcd::connect,
-    load::{Door, explain},
+    load::{Caller, explain},
     machine,
+    net::connect,
 };
-use cluster::{Cluster, Error, Kind, Options, Pid, Ports, internal::http};
 
-/// How large a record, or a value in etcd, is.
+/// The size of an instance record, and of a value in etcd.
 pub(super) const VALUE_BYTES: usize = 256;
-/// Instances of one service.
+/// Instances per service.
 pub(super) const PER_SERVICE: u64 = 100;
-/// Longer than any run.
+/// A lease TTL that is longer than any run.
 const TTL_MS: u32 = 3_600_000;
-/// A large record: a few thousand of them are a full ring.
+/// The size of a large record. A few thousand of them fill the event history.
 const LARGE_BYTES: usize = 12 << 10;
-/// Writes at once while a ring is filled, and between two looks at it.
+/// Concurrent writes while the event history is filled. Its size is checked every `FILL_STEP` writes.
 const FILLERS: usize = 64;
 const FILL_STEP: u64 = 1_024;
-/// Writes that are certain to push everything out of a ring, which holds 2^17 revisions at most.
+/// Enough writes to evict the whole event history, which holds at most 2^17 revisions.
 const FILL_MAX: u64 = (1 << 17) + 2 * FILL_STEP;
-/// Messages that a snapshot of everything may need.
+/// The maximum message size, which must fit a snapshot of the whole catalog.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Launches before it is given up.
+/// The maximum number of launch attempts.
 const ATTEMPTS: u32 = 3;
-/// How long three nodes may be without a leader before that is a failure.
+/// Time for the nodes to elect a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
-/// How often it is looked for.
-const ASK_EVERY: Duration = Duration::from_millis(50);
-/// What a node says of itself comes first in a scrape, and then a line for each instance.
+/// Interval between checks for a leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Bytes to read from a scrape. The node's own metrics come first, followed by one line per instance.
 const SCRAPE_BYTES: usize = 128 << 10;
-/// How long a scrape may take.
+/// The timeout of a scrape.
 const SCRAPE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Three nodes on free ports; killed when dropped.
+/// Three nodes on free ports, which are killed on drop.
 #[derive(Debug)]
 pub(super) struct Nodes {
     cluster: Cluster,
 }
 
-/// One node as it runs now.
+/// A running node.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub name: String,
@@ -58,23 +58,23 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Where it is now.
+    /// Returns a response header with the node's current revisions.
     pub async fn head(&self) -> Result<pb::ResponseHeader> {
         let answer = client(&self.grpc).await?.list_services(pb::ListServicesRequest::default()).await?;
-        answer.into_inner().header.context("an answer without a header")
+        answer.into_inner().header.context("the response has no header")
     }
 
-    /// What it says of itself under this name, which has no labels.
+    /// Returns the value of the metric `name`, which must have no labels.
     pub async fn metric(&self, name: &str) -> Result<f64> {
-        let scrape = http::get_start(&format!("{}/metrics", self.grpc), SCRAPE_BYTES, SCRAPE_WITHIN).await?;
+        let scrape = http::get_prefix(&format!("{}/metrics", self.grpc), SCRAPE_BYTES, SCRAPE_WITHIN).await?;
         let text = String::from_utf8_lossy(&scrape.body);
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        value.and_then(|value| value.trim().parse().ok()).with_context(|| format!("{name} is not measured"))
+        value.and_then(|value| value.trim().parse().ok()).with_context(|| format!("metric {name} not found"))
     }
 }
 
 impl Nodes {
-    /// Starts them in `dir`, and returns when they answer.
+    /// Starts the nodes in `dir` and waits until they are ready.
     pub async fn launch(dir: &Path) -> Result<Self> {
         let mut attempt = 0;
         loop {
@@ -82,26 +82,26 @@ impl Nodes {
             let options = Options {
                 balancers: 0,
                 backends: 0,
-                // A directory keeps its ports, so each attempt has its own.
+                // A directory stores its ports, so each attempt uses a new one.
                 dir: Some(dir.join(attempt.to_string())),
                 ports: Ports::Free,
                 ..Options::default()
             };
             match Box::pin(Cluster::launch(options)).await {
                 Ok(cluster) => return Ok(Self { cluster }),
-                // Somebody else took a port between its choice and its use.
+                // Another process may have taken a port after it was chosen.
                 Err(Error::Died { .. }) if attempt < ATTEMPTS => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Ends them in order.
+    /// Stops the nodes gracefully.
     pub async fn shutdown(self) -> Result<()> {
         Ok(self.cluster.shutdown().await?)
     }
 
-    /// The nodes that run.
+    /// Returns the running nodes.
     pub fn running(&self) -> Result<Vec<Node>> {
         let specs = self.cluster.specs()?;
         let pids = self.cluster.running()?;
@@ -112,7 +112,7 @@ impl Nodes {
         Ok(nodes.collect())
     }
 
-    /// Who leads, as soon as somebody does.
+    /// Waits for a leader and returns it.
     pub async fn leader(&self) -> Result<Node> {
         let deadline = Instant::now() + LEADER_WITHIN;
         loop {
@@ -122,28 +122,28 @@ impl Nodes {
                 return Ok(node);
             }
             if Instant::now() >= deadline {
-                bail!("no node leads within {LEADER_WITHIN:?}");
+                bail!("no leader was elected within {LEADER_WITHIN:?}");
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Starts a node again; see [`Nodes::ready`].
+    /// Restarts a node without waiting for it; see [`Nodes::ready`].
     pub async fn start(&self, name: &str) -> Result<()> {
         Ok(self.cluster.start(name).await?)
     }
 
-    /// Returns when `name` says that it is ready.
+    /// Waits until the node `name` is ready.
     pub async fn ready(&self, name: &str) -> Result<()> {
         Ok(self.cluster.wait_ready_of(&[name]).await?)
     }
 
-    /// SIGKILL or SIGTERM, without waiting for the end.
+    /// Sends `signal` to a node without waiting for it to exit.
     pub fn signal(&self, node: &Node, signal: Signal) -> Result<()> {
-        if node.pid.signal(signal) { Ok(()) } else { bail!("{} does not run", node.name) }
+        if node.pid.signal(signal) { Ok(()) } else { bail!("{} is not running", node.name) }
     }
 
-    /// So many connections to the leader.
+    /// Opens `connections` connections to the leader.
     pub async fn clients(&self, connections: usize) -> Result<Vec<RegistryClient<Channel>>> {
         let url = self.leader().await?.grpc;
         let mut clients = Vec::with_capacity(connections);
@@ -153,7 +153,7 @@ impl Nodes {
         Ok(clients)
     }
 
-    /// Writes instances with numbers below `below`, by chance, until `done`, which is asked now and then.
+    /// Writes instances with random numbers below `below` until `done`, which is checked periodically, returns true.
     pub async fn write_until(
         &self,
         make: fn(u64) -> pb::Instance,
@@ -164,7 +164,7 @@ impl Nodes {
         let mut written = 0;
         while !done().await? {
             if written >= FILL_MAX {
-                bail!("{FILL_MAX} writes have not filled the ring");
+                bail!("the event history is not full after {FILL_MAX} writes");
             }
             let mut callers = JoinSet::new();
             for mut writer in writers.clone() {
@@ -176,50 +176,52 @@ impl Nodes {
                 });
             }
             while let Some(done) = callers.join_next().await {
-                done?.map_err(|status| anyhow::anyhow!("cannot fill the ring: {}", explain(&status)))?;
+                done?.map_err(|status| {
+                    anyhow::anyhow!("cannot fill the event history: {}", explain(&status))
+                })?;
             }
             written += FILL_STEP;
         }
         Ok(())
     }
 
-    /// Processor time that all nodes have used.
+    /// Returns the total CPU time of all nodes.
     pub fn cpu_time(&self) -> Result<Duration> {
         Ok(self.running()?.iter().map(|node| machine::cpu_time(node.pid.pid)).sum())
     }
 
-    /// Resident memory of each node, in MiB.
+    /// Returns the resident memory of each node, in MiB.
     pub fn rss_mib(&self) -> Result<Vec<f64>> {
         Ok(self.running()?.iter().map(|node| machine::rss_mib(node.pid.pid)).collect())
     }
 }
 
-/// A connection of its own to a node.
+/// Opens a new connection to a node.
 pub(super) async fn client(url: &str) -> Result<RegistryClient<Channel>> {
     Ok(RegistryClient::new(connect(url).await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
 
-/// The `nth` instance's id.
+/// Returns the id of the `nth` instance.
 pub(super) fn id(nth: u64) -> String {
     format!("bench-{nth:08}")
 }
 
-/// The `nth` instance's service.
+/// Returns the service of the `nth` instance.
 pub(super) fn service(nth: u64) -> String {
     format!("svc-{:05}", nth / PER_SERVICE)
 }
 
-/// Where the same thing lies in etcd: those of one service under one prefix.
+/// Returns the etcd key of the `nth` instance. The instances of a service share a prefix.
 pub(super) fn key(nth: u64) -> String {
     format!("{}/{}", service(nth), id(nth))
 }
 
-/// The `nth` instance: [`VALUE_BYTES`] on the wire.
+/// Returns the `nth` instance, whose encoding has [`VALUE_BYTES`] bytes.
 pub(super) fn instance(nth: u64) -> pb::Instance {
     sized(nth, VALUE_BYTES)
 }
 
-/// The same, large.
+/// Returns the `nth` instance, padded to [`LARGE_BYTES`].
 pub(super) fn large(nth: u64) -> pb::Instance {
     sized(nth, LARGE_BYTES)
 }
@@ -237,14 +239,14 @@ fn sized(nth: u64, bytes: usize) -> pb::Instance {
         version: "1.2.3".into(),
         ..pb::Instance::default()
     };
-    // Tag, length, and within it tag and length of key and value: 8 bytes and the key, or two more.
+    // The tags and lengths of the map entry, its key and its value take 8 bytes, give or take two.
     let key = "padding".to_owned();
     let rest = bytes.saturating_sub(instance.encoded_len() + key.len() + 8);
     instance.metadata.insert(key, "x".repeat(rest));
     instance
 }
 
-/// A registration as flux sends it: numbered, so that it takes effect once however often it is sent.
+/// Returns a registration with a client name and sequence number, which `flux` also sends to make retries idempotent.
 pub(super) fn register(nth: u64, client: &str, seq: u64) -> pb::RegisterRequest {
     pb::RegisterRequest {
         instance: Some(instance(nth)),
@@ -254,7 +256,7 @@ pub(super) fn register(nth: u64, client: &str, seq: u64) -> pb::RegisterRequest 
     }
 }
 
-/// One caller of `Register`, a call for each.
+/// A caller that makes one unary `Register` call per write.
 #[derive(Clone, Debug)]
 pub(super) struct Unary {
     client: RegistryClient<Channel>,
@@ -263,36 +265,36 @@ pub(super) struct Unary {
 }
 
 impl Unary {
-    /// Callers spread over the connections.
+    /// Returns `count` callers, spread over the connections.
     pub fn callers(clients: &[RegistryClient<Channel>], count: usize) -> Vec<Self> {
         let caller = |client: &RegistryClient<Channel>| Self { client: client.clone(), name: name(), seq: 0 };
         clients.iter().cycle().take(count).map(caller).collect()
     }
 
-    /// Registers what the caller has made, unnumbered.
+    /// Registers `instance` without a sequence number.
     pub async fn put(&mut self, instance: pb::Instance) -> Result<(), Status> {
         let request = pb::RegisterRequest { instance: Some(instance), ..pb::RegisterRequest::default() };
         self.client.register(request).await.map(drop)
     }
 }
 
-impl Door for Unary {
+impl Caller for Unary {
     async fn call(&mut self, nth: u64) -> Result<(), Status> {
         self.seq += 1;
         self.client.register(register(nth, &self.name, self.seq)).await.map(drop)
     }
 }
 
-/// A client's name nobody else has: its requests are numbered from one.
+/// Returns a unique client name, so that the client's sequence numbers can start at 1.
 pub(super) fn name() -> String {
     format!("bench-{:016x}", fastrand::u64(..))
 }
 
-/// Registers so many instances over `doors`, each once.
-pub(super) async fn fill<D: Door>(doors: Vec<D>, range: std::ops::Range<u64>) -> Result<()> {
+/// Registers each instance in `range` once, using `clients` concurrently.
+pub(super) async fn fill<D: Caller>(clients: Vec<D>, range: std::ops::Range<u64>) -> Result<()> {
     let next = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(range.start));
     let mut callers = JoinSet::new();
-    for mut door in doors {
+    for mut caller in clients {
         let (next, end) = (next.clone(), range.end);
         callers.spawn(async move {
             loop {
@@ -300,24 +302,16 @@ pub(super) async fn fill<D: Door>(doors: Vec<D>, range: std::ops::Range<u64>) ->
                 if nth >= end {
                     return Ok(());
                 }
-                door.call(nth).await?;
+                caller.call(nth).await?;
             }
         });
     }
     while let Some(done) = callers.join_next().await {
-        done.context("a caller has panicked")?
-            .map_err(|s: Status| anyhow::anyhow!("cannot fill: {}", explain(&s)))?;
+        done.context("a caller task panicked")?
+            .map_err(|s: Status| anyhow::anyhow!("cannot fill the catalog: {}", explain(&s)))?;
     }
     Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn instances_are_as_large_as_etcds_values() {
-        let sizes = [0, 7, 123_456].map(|nth| instance(nth).encoded_len());
-        assert_eq!(sizes, [VALUE_BYTES; 3]);
-    }
-}
+mod tests;

@@ -1,4 +1,4 @@
-//! The client's end of `Pipeline`: many callers on one stream, their answers matched by number.
+//! A `Pipeline` client: many callers share one stream, and responses are matched by sequence number.
 
 use std::{
     collections::HashMap,
@@ -8,19 +8,20 @@ use std::{
 use anyhow::{Context as _, Result};
 use proto::registry::v1 as pb;
 use proto::registry::v1::{
-    pipeline_request::Call, pipeline_response::Result as Answer, registry_client::RegistryClient,
+    pipeline_request::Call, pipeline_response::Result as Response, registry_client::RegistryClient,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
 use super::nodes::{name, register};
-use crate::load::Door;
+use crate::load::Caller;
 
-/// Requests that may wait to be sent; callers wait for their answers, so there are never more of them than callers.
+/// The capacity of the send queue. Each caller waits for its response, so the queue never exceeds the number of
+/// callers.
 const QUEUE: usize = 4_096;
 
-/// One stream. Cheap to clone; it ends with the last handle.
+/// A handle to one stream. It is cheap to clone, and the stream closes when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Pipeline {
     requests: mpsc::Sender<pb::PipelineRequest>,
@@ -30,7 +31,7 @@ pub(super) struct Pipeline {
 #[derive(Debug, Default)]
 struct Waiting {
     last: u64,
-    callers: HashMap<u64, oneshot::Sender<Answer>>,
+    callers: HashMap<u64, oneshot::Sender<Response>>,
 }
 
 impl Pipeline {
@@ -39,19 +40,19 @@ impl Pipeline {
         let mut pipelines = Vec::with_capacity(clients.len());
         for client in clients {
             let (requests, queue) = mpsc::channel(QUEUE);
-            let answers = client.clone().pipeline(ReceiverStream::new(queue)).await;
-            let answers = answers.context("the node does not open a pipeline")?.into_inner();
+            let responses = client.clone().pipeline(ReceiverStream::new(queue)).await;
+            let responses = responses.context("cannot open a pipeline")?.into_inner();
             let waiting = Arc::<Mutex<Waiting>>::default();
-            tokio::spawn(deliver(answers, waiting.clone()));
+            tokio::spawn(deliver(responses, waiting.clone()));
             pipelines.push(Self { requests, waiting });
         }
         Ok(pipelines)
     }
 
-    /// Asks, and waits for the answer.
-    pub async fn ask(&self, call: Call) -> Result<Answer, Status> {
+    /// Sends a call and waits for its response.
+    pub async fn request(&self, call: Call) -> Result<Response, Status> {
         let gone = || Status::unavailable("the pipeline has ended");
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let seq = {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.last += 1;
@@ -60,27 +61,27 @@ impl Pipeline {
             seq
         };
         self.requests.send(pb::PipelineRequest { seq, call: Some(call) }).await.map_err(|_| gone())?;
-        match answer.await.map_err(|_| gone())? {
-            Answer::Error(error) => {
+        match response.await.map_err(|_| gone())? {
+            Response::Error(error) => {
                 Err(Status::new(Code::Unknown, format!("{}: {}", error.code, error.message)))
             }
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 }
 
-/// Hands out the answers until the stream ends; who still waits then is told by the loss of its sender.
-async fn deliver(mut answers: Streaming<pb::PipelineResponse>, waiting: Arc<Mutex<Waiting>>) {
-    while let Ok(Some(pb::PipelineResponse { seq, result: Some(answer) })) = answers.message().await {
+/// Delivers responses until the stream ends, then drops the remaining senders so that their callers fail.
+async fn deliver(mut responses: Streaming<pb::PipelineResponse>, waiting: Arc<Mutex<Waiting>>) {
+    while let Ok(Some(pb::PipelineResponse { seq, result: Some(response) })) = responses.message().await {
         let caller = waiting.lock().unwrap_or_else(PoisonError::into_inner).callers.remove(&seq);
         if let Some(caller) = caller {
-            let _ = caller.send(answer); // a caller that was dropped wants nothing
+            let _ = caller.send(response); // the caller may have been dropped
         }
     }
     waiting.lock().unwrap_or_else(PoisonError::into_inner).callers.clear();
 }
 
-/// One caller that registers through a stream.
+/// A caller that registers instances through a pipeline.
 #[derive(Clone, Debug)]
 pub(super) struct Writes {
     pipeline: Pipeline,
@@ -89,16 +90,16 @@ pub(super) struct Writes {
 }
 
 impl Writes {
-    /// Callers spread over the streams.
+    /// Returns `count` callers, spread over the streams.
     pub fn callers(pipelines: &[Pipeline], count: usize) -> Vec<Self> {
         let caller = |pipeline: &Pipeline| Self { pipeline: pipeline.clone(), name: name(), seq: 0 };
         pipelines.iter().cycle().take(count).map(caller).collect()
     }
 }
 
-impl Door for Writes {
+impl Caller for Writes {
     async fn call(&mut self, nth: u64) -> Result<(), Status> {
         self.seq += 1;
-        self.pipeline.ask(Call::Register(register(nth, &self.name, self.seq))).await.map(drop)
+        self.pipeline.request(Call::Register(register(nth, &self.name, self.seq))).await.map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! Watchers that cost the load little: of each message they decode what they measure, and skip the rest.
+//! Lightweight watch clients, which decode only the fields that are measured.
 
 use std::{
     pin::pin,
@@ -20,33 +20,33 @@ use tonic_prost::ProstCodec;
 use super::nodes::{Unary, instance};
 use crate::report::quantile;
 
-/// When something happened, in microseconds since a run began, by the number of a write.
+/// The send and acknowledgement time of each write, in microseconds since the start of the run.
 #[derive(Clone, Debug)]
-pub(super) struct Clock {
+pub(super) struct WriteTimes {
     begun: Instant,
     sent: Arc<[AtomicU64]>,
     acknowledged: Arc<[AtomicU64]>,
 }
 
-impl Clock {
-    /// For so many writes.
+impl WriteTimes {
+    /// Creates the timestamps for `writes` writes.
     pub fn new(writes: usize) -> Self {
         let blank = || (0..writes).map(|_| AtomicU64::new(0)).collect();
         Self { begun: Instant::now(), sent: blank(), acknowledged: blank() }
     }
 
     fn now(&self) -> u64 {
-        // Zero is "not yet".
+        // Add 1, because zero means unset.
         self.begun.elapsed().as_micros() as u64 + 1
     }
 
-    /// How many writes were acknowledged.
+    /// Returns the number of acknowledged writes.
     pub fn writes(&self) -> usize {
         self.acknowledged.iter().filter(|at| at.load(Ordering::Relaxed) > 0).count()
     }
 
-    /// How long after it was sent, and after it was acknowledged, each event arrived, in milliseconds. One that came
-    /// before its acknowledgement counts as zero.
+    /// Returns the delay of each event in milliseconds, from sending the write and from its acknowledgement. An event
+    /// that arrived before the acknowledgement counts as zero.
     fn lags(&self, arrivals: &[(u32, u64)]) -> (Vec<f64>, Vec<f64>) {
         let since = |marks: &[AtomicU64]| {
             let lag = |(nth, at): &(u32, u64)| {
@@ -59,35 +59,35 @@ impl Clock {
     }
 }
 
-/// What a watch says.
+/// A message on a watch stream.
 #[derive(Debug)]
-pub(super) enum Said {
-    /// It starts over with the present records.
+pub(super) enum WatchMessage {
+    /// The watch restarts from a snapshot.
     Reset,
-    /// Events, by the numbers of their writes, and the revision that is reached.
+    /// Events, identified by the numbers of their writes.
     Events(Vec<u32>),
-    /// Nothing new up to this revision.
+    /// There are no new events up to this revision.
     Progress(u64),
 }
 
-/// A watch of every service from now on.
+/// A watch of all services.
 #[derive(Debug)]
 pub(super) struct Watch(Streaming<Response>);
 
 impl Watch {
-    /// Opens it and reads its first reset to the end.
+    /// Opens a watch at the current revision and reads the initial snapshot.
     pub async fn open(channel: &Channel) -> Result<Self> {
         let mut watch = Self::begin(channel, String::new(), 0).await?;
         let first = watch.0.message().await.context("the watch has ended")?.context("the watch has ended")?;
         let mut reset = first.reset.context("a watch without a revision must begin with a reset")?;
         while reset.more {
             let next = watch.0.message().await.context("the watch has ended")?;
-            reset = next.and_then(|next| next.reset).context("a reset must be whole")?;
+            reset = next.and_then(|next| next.reset).context("the snapshot is incomplete")?;
         }
         Ok(watch)
     }
 
-    /// Opens it after a revision of a cluster; what comes first is not read.
+    /// Opens a watch after the revision in `from`, without reading any message.
     pub async fn resume(channel: &Channel, from: &pb::ResponseHeader) -> Result<Self> {
         Self::begin(channel, from.cluster_id.clone(), from.revision).await
     }
@@ -98,44 +98,48 @@ impl Watch {
         let watcher = "bench".into();
         let open = pb::WatchOpen { watcher, cluster_id, after_revision, ..pb::WatchOpen::default() };
         let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
-        // It stays open: a client that has nothing to say is still there.
+        // Keep the request stream open, as a real client does.
         let requests = Request::new(stream::iter([open]).chain(stream::pending()));
         let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
         let codec = ProstCodec::<pb::WatchRequest, Response>::default();
-        Ok(Self(grpc.streaming(requests, path, codec).await.context("the watch is refused")?.into_inner()))
+        Ok(Self(
+            grpc.streaming(requests, path, codec).await.context("the node rejected the watch")?.into_inner(),
+        ))
     }
 
-    /// What comes next.
-    pub async fn next(&mut self) -> Result<Said> {
-        let said = self.0.message().await.context("the watch has ended")?.context("the watch has ended")?;
-        Ok(match said {
-            Response { reset: Some(_), .. } => Said::Reset,
+    /// Returns the next message.
+    pub async fn next(&mut self) -> Result<WatchMessage> {
+        let message =
+            self.0.message().await.context("the watch has ended")?.context("the watch has ended")?;
+        Ok(match message {
+            Response { reset: Some(_), .. } => WatchMessage::Reset,
             Response { events: Some(Events { events }), .. } => {
                 let number = |event: &Event| event.instance.as_ref()?.version.parse().ok();
-                Said::Events(events.iter().filter_map(number).collect())
+                WatchMessage::Events(events.iter().filter_map(number).collect())
             }
-            response => Said::Progress(response.header.map_or(0, |header| header.revision)),
+            response => WatchMessage::Progress(response.header.map_or(0, |header| header.revision)),
         })
     }
 }
 
-/// What watchers have received of one run of writes.
+/// The events that the watchers received during one series of writes.
 #[derive(Debug, Default)]
 pub(super) struct Received {
-    /// Writes that failed: nobody has to hear of them.
+    /// The number of failed writes, for which no event is expected.
     pub failed: usize,
-    /// Events that came, over all watchers.
+    /// The number of events received, over all watchers.
     pub events: usize,
-    /// Of these, how many within a second of being sent.
+    /// The number of those events that arrived within a second of sending the write.
     pub in_time: usize,
     /// Milliseconds from sending the write to receiving the event.
     pub since_sent: Vec<f64>,
-    /// The same from the write's acknowledgement, which leaves the leader when it is committed and applied.
+    /// Milliseconds from the write's acknowledgement to the event. The leader acknowledges a write once it is committed
+    /// and applied.
     pub since_acknowledged: Vec<f64>,
 }
 
 impl Received {
-    /// p50 and p99 since the acknowledgement and since sending, for people.
+    /// Formats the p50 and p99 of both delays.
     pub fn describe(&self) -> String {
         format!(
             "from the acknowledgement p50 {:.2} ms p99 {:.2} ms; from sending the write p50 {:.2} ms p99 {:.2} ms",
@@ -147,18 +151,18 @@ impl Received {
     }
 }
 
-/// How long after the last write a watcher may take to hear of it.
+/// Time after the last write for its event to reach the watchers.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// Writes `per_second` for so long, and returns what `watches` heard of it.
+/// Sends `per_second` writes per second for `duration`, and returns what `watches` received.
 pub(super) async fn follow(
     watches: Vec<Watch>,
     writers: Vec<Unary>,
     per_second: u64,
     duration: Duration,
-) -> Result<(Received, Clock)> {
+) -> Result<(Received, WriteTimes)> {
     let writes = (per_second as f64 * duration.as_secs_f64()) as usize;
-    let clock = Clock::new(writes);
+    let clock = WriteTimes::new(writes);
     let deadline = Instant::now() + duration + DRAIN;
     let mut watching = JoinSet::new();
     for watch in watches {
@@ -167,7 +171,7 @@ pub(super) async fn follow(
     let failed = pace(writers, &clock, writes, per_second).await?;
     let mut received = Received { failed, ..Received::default() };
     while let Some(arrivals) = watching.join_next().await {
-        let (sent, acknowledged) = clock.lags(&arrivals.context("a watcher has panicked")?);
+        let (sent, acknowledged) = clock.lags(&arrivals.context("a watcher task panicked")?);
         received.events += sent.len();
         received.in_time += sent.iter().filter(|lag| **lag <= 1_000.0).count();
         received.since_sent.extend(sent);
@@ -176,20 +180,20 @@ pub(super) async fn follow(
     Ok((received, clock))
 }
 
-/// Numbers and times of what arrives, until all has or the deadline passes.
-async fn collect(mut watch: Watch, clock: Clock, writes: usize, deadline: Instant) -> Vec<(u32, u64)> {
+/// Returns the write number and arrival time of each event, once all have arrived or the deadline has passed.
+async fn collect(mut watch: Watch, clock: WriteTimes, writes: usize, deadline: Instant) -> Vec<(u32, u64)> {
     let mut arrivals = Vec::with_capacity(writes);
     let mut timeout = pin!(tokio::time::sleep_until(deadline));
     while arrivals.len() < writes {
         tokio::select! {
-            said = watch.next() => match said {
-                Ok(Said::Events(numbers)) => {
+            message = watch.next() => match message {
+                Ok(WatchMessage::Events(numbers)) => {
                     let now = clock.now();
                     arrivals.extend(numbers.into_iter().map(|nth| (nth, now)));
                 }
-                Ok(Said::Progress(_)) => {}
-                // Overtaken by the ring, or its connection given up: what it has not heard counts as missed.
-                Ok(Said::Reset) | Err(_) => break,
+                Ok(WatchMessage::Progress(_)) => {}
+                // The watcher fell behind the event history or was disconnected. Its remaining events count as missed.
+                Ok(WatchMessage::Reset) | Err(_) => break,
             },
             () = &mut timeout => break,
         }
@@ -197,11 +201,11 @@ async fn collect(mut watch: Watch, clock: Clock, writes: usize, deadline: Instan
     arrivals
 }
 
-/// Instances that are written in turns.
+/// The number of distinct instances that are written in rotation.
 const INSTANCES: u64 = 1_000;
 
-/// Sends `writes` at equal distances, whether or not the ones before are answered. Returns how many failed.
-async fn pace(writers: Vec<Unary>, clock: &Clock, writes: usize, per_second: u64) -> Result<usize> {
+/// Sends `writes` writes at a fixed rate without waiting for responses. Returns the number that failed.
+async fn pace(writers: Vec<Unary>, clock: &WriteTimes, writes: usize, per_second: u64) -> Result<usize> {
     let mut calls = JoinSet::new();
     let begun = Instant::now();
     for (nth, writer) in (0..writes).zip(writers.iter().cycle()) {
@@ -222,7 +226,7 @@ async fn pace(writers: Vec<Unary>, clock: &Clock, writes: usize, per_second: u64
     }
     let mut failed = 0;
     while let Some(answered) = calls.join_next().await {
-        failed += usize::from(answered.context("a writer has panicked")?.is_err());
+        failed += usize::from(answered.context("a writer task panicked")?.is_err());
     }
     Ok(failed)
 }

@@ -1,4 +1,4 @@
-//! Committed, synced writes: through `Pipeline`, by unary calls, and etcd's puts, in turns.
+//! Measures durable writes through `Pipeline`, through unary calls and as etcd puts, in alternating windows.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use crate::{
 
 pub(super) const NAME: &str = "writes";
 
-/// Distinct instances, and keys in etcd, that are written by chance.
+/// The number of distinct instances, and of etcd keys, that are written at random.
 const KEYS: u64 = 10_000;
 
-/// Callers, and what their rate must be and is hoped to be in multiples of etcd's: by pipeline, by unary calls;
-/// and the same for the p99 of their times.
+/// The numbers of callers, each with (required, target) ratios to etcd for pipeline throughput, unary throughput and
+/// p99 latency.
 const STEPS: [Step; 4] = [
     Step { callers: 1, pipeline: (0.9, 1.0), unary: (0.9, 1.0), p99: (1.25, 0.5) },
     Step { callers: 16, pipeline: (1.8, 2.3), unary: (1.4, 1.8), p99: (1.0, 0.5) },
@@ -37,16 +37,16 @@ struct Step {
     p99: (f64, f64),
 }
 
-/// Windows of one way to write, in the order of the rounds, and the processor time of each write in microseconds.
+/// The windows of one write method in round order, with the CPU time per write in microseconds.
 #[derive(Default)]
-struct Seen {
+struct Measurements {
     windows: Vec<Window>,
     server_micros: Vec<f64>,
     client_micros: Vec<f64>,
 }
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    let ways = 2 + u32::from(run.beside_etcd);
+    let ways = 2 + u32::from(run.has_etcd);
     run.window().mul_f64(1.15) * ways * run.rounds() * STEPS.len() as u32 + Duration::from_secs(6)
 }
 
@@ -61,48 +61,51 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     };
     let ours = || nodes.cpu_time().unwrap_or_default();
     for step in &STEPS {
-        let (mut pipeline, mut unary, mut beside) = (Seen::default(), Seen::default(), Seen::default());
+        let (mut pipeline, mut unary, mut baseline) =
+            (Measurements::default(), Measurements::default(), Measurements::default());
         for round in 0..run.rounds() {
-            // Each round begins with another: none always follows the same.
+            // Rotate the order in each round, so that no method always runs first.
             for turn in 0..3 {
                 match (round + turn) % 3 {
                     0 => {
-                        let doors = Writes::callers(&pipelines, step.callers);
-                        pipeline.add(closed_loop(doors, KEYS, run.window()), ours, "pipeline").await?;
+                        let callers = Writes::callers(&pipelines, step.callers);
+                        pipeline.add(closed_loop(callers, KEYS, run.window()), ours, "pipeline").await?;
                     }
                     1 => {
-                        let doors = Unary::callers(&clients, step.callers);
-                        unary.add(closed_loop(doors, KEYS, run.window()), ours, "unary").await?;
+                        let callers = Unary::callers(&clients, step.callers);
+                        unary.add(closed_loop(callers, KEYS, run.window()), ours, "unary").await?;
                     }
                     _ => {
                         let Some(etcd) = &etcd else { continue };
-                        let door = |client| Puts { client, key, value_bytes: VALUE_BYTES };
-                        let doors = puts.iter().cloned().map(door).cycle().take(step.callers).collect();
+                        let caller = |client| Puts { client, key, value_bytes: VALUE_BYTES };
+                        let callers = puts.iter().cloned().map(caller).cycle().take(step.callers).collect();
                         let cpu = || etcd.cpu_time();
-                        beside.add(closed_loop(doors, KEYS, run.window()), cpu, "etcd").await?;
+                        baseline.add(closed_loop(callers, KEYS, run.window()), cpu, "etcd").await?;
                     }
                 }
             }
         }
         run.progress(&format!("writes, {} callers: done", step.callers));
-        for (way, seen, rate) in [("pipeline", pipeline, step.pipeline), ("unary", unary, step.unary)] {
+        for (way, measured, rate) in [("pipeline", pipeline, step.pipeline), ("unary", unary, step.unary)] {
             let [rate, p99, cpu] =
-                lines(&format!("{way}, {} callers", step.callers), &seen, &beside, rate, step.p99);
+                lines(&format!("{way}, {} callers", step.callers), &measured, &baseline, rate, step.p99);
             run.line(rate);
             run.line(p99);
             run.line(cpu);
         }
     }
     if let Some(etcd) = &etcd
-        && !etcd.still_leads().await
+        && !etcd.leader_unchanged().await
     {
-        anyhow::bail!("etcd's leader changed while it was measured: its figures are not its best, run again");
+        anyhow::bail!(
+            "etcd's leader changed during the measurement, which skews its results; run the benchmark again"
+        );
     }
     nodes.shutdown().await
 }
 
-impl Seen {
-    /// Waits for a window, and notes what it cost.
+impl Measurements {
+    /// Runs a window and records its results and CPU time.
     async fn add(
         &mut self,
         window: impl Future<Output = Window>,
@@ -111,8 +114,8 @@ impl Seen {
     ) -> Result<()> {
         let me = || machine::cpu_time(std::process::id().cast_signed());
         let before = (cpu(), me());
-        let window = window.await.whole(what)?;
-        // The warm-up is in the processor's time and not in the count; it is the same share for everybody.
+        let window = window.await.require_success(what)?;
+        // CPU time includes the warm-up but the call count does not. The warm-up is the same 15% for every method.
         let micros = |spent: Duration| spent.as_secs_f64() * 1e6 / (window.millis.len() as f64 * 1.15);
         self.server_micros.push(micros(cpu().saturating_sub(before.0)));
         self.client_micros.push(micros(me().saturating_sub(before.1)));
@@ -135,8 +138,15 @@ impl Seen {
     }
 }
 
-/// Rate, p99 and processor time; in multiples of etcd's of the same round where etcd is there.
-fn lines(what: &str, ours: &Seen, etcd: &Seen, rate: (f64, f64), p99: (f64, f64)) -> [Line; 3] {
+/// Returns the throughput, p99 latency and CPU time. If etcd was measured, the first two are ratios to etcd's in the
+/// same round.
+fn lines(
+    what: &str,
+    ours: &Measurements,
+    etcd: &Measurements,
+    rate: (f64, f64),
+    p99: (f64, f64),
+) -> [Line; 3] {
     let cpu = format!(
         "nodes {}, client {}; etcd nodes {}, client {}",
         with_unit(median(&ours.server_micros), "µs"),
@@ -144,10 +154,11 @@ fn lines(what: &str, ours: &Seen, etcd: &Seen, rate: (f64, f64), p99: (f64, f64)
         with_unit(median(&etcd.server_micros), "µs"),
         with_unit(median(&etcd.client_micros), "µs"),
     );
-    let cpu = Line::info(NAME, format!("{what}: processor time"), ours.server_micros.clone(), "µs").with(cpu);
+    let cpu =
+        Line::info(NAME, format!("{what}: CPU time"), ours.server_micros.clone(), "µs").with_detail(cpu);
     let tail = |window: &Window| window.quantile(0.99);
     if etcd.windows.is_empty() {
-        let rates = Line::info(NAME, what, ours.each(Window::rate), "/s").with(ours.describe());
+        let rates = Line::info(NAME, what, ours.each(Window::rate), "/s").with_detail(ours.describe());
         return [rates, Line::info(NAME, format!("{what}: p99"), ours.each(tail), "ms"), cpu];
     }
     let ratio = |figure: fn(&Window) -> f64| -> Vec<f64> {
@@ -156,10 +167,10 @@ fn lines(what: &str, ours: &Seen, etcd: &Seen, rate: (f64, f64), p99: (f64, f64)
     let from = format!("{}; etcd {}", ours.describe(), etcd.describe());
     [
         Line::info(NAME, what, ratio(Window::rate), "x")
-            .held_to(Bound::AtLeast { must: rate.0, goal: rate.1 })
-            .with(from),
+            .with_bound(Bound::AtLeast { must: rate.0, goal: rate.1 })
+            .with_detail(from),
         Line::info(NAME, format!("{what}: p99"), ratio(|window| window.quantile(0.99)), "x")
-            .held_to(Bound::AtMost { must: p99.0, goal: p99.1 }),
+            .with_bound(Bound::AtMost { must: p99.0, goal: p99.1 }),
         cpu,
     ]
 }

@@ -1,7 +1,7 @@
-//! The end of a log.
+//! Tests of selecting the last lines of a log.
 
 #[test]
-fn the_last_lines_of_a_log() {
+fn last_lines_returns_the_end_of_the_log() {
     let check = |text: &str, lines, expected: &str| {
         assert_eq!(super::last_lines(text.as_bytes(), lines), expected.as_bytes(), "{text:?} {lines}");
     };

@@ -1,9 +1,9 @@
-//! The table that people read.
+//! Tests of the status table.
 
 use crate::{BackendStatus, BalancerStatus, NodeStatus, Role, Status};
 
 #[test]
-fn a_table_shows_who_is_where() {
+fn table_has_one_row_per_process() {
     let status = Status {
         nodes: vec![NodeStatus {
             name: "node-1".into(),
@@ -30,7 +30,7 @@ fn a_table_shows_who_is_where() {
         }],
     };
     let expected = "\
-NAME       STATE     PID   URL                    ALSO
+NAME       STATE     PID   URL                    DETAILS
 node-1     follower  4711  http://127.0.0.1:8081  grpc http://127.0.0.1:9091  revision 12
 lb-1       up        4712  http://127.0.0.1:8080  admin http://127.0.0.1:8060  1 ready endpoints
 backend-1  down      -     http://127.0.0.1:8082  service hello

@@ -1,4 +1,4 @@
-# The dashboards' directory is given from outside, so that a checkout and a container use the same file.
+# FLUX_DASHBOARDS sets the dashboard directory, so that this file works in both a checkout and a container.
 apiVersion: 1
 providers:
   - name: flux

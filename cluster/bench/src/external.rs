@@ -1,0 +1,40 @@
+//! Starts the third-party programs that serve as baselines.
+
+use std::{
+    fs::File,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use anyhow::{Context as _, Result};
+
+/// Starts a third-party program in its own process group, so that Ctrl-C reaches only this process. If `setpriv` is
+/// installed, the kernel kills the program when this process dies.
+pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Child> {
+    let start = || {
+        std::fs::create_dir_all(log.parent().unwrap_or(Path::new(".")))?;
+        let output = File::create(log)?;
+        let mut command = match which("setpriv") {
+            Some(setpriv) => {
+                let mut command = Command::new(setpriv);
+                command.args(["--pdeathsig", "KILL", "--", program]);
+                command
+            }
+            None => Command::new(program),
+        };
+        command
+            .args(args)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            .process_group(0)
+            .spawn()
+    };
+    start().with_context(|| format!("cannot start {program}"))
+}
+
+fn which(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|path| path.is_file())
+}

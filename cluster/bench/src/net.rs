@@ -1,0 +1,19 @@
+//! Free ports and gRPC connections.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result};
+use cluster::internal::is_free;
+use tonic::transport::{Channel, Endpoint};
+
+/// Returns a loopback port that is currently free.
+pub(crate) fn free_port() -> Result<u16> {
+    let mut ports = (0..1_000).map(|_| fastrand::u16(12_000..30_000));
+    ports.find(|port| is_free(Ipv4Addr::LOCALHOST, *port)).context("no free port found")
+}
+
+/// Opens a gRPC connection with `TCP_NODELAY`, as the SDK does.
+pub(crate) async fn connect(url: &str) -> Result<Channel> {
+    let endpoint = Endpoint::from_shared(url.to_owned()).context("invalid URL")?.tcp_nodelay(true);
+    endpoint.connect().await.with_context(|| format!("cannot connect to {url}"))
+}
