@@ -1,9 +1,11 @@
-//! The file that holds a backup of a catalog: the same bytes whether a node streams it or a program reads it.
+//! Encoding and decoding of catalog backup files.
 //!
-//! `REGSNAP\0`, the format's version (u32, little-endian), then frames: a kind (u8), the payload's length (u32), the
-//! payload, a CRC-32C of all three (u32). First a head, then records in order of their ids, last an end with the
-//! CRC-32C of all bytes before it and the number of records; nothing follows. So every byte is covered, a file that
-//! was cut or patched together is noticed, and no length is believed further than it reaches.
+//! A file starts with `REGSNAP\0` and the format version (u32, little-endian), followed by frames. Each frame has a
+//! kind (u8), the payload length (u32), the payload, and a CRC-32C of those three (u32).
+//!
+//! The first frame is the header. Record frames follow, sorted by instance id. The final frame holds the record count
+//! and the CRC-32C of all preceding bytes. Every byte is therefore checksummed, and truncated or spliced files are
+//! detected.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -12,61 +14,62 @@ use prost::Message;
 
 use crate::registry::v1::{BackupEnd, BackupHead, BackupRecords, Instance};
 
-/// How every backup begins.
+/// The first bytes of every backup file.
 pub const MAGIC: &[u8; 8] = b"REGSNAP\0";
 
-/// The format written and read.
+/// The format version that this crate writes and reads.
 pub const VERSION: u32 = 1;
 
-/// Bytes of a frame's payload: many times the largest record, and a bound on what a damaged length can ask for.
+/// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
+/// length can cause.
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 
-/// Records are put into one frame up to about so many bytes.
+/// A record frame is emitted once it reaches this many bytes.
 const FRAME_BYTES: usize = 128 << 10;
 
 const HEAD: u8 = 1;
 const RECORDS: u8 = 2;
 const END: u8 = 3;
 
-/// Writes a backup, piece by piece: [`Encoder::begin`], records in order, [`Encoder::finish`].
+/// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
+/// [`Encoder::finish`].
 #[derive(Debug)]
 pub struct Encoder {
     crc: u32,
     records: u64,
-    gathered: BackupRecords,
-    gathered_bytes: usize,
+    pending: BackupRecords,
+    pending_bytes: usize,
 }
 
-/// What a backup says of itself, and that all of it is sound.
+/// The metadata of a backup that has passed verification.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
-    /// Its head.
+    /// The header frame.
     pub head: BackupHead,
-    /// How many records it holds.
+    /// The number of instance records.
     pub records: u64,
-    /// How long it is.
+    /// The file size in bytes.
     pub bytes: u64,
 }
 
-/// Why bytes are no backup.
+/// A failure to read a backup.
 #[derive(Debug)]
 pub enum Error {
-    /// They cannot be read at all.
+    /// Reading the input failed.
     Io(io::Error),
-    /// They are not what was written.
+    /// The input is corrupt, truncated, or not a backup in a supported format.
     Damaged {
-        /// Where, in bytes from the beginning: the frame's first byte, or where bytes are missing.
+        /// The byte offset of the invalid frame, or of the unexpected end of the input.
         offset: u64,
-        /// In what way.
+        /// A description of the problem.
         what: String,
     },
 }
 
 impl Encoder {
-    /// An encoder, and the first bytes.
+    /// Returns a new encoder and the first bytes of the file.
     pub fn begin(head: &BackupHead) -> (Encoder, Vec<u8>) {
-        let mut encoder =
-            Encoder { crc: 0, records: 0, gathered: BackupRecords::default(), gathered_bytes: 0 };
+        let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
         bytes.extend(VERSION.to_le_bytes());
         frame(&mut bytes, HEAD, head);
@@ -74,25 +77,25 @@ impl Encoder {
         (encoder, bytes)
     }
 
-    /// Takes one record in; gives bytes when enough have come together.
+    /// Adds a record. Returns the next bytes of the file when a frame is full.
     pub fn record(&mut self, instance: Instance) -> Option<Vec<u8>> {
         self.records += 1;
-        self.gathered_bytes += instance.encoded_len();
-        self.gathered.instances.push(instance);
-        (self.gathered_bytes >= FRAME_BYTES).then(|| self.flush())
+        self.pending_bytes += instance.encoded_len();
+        self.pending.instances.push(instance);
+        (self.pending_bytes >= FRAME_BYTES).then(|| self.flush())
     }
 
-    /// The last bytes.
+    /// Returns the remaining bytes of the file.
     pub fn finish(mut self) -> Vec<u8> {
-        let mut bytes = if self.gathered.instances.is_empty() { Vec::new() } else { self.flush() };
+        let mut bytes = if self.pending.instances.is_empty() { Vec::new() } else { self.flush() };
         frame(&mut bytes, END, &BackupEnd { records: self.records, crc32c: self.crc });
         bytes
     }
 
     fn flush(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        frame(&mut bytes, RECORDS, &std::mem::take(&mut self.gathered));
-        self.gathered_bytes = 0;
+        frame(&mut bytes, RECORDS, &std::mem::take(&mut self.pending));
+        self.pending_bytes = 0;
         self.crc = crc32c::crc32c_append(self.crc, &bytes);
         bytes
     }
@@ -100,7 +103,7 @@ impl Encoder {
 
 fn frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
     let (start, payload) = (bytes.len(), message.encode_to_vec());
-    let length = u32::try_from(payload.len()).expect("a frame is gathered up to a small size");
+    let length = u32::try_from(payload.len()).expect("a frame is flushed long before it reaches 4 GiB");
     bytes.push(kind);
     bytes.extend(length.to_le_bytes());
     bytes.extend(payload);
@@ -108,16 +111,18 @@ fn frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
     bytes.extend(crc.to_le_bytes());
 }
 
-/// Reads a whole backup and hands its records to `each`, in order. What it has handed over is not to be acted upon
-/// before all of it is read: an error may still come.
+/// Reads and verifies a backup, passing each record to `each` in order.
+///
+/// Do not act on the records until this function returns `Ok`, because a later frame may be corrupt.
 pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary, Error> {
     let mut input = Input { input, offset: 0, crc: 0 };
     input.magic()?;
     let (at, kind, payload) = input.frame()?;
     if kind != HEAD {
-        return Err(damaged(at, format!("a frame of kind {kind} where the head belongs")));
+        return Err(damaged(at, format!("expected the header frame, found frame kind {kind}")));
     }
-    let head = BackupHead::decode(&payload[..]).map_err(|error| damaged(at, format!("the head: {error}")))?;
+    let head = BackupHead::decode(&payload[..])
+        .map_err(|error| damaged(at, format!("invalid header frame: {error}")))?;
     let (mut records, mut last) = (0, None);
     loop {
         let crc = input.crc;
@@ -125,7 +130,7 @@ pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary,
         match kind {
             RECORDS => {
                 let part = BackupRecords::decode(&payload[..]);
-                let part = part.map_err(|error| damaged(at, format!("records: {error}")))?;
+                let part = part.map_err(|error| damaged(at, format!("invalid record frame: {error}")))?;
                 for instance in part.instances {
                     if last.as_ref().is_some_and(|last| *last >= instance.id) {
                         return Err(damaged(at, format!("record {:?} is out of order", instance.id)));
@@ -137,28 +142,25 @@ pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary,
             }
             END => {
                 let end = BackupEnd::decode(&payload[..]);
-                let end = end.map_err(|error| damaged(at, format!("the end: {error}")))?;
+                let end = end.map_err(|error| damaged(at, format!("invalid end frame: {error}")))?;
                 if end.crc32c != crc {
                     return Err(damaged(
                         at,
-                        format!(
-                            "all checksums hold, but {crc:#010x} of the whole is not the {:#010x} that was written",
-                            end.crc32c
-                        ),
+                        format!("file checksum mismatch: computed {crc:#010x}, stored {:#010x}", end.crc32c),
                     ));
                 }
                 if end.records != records {
-                    return Err(damaged(at, format!("{records} records of {}", end.records)));
+                    return Err(damaged(at, format!("found {records} records, expected {}", end.records)));
                 }
-                input.nothing_more()?;
+                input.expect_eof()?;
                 return Ok(Summary { head, records, bytes: input.offset });
             }
-            kind => return Err(damaged(at, format!("a frame of unknown kind {kind}"))),
+            kind => return Err(damaged(at, format!("unknown frame kind {kind}"))),
         }
     }
 }
 
-/// Bytes, where in the file they are, and the checksum of all before.
+/// A reader that tracks its offset and the checksum of all bytes read so far.
 struct Input<R> {
     input: R,
     offset: u64,
@@ -168,21 +170,19 @@ struct Input<R> {
 impl<R: Read> Input<R> {
     fn magic(&mut self) -> Result<(), Error> {
         let mut magic = [0; 8];
-        self.fill(&mut magic, "the beginning")?;
+        self.fill(&mut magic, "the file signature")?;
         if magic != *MAGIC {
-            return Err(damaged(0, "it does not begin as a backup of a registry does".to_owned()));
+            return Err(damaged(0, "not a registry backup file".to_owned()));
         }
         let mut version = [0; 4];
         self.fill(&mut version, "the version")?;
         match u32::from_le_bytes(version) {
             VERSION => Ok(()),
-            other => {
-                Err(damaged(8, format!("it is of format {other}, and this program reads format {VERSION}")))
-            }
+            other => Err(damaged(8, format!("unsupported backup format {other}, expected format {VERSION}"))),
         }
     }
 
-    /// The next frame: where it begins, its kind and its payload, both confirmed by its checksum.
+    /// Reads the next frame and verifies its checksum. Returns its offset, kind and payload.
     fn frame(&mut self) -> Result<(u64, u8, Vec<u8>), Error> {
         let at = self.offset;
         let mut fixed = [0; 5];
@@ -190,18 +190,21 @@ impl<R: Read> Input<R> {
         let [kind, length @ ..] = fixed;
         let length = u32::from_le_bytes(length) as usize;
         if length > PAYLOAD_BYTES_MAX {
-            return Err(damaged(at, format!("a frame of {length} bytes; {PAYLOAD_BYTES_MAX} are the most")));
+            return Err(damaged(
+                at,
+                format!("frame of {length} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}"),
+            ));
         }
         let mut payload = vec![0; length];
         self.fill(&mut payload, "a frame's payload")?;
         let mut crc = [0; 4];
         self.fill(&mut crc, "a frame's checksum")?;
-        let (said, found) =
+        let (stored, found) =
             (u32::from_le_bytes(crc), crc32c::crc32c_append(crc32c::crc32c(&fixed), &payload));
-        if said != found {
+        if stored != found {
             return Err(damaged(
                 at,
-                format!("the frame's checksum is {found:#010x}, {said:#010x} was written"),
+                format!("frame checksum mismatch: computed {found:#010x}, stored {stored:#010x}"),
             ));
         }
         Ok((at, kind, payload))
@@ -213,7 +216,7 @@ impl<R: Read> Input<R> {
             match self.input.read(&mut bytes[have..]) {
                 Ok(0) => {
                     let at = self.offset + have as u64;
-                    return Err(damaged(at, format!("it ends in the middle of {what}")));
+                    return Err(damaged(at, format!("the file ends in the middle of {what}")));
                 }
                 Ok(count) => have += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -225,10 +228,10 @@ impl<R: Read> Input<R> {
         Ok(())
     }
 
-    fn nothing_more(&mut self) -> Result<(), Error> {
+    fn expect_eof(&mut self) -> Result<(), Error> {
         match self.input.read(&mut [0]) {
             Ok(0) => Ok(()),
-            Ok(_) => Err(damaged(self.offset, "something follows its end".to_owned())),
+            Ok(_) => Err(damaged(self.offset, "unexpected data after the end frame".to_owned())),
             Err(error) => Err(Error::Io(error)),
         }
     }
@@ -241,7 +244,7 @@ fn damaged(offset: u64, what: String) -> Error {
 impl fmt::Display for Error {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Io(error) => write!(out, "it cannot be read: {error}"),
+            Error::Io(error) => write!(out, "read failed: {error}"),
             Error::Damaged { offset, what } => write!(out, "damaged at byte {offset}: {what}"),
         }
     }

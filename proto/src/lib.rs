@@ -1,10 +1,12 @@
-//! The wire contract of the system: what its programs say to each other, and to programs written against the
-//! original. The `.proto` files under `proto/` are the source; `src/gen` is made from them and kept current by
-//! the test `generated_code_is_current` (run with `UPDATE=1` to rewrite it). No protoc, no build script.
+//! Protobuf messages and gRPC services of the registry, and the backup file format.
+//!
+//! The code in `src/gen` is generated from the `.proto` files in `proto/` and committed, so building needs neither
+//! `protoc` nor a build script. The test `generated_code_is_current` checks it. To regenerate it, run `UPDATE=1 cargo
+//! test -p proto`.
 
 pub mod backup;
 
-/// The registry's own API, and its proto3 JSON.
+/// The client API of the registry, with its proto3 JSON mapping.
 pub mod registry {
     /// Version 1.
     #[allow(missing_docs, clippy::all, unused_qualifications)]
@@ -14,7 +16,7 @@ pub mod registry {
     }
 }
 
-/// Between the nodes of one cluster.
+/// The protocol between the nodes of a cluster.
 pub mod raft {
     /// Version 1.
     #[allow(missing_docs, clippy::all, unused_qualifications)]
@@ -23,7 +25,7 @@ pub mod raft {
     }
 }
 
-/// The original's API.
+/// The legacy API, wire-compatible with the original registry.
 #[allow(missing_docs, clippy::all, unused_qualifications)]
 pub mod legacy {
     include!("gen/serviceregistry.rs");

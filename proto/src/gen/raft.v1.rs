@@ -37,7 +37,7 @@ pub struct AppendRequest {
     pub vote: ::core::option::Option<Vote>,
     #[prost(message, optional, tag = "3")]
     pub prev: ::core::option::Option<LogId>,
-    /// Each in the envelope of the log on disk.
+    /// Each entry uses the on-disk envelope format.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(message, optional, tag = "5")]
@@ -54,7 +54,7 @@ pub mod append_response {
     pub struct Success {}
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Conflict {
-        /// The answering node has lost what it had acknowledged and is in quarantine: the leader begins anew with it.
+        /// The follower has lost acknowledged entries and is quarantined. The leader restarts replication to it.
         #[prost(bool, tag = "1")]
         pub log_lost: bool,
     }
@@ -62,7 +62,7 @@ pub mod append_response {
     pub enum Result {
         #[prost(message, tag = "1")]
         Success(Success),
-        /// Accepted up to here.
+        /// Entries were accepted only up to this log id.
         #[prost(message, tag = "2")]
         Partial(super::LogId),
         #[prost(message, tag = "3")]
@@ -106,7 +106,7 @@ pub struct TransferLeaderRequest {
 pub struct TransferLeaderResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotChunk {
-    /// In the first chunk only.
+    /// Set only in the first chunk.
     #[prost(message, optional, tag = "1")]
     pub meta: ::core::option::Option<SnapshotMeta>,
     #[prost(bytes = "bytes", tag = "2")]
@@ -122,7 +122,7 @@ pub struct SnapshotMeta {
     pub vote: ::core::option::Option<Vote>,
     #[prost(message, optional, tag = "3")]
     pub last_log: ::core::option::Option<LogId>,
-    /// In the envelope of the disk.
+    /// Uses the on-disk envelope format.
     #[prost(bytes = "bytes", tag = "4")]
     pub membership: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "5")]
@@ -137,7 +137,7 @@ pub struct SnapshotAck {
 pub struct ProposeRequest {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<PeerHeader>,
-    /// Each in the envelope of the log on disk.
+    /// Each command uses the on-disk envelope format.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub commands: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -155,10 +155,10 @@ pub struct ProposeOutcome {
 pub mod propose_outcome {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Effect {
-        /// The catalog's revision after it.
+        /// The catalog revision after the command was applied.
         #[prost(uint64, tag = "1")]
         pub revision: u64,
-        /// In the envelope of the disk.
+        /// Uses the on-disk envelope format.
         #[prost(bytes = "bytes", tag = "2")]
         pub outcome: ::prost::bytes::Bytes,
     }
@@ -203,7 +203,7 @@ pub struct PeerBeat {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerHeartbeatResponse {
-    /// One a beat, in order: whether it was renewed.
+    /// Whether each lease was renewed, in request order.
     #[prost(bool, repeated, tag = "1")]
     pub renewed: ::prost::alloc::vec::Vec<bool>,
 }
@@ -214,16 +214,16 @@ pub struct CatalogMarksRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CatalogMarksResponse {
-    /// Names the definition of the hash; hashes of different ones cannot be compared.
+    /// The version of the hash function. Hashes of different versions are not comparable.
     #[prost(uint32, tag = "1")]
     pub hash_version: u32,
-    /// Ascending by index.
+    /// Sorted by ascending index.
     #[prost(message, repeated, tag = "2")]
     pub marks: ::prost::alloc::vec::Vec<CatalogMark>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CatalogMark {
-    /// The log index that was applied last.
+    /// The last applied log index when the hash was computed.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     #[prost(fixed64, tag = "2")]
@@ -231,10 +231,10 @@ pub struct CatalogMark {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {
-    /// Who asks.
+    /// The caller's node id.
     #[prost(uint64, tag = "1")]
     pub from: u64,
-    /// Whether it asks to join a running cluster; then `knows_you` is certain, or the call fails.
+    /// Whether the caller is joining a running cluster. If so, `knows_you` is authoritative or the call fails.
     #[prost(bool, tag = "2")]
     pub joining: bool,
 }
@@ -242,19 +242,20 @@ pub struct IdentifyRequest {
 pub struct IdentifyResponse {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Empty if this node belongs to no cluster yet.
+    /// Empty if this node does not belong to a cluster yet.
     #[prost(string, tag = "2")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// Whether it has ever voted or held a log: then its cluster is running, and an empty node was wiped.
+    /// Whether this node has ever voted or stored log entries. If so, its cluster is running, and a member without data
+    /// must have been wiped.
     #[prost(bool, tag = "7")]
     pub initialised: bool,
-    /// Whether the asker's id is already a member: then its directory was emptied.
+    /// Whether the caller's id is already a member, which means that its data directory was wiped.
     #[prost(bool, tag = "8")]
     pub knows_you: bool,
-    /// The catalog's revision at which a node of the asker's id was removed: then that id is spent.
+    /// The catalog revision at which a node with the caller's id was removed. If set, the id cannot be reused.
     #[prost(uint64, optional, tag = "9")]
     pub removed_at_revision: ::core::option::Option<u64>,
-    /// Where it says it is reached; full URLs.
+    /// The node's name and advertised addresses, which are full URLs.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -286,7 +287,8 @@ pub mod raft_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Every call of a running cluster carries a `PeerHeader`; a node refuses a call of another cluster or one meant for another node.
+    /// In a running cluster, every call carries a `PeerHeader`. A node rejects calls from another cluster and calls
+    /// addressed to another node.
     #[derive(Debug, Clone)]
     pub struct RaftClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -367,8 +369,8 @@ pub mod raft_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Replicates log entries; a request with none is the leader's heartbeat, or moves the commit mark. One answer a
-        /// request, in order; a request that is refused ends the stream.
+        /// Replicates log entries. A request without entries is a leader heartbeat or advances the commit index. Each request
+        /// gets one response, in order. A rejected request ends the stream.
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
@@ -408,7 +410,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Vote"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks whether a vote would be granted; changes nothing.
+        /// Checks whether a vote would be granted, without changing any state.
         pub async fn pre_vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -427,7 +429,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "PreVote"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells a follower that the leader has stepped aside for it.
+        /// Notifies a follower that the leader is transferring leadership to it.
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
@@ -452,7 +454,7 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("raft.v1.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Chunks in order; the first names the snapshot, the last has `last` set.
+        /// Sends a snapshot as ordered chunks. The first chunk carries `meta`, and the last has `last` set.
         pub async fn install_snapshot(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotChunk>,
@@ -474,7 +476,7 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("raft.v1.Raft", "InstallSnapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
-        /// A follower hands a client's commands to the leader.
+        /// Forwards client commands from a follower to the leader.
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
@@ -496,7 +498,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Propose"));
             self.inner.unary(req, path, codec).await
         }
-        /// The log index that a linearizable read must have applied.
+        /// Returns the log index that a node must apply before it serves a linearizable read.
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
@@ -518,7 +520,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
-        /// A follower hands its clients' heartbeats to the leader, in batches.
+        /// Forwards a batch of client heartbeats from a follower to the leader.
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::PeerHeartbeatRequest>,
@@ -540,7 +542,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the asked node's catalog hashed to at some log indices, so that one that differs is found.
+        /// Returns the node's catalog hash checkpoints, which are compared to detect a diverged catalog.
         pub async fn catalog_marks(
             &mut self,
             request: impl tonic::IntoRequest<super::CatalogMarksRequest>,
@@ -564,7 +566,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "CatalogMarks"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asked by a node that has no cluster yet.
+        /// Returns the node's identity. Called by a node that does not belong to a cluster yet.
         pub async fn identify(
             &mut self,
             request: impl tonic::IntoRequest<super::IdentifyRequest>,
@@ -586,7 +588,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Identify"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks an empty node to become part of a new cluster; answered once that is durable.
+        /// Makes an empty node a member of a new cluster. Returns once the change is durable.
         pub async fn adopt(
             &mut self,
             request: impl tonic::IntoRequest<super::AdoptRequest>,
@@ -626,8 +628,8 @@ pub mod raft_server {
             >
             + std::marker::Send
             + 'static;
-        /// Replicates log entries; a request with none is the leader's heartbeat, or moves the commit mark. One answer a
-        /// request, in order; a request that is refused ends the stream.
+        /// Replicates log entries. A request without entries is a leader heartbeat or advances the commit index. Each request
+        /// gets one response, in order. A rejected request ends the stream.
         async fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
@@ -636,12 +638,12 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
-        /// Asks whether a vote would be granted; changes nothing.
+        /// Checks whether a vote would be granted, without changing any state.
         async fn pre_vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
-        /// Tells a follower that the leader has stepped aside for it.
+        /// Notifies a follower that the leader is transferring leadership to it.
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
@@ -649,17 +651,17 @@ pub mod raft_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// Chunks in order; the first names the snapshot, the last has `last` set.
+        /// Sends a snapshot as ordered chunks. The first chunk carries `meta`, and the last has `last` set.
         async fn install_snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotChunk>>,
         ) -> std::result::Result<tonic::Response<super::SnapshotAck>, tonic::Status>;
-        /// A follower hands a client's commands to the leader.
+        /// Forwards client commands from a follower to the leader.
         async fn propose(
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        /// The log index that a linearizable read must have applied.
+        /// Returns the log index that a node must apply before it serves a linearizable read.
         async fn read_index(
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
@@ -667,7 +669,7 @@ pub mod raft_server {
             tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
         >;
-        /// A follower hands its clients' heartbeats to the leader, in batches.
+        /// Forwards a batch of client heartbeats from a follower to the leader.
         async fn heartbeat(
             &self,
             request: tonic::Request<super::PeerHeartbeatRequest>,
@@ -675,7 +677,7 @@ pub mod raft_server {
             tonic::Response<super::PeerHeartbeatResponse>,
             tonic::Status,
         >;
-        /// What the asked node's catalog hashed to at some log indices, so that one that differs is found.
+        /// Returns the node's catalog hash checkpoints, which are compared to detect a diverged catalog.
         async fn catalog_marks(
             &self,
             request: tonic::Request<super::CatalogMarksRequest>,
@@ -683,7 +685,7 @@ pub mod raft_server {
             tonic::Response<super::CatalogMarksResponse>,
             tonic::Status,
         >;
-        /// Asked by a node that has no cluster yet.
+        /// Returns the node's identity. Called by a node that does not belong to a cluster yet.
         async fn identify(
             &self,
             request: tonic::Request<super::IdentifyRequest>,
@@ -691,13 +693,14 @@ pub mod raft_server {
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
         >;
-        /// Asks an empty node to become part of a new cluster; answered once that is durable.
+        /// Makes an empty node a member of a new cluster. Returns once the change is durable.
         async fn adopt(
             &self,
             request: tonic::Request<super::AdoptRequest>,
         ) -> std::result::Result<tonic::Response<super::AdoptResponse>, tonic::Status>;
     }
-    /// Every call of a running cluster carries a `PeerHeader`; a node refuses a call of another cluster or one meant for another node.
+    /// In a running cluster, every call carries a `PeerHeader`. A node rejects calls from another cluster and calls
+    /// addressed to another node.
     #[derive(Debug)]
     pub struct RaftServer<T> {
         inner: Arc<T>,

@@ -16,13 +16,13 @@ pub struct GrpcServiceInstance {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHealthyServicesRequest {
-    /// A service's name, or empty for all. (The original's name for the field.)
+    /// A service name, despite the field's legacy name. Empty selects all services.
     #[prost(string, tag = "1")]
     pub instance_name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetHealthyServicesResponse {
-    /// Named `services` by one of the original's two copies of this file, `instances` by the other: same bytes.
+    /// The original balancer calls this field `services` and the original SDK `instances`. The encoding is the same.
     #[prost(message, repeated, tag = "1")]
     pub services: ::prost::alloc::vec::Vec<GrpcServiceInstance>,
 }

@@ -1,4 +1,4 @@
-//! Backup files: what is written is read, and nothing else is.
+//! Tests that backup files round-trip and that corrupt files are rejected.
 
 use proto::backup::{Encoder, Error, Summary, read};
 use proto::registry::v1::{BackupHead, Instance, Provenance};
@@ -26,7 +26,7 @@ fn instance(number: usize, url_bytes: usize) -> Instance {
     }
 }
 
-fn written(records: &[Instance]) -> Vec<u8> {
+fn encode(records: &[Instance]) -> Vec<u8> {
     let (mut encoder, mut bytes) = Encoder::begin(&head());
     for record in records {
         bytes.extend(encoder.record(record.clone()).unwrap_or_default());
@@ -41,56 +41,56 @@ fn read_all(bytes: &[u8]) -> Result<(Summary, Vec<Instance>), Error> {
     Ok((summary, records))
 }
 
-fn refusal(bytes: &[u8]) -> (u64, String) {
+fn corruption(bytes: &[u8]) -> (u64, String) {
     match read_all(bytes) {
         Err(Error::Damaged { offset, what }) => (offset, what),
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a corruption error, got {other:?}"),
     }
 }
 
 #[test]
-fn what_is_written_is_read_also_if_it_is_nothing_or_much() {
+fn backups_of_any_size_round_trip() {
     for count in [0, 1, 3, 2_000] {
         let records: Vec<Instance> = (0..count).map(|number| instance(number, 300)).collect();
-        let bytes = written(&records);
-        let (summary, found) = read_all(&bytes).expect("it is whole");
+        let bytes = encode(&records);
+        let (summary, found) = read_all(&bytes).expect("the backup is valid");
         assert_eq!(summary, Summary { head: head(), records: count as u64, bytes: bytes.len() as u64 });
         assert_eq!(found, records);
     }
 }
 
-/// The first bytes of format 1, for ever: the magic, the version, the head's frame.
+/// The encoding of format 1 must never change.
 #[test]
-fn format_1_stays_as_it_is() {
-    let bytes = written(&[instance(1, 1)]);
+fn format_1_is_stable() {
+    let bytes = encode(&[instance(1, 1)]);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, include_str!("backup-1.hex").trim());
 }
 
 #[test]
-fn no_flipped_byte_and_no_cut_is_accepted() {
-    let bytes = written(&[instance(1, 3), instance(2, 3)]);
+fn flipped_bytes_and_truncation_are_rejected() {
+    let bytes = encode(&[instance(1, 3), instance(2, 3)]);
     for at in 0..bytes.len() {
         for flip in [0x01, 0x80, 0xff] {
             let mut bad = bytes.clone();
             bad[at] ^= flip;
-            let (offset, what) = refusal(&bad);
+            let (offset, what) = corruption(&bad);
             assert!(
                 offset <= at as u64 + 1 || what.contains("ends in the middle"),
                 "byte {at}: {offset} {what}"
             );
         }
-        let (offset, what) = refusal(&bytes[..at]);
+        let (offset, what) = corruption(&bytes[..at]);
         assert!(offset == at as u64 && what.contains("ends in the middle"), "cut at {at}: {offset} {what}");
     }
-    let (offset, what) = refusal(&[&bytes[..], b"x"].concat());
-    assert_eq!((offset, what.as_str()), (bytes.len() as u64, "something follows its end"));
+    let (offset, what) = corruption(&[&bytes[..], b"x"].concat());
+    assert_eq!((offset, what.as_str()), (bytes.len() as u64, "unexpected data after the end frame"));
 }
 
-/// Each frame by itself may be sound: the end still knows what belongs between.
+/// A duplicated or missing frame is detected even though every frame has a valid checksum.
 #[test]
-fn a_file_patched_together_is_refused() {
-    let one = written(&[instance(1, 3)]);
+fn spliced_file_is_rejected() {
+    let one = encode(&[instance(1, 3)]);
     let mut twice = one.clone();
     let frame = |at: usize| {
         let length = one[at + 1..at + 5].try_into().expect("four bytes");
@@ -99,19 +99,19 @@ fn a_file_patched_together_is_refused() {
     let head_end = 12 + frame(12);
     let records = frame(head_end);
     twice.splice(head_end..head_end, one[head_end..head_end + records].to_vec());
-    let (_, what) = refusal(&twice);
+    let (_, what) = corruption(&twice);
     assert!(what.contains("out of order"), "{what}");
     let without = [&one[..head_end], &one[head_end + records..]].concat();
-    let (_, what) = refusal(&without);
-    assert!(what.contains("of the whole"), "{what}");
+    let (_, what) = corruption(&without);
+    assert!(what.contains("file checksum mismatch"), "{what}");
 }
 
 #[test]
-fn another_format_is_named() {
-    let mut bytes = written(&[]);
+fn unsupported_format_is_reported() {
+    let mut bytes = encode(&[]);
     bytes[8] = 2;
-    let (offset, what) = refusal(&bytes);
-    assert_eq!((offset, what.as_str()), (8, "it is of format 2, and this program reads format 1"));
-    let (offset, what) = refusal(b"SQLite format 3\0");
-    assert_eq!((offset, what.as_str()), (0, "it does not begin as a backup of a registry does"));
+    let (offset, what) = corruption(&bytes);
+    assert_eq!((offset, what.as_str()), (8, "unsupported backup format 2, expected format 1"));
+    let (offset, what) = corruption(b"SQLite format 3\0");
+    assert_eq!((offset, what.as_str()), (0, "not a registry backup file"));
 }

@@ -1,4 +1,4 @@
-//! The committed types are what the `.proto` files say, and JSON is what the REST API promises.
+//! Checks that the generated code matches the `.proto` files, and that the JSON mapping matches the REST API.
 
 mod backup;
 
@@ -8,7 +8,7 @@ use proto::registry::v1 as pb;
 
 const FILES: [&str; 3] = ["registry/v1/registry.proto", "raft/v1/raft.proto", "service_registry.proto"];
 
-/// Compiles the `.proto` files into `out` just as the committed code was made.
+/// Generates Rust code from the `.proto` files into `out`.
 fn generate(root: &Path, out: &Path) {
     let mut compiler = protox::Compiler::new([root.join("proto")]).expect("the include path exists");
     compiler.include_source_info(true).open_files(FILES).expect("the .proto files compile");
@@ -53,7 +53,7 @@ fn generated_code_is_current() {
 }
 
 #[test]
-fn json_is_camel_case_with_64_bit_integers_as_strings_and_unknown_fields_ignored() {
+fn json_follows_the_proto3_mapping() {
     let instance = pb::Instance {
         id: "pay-1".into(),
         service: "pay".into(),
@@ -70,6 +70,6 @@ fn json_is_camel_case_with_64_bit_integers_as_strings_and_unknown_fields_ignored
     );
     let back: pb::Instance =
         serde_json::from_str(r#"{"id":"pay-1","service":"pay","health_path":"/health","regRev":7,"new":1}"#)
-            .expect("both spellings, numbers, unknown fields");
+            .expect("snake_case names, numeric integers and unknown fields are accepted");
     assert_eq!((back.health_path.as_str(), back.reg_rev), ("/health", 7));
 }
