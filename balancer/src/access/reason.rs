@@ -101,13 +101,13 @@ mod tests {
     use crate::metrics::{REFUSAL_REASONS, RETRY_REASONS};
 
     #[test]
-    fn the_readme_lists_them_all_and_metrics_know_no_others() {
-        const README: &str = include_str!("../../README.md");
-        let list = README.split("says why a request did not end as it should:").nth(1).expect("the list");
-        let list = list.split(").").next().unwrap_or_default();
-        let told: BTreeSet<&str> = list.split('`').skip(1).step_by(2).collect();
+    fn reference_lists_every_reason() {
+        const PAGE: &str = include_str!("../../../docs/balancer.md");
+        let table = PAGE.split("\n| Reason |").nth(1).expect("the page has a table of reason codes");
+        let rows = table.lines().skip(2).map_while(|line| line.strip_prefix("| `"));
+        let documented: BTreeSet<&str> = rows.filter_map(|row| row.split('`').next()).collect();
         let all: BTreeSet<&str> = Reason::ALL.iter().map(|reason| reason.name()).collect();
-        assert_eq!(told, all);
+        assert_eq!(documented, all);
         assert_eq!(all.len(), Reason::ALL.len());
         assert!(REFUSAL_REASONS.iter().chain(&RETRY_REASONS).all(|name| all.contains(name)));
     }

@@ -1,146 +1,173 @@
-//! The README's reference says what the deserializer says, and its example is good.
+//! Checks the manual's configuration reference and YAML examples against the parser.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::ValueEnum;
+use clap::{CommandFactory, ValueEnum};
 
 use super::*;
 
-const README: &str = include_str!("../../README.md");
-
-/// Every block with the file in which its keys are asked for.
-const BLOCKS: [(&str, &str); 21] = [
-    ("key", "?"),
-    ("key of `listeners`", "listeners: [{ ? }]"),
-    ("key of `tls`", "listeners: [{ tls: { ? } }]"),
-    ("key of `certificates`", "listeners: [{ tls: { certificates: [{ ? }] } }]"),
-    ("key of `tracing`", "tracing: { ? }"),
-    ("key of `queue`", "queue: { ? }"),
-    ("key of `outlierDetection`", "outlierDetection: { ? }"),
-    ("key of a route", "routes: [{ ? }]"),
-    ("key of `match`", "routes: [{ match: { ? } }]"),
-    ("key of `path`", "routes: [{ match: { path: { ? } } }]"),
-    ("key of `headers` and `query`", "routes: [{ match: { headers: { x: { ? } } } }]"),
-    ("key of `headers` and `query`", "routes: [{ match: { query: { x: { ? } } } }]"),
-    ("key of `split`", "routes: [{ split: [{ ? }] }]"),
-    ("key of `mirror`", "routes: [{ mirror: { ? } }]"),
-    ("key of `redirect`", "routes: [{ redirect: { ? } }]"),
-    ("key of `respond`", "routes: [{ respond: { ? } }]"),
-    ("key of `rewrite`", "routes: [{ rewrite: { ? } }]"),
-    ("key of `requestHeaders` and `responseHeaders`", "routes: [{ responseHeaders: { ? } }]"),
-    ("key of `timeouts`", "routes: [{ timeouts: { ? } }]"),
-    ("key of `retry`", "routes: [{ retry: { ? } }]"),
-    ("key of `rateLimit`", "routes: [{ rateLimit: { ? } }]"),
+/// Every block of keys, by its heading in `docs/configuration.md`, with a file that has `?` where its keys go.
+const BLOCKS: [(&str, &str); 22] = [
+    (TOP_LEVEL, "?"),
+    ("listeners", "listeners: [{ ? }]"),
+    ("listeners.tls", "listeners: [{ tls: { ? } }]"),
+    ("listeners.tls.certificates", "listeners: [{ tls: { certificates: [{ ? }] } }]"),
+    ("tracing", "tracing: { ? }"),
+    ("queue", "queue: { ? }"),
+    ("outlierDetection", "outlierDetection: { ? }"),
+    ("routes", "routes: [{ ? }]"),
+    ("routes.match", "routes: [{ match: { ? } }]"),
+    ("routes.match.path", "routes: [{ match: { path: { ? } } }]"),
+    ("routes.match.headers", "routes: [{ match: { headers: { x: { ? } } } }]"),
+    ("routes.match.query", "routes: [{ match: { query: { x: { ? } } } }]"),
+    ("routes.split", "routes: [{ split: [{ ? }] }]"),
+    ("routes.mirror", "routes: [{ mirror: { ? } }]"),
+    ("routes.redirect", "routes: [{ redirect: { ? } }]"),
+    ("routes.respond", "routes: [{ respond: { ? } }]"),
+    ("routes.rewrite", "routes: [{ rewrite: { ? } }]"),
+    ("routes.requestHeaders", "routes: [{ requestHeaders: { ? } }]"),
+    ("routes.responseHeaders", "routes: [{ responseHeaders: { ? } }]"),
+    ("routes.timeouts", "routes: [{ timeouts: { ? } }]"),
+    ("routes.retry", "routes: [{ retry: { ? } }]"),
+    ("routes.rateLimit", "routes: [{ rateLimit: { ? } }]"),
 ];
 
-/// The keys that a block takes: what the refusal of an unknown one names.
-fn accepted(block: &str) -> BTreeSet<String> {
-    let text = block.replace('?', "nobody-calls-a-key-this: 1");
-    let error = serde_saphyr::from_str::<File>(&text).expect_err("no such key");
-    match error.without_snippet() {
-        serde_saphyr::Error::SerdeUnknownField { expected, .. } => {
-            expected.iter().map(|key| (*key).to_owned()).collect()
-        }
-        other => panic!("{block}: {other}"),
-    }
+/// The block of the keys under headings that name no block.
+const TOP_LEVEL: &str = "top level";
+
+/// Keys whose default is described in words because no single value expresses it.
+const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
+
+/// The pages of the manual that show balancer configuration.
+const PAGES: [&str; 5] = ["balancer", "configuration", "load-balancing", "migration", "routing"];
+
+fn page(name: &str) -> String {
+    let path = format!("{}/../docs/{name}.md", env!("CARGO_MANIFEST_DIR"));
+    std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("cannot read {path}: {e}"))
 }
 
-/// The keys in the first column of each table of the README, by the head of that column.
-fn documented() -> BTreeMap<String, BTreeSet<String>> {
-    let (mut tables, mut head) = (BTreeMap::<String, BTreeSet<String>>::new(), None);
-    for line in README.lines() {
-        let Some(row) = line.strip_prefix("| ") else {
-            if !line.starts_with('|') {
-                head = None;
-            }
+/// Returns the parts of `text` that are in backticks.
+fn code_spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+/// Returns the rows of every table whose first column is titled `title`, each with the heading above its table.
+fn rows<'a>(page: &'a str, title: &str) -> Vec<(&'a str, Vec<&'a str>)> {
+    let (mut rows, mut heading, mut table) = (Vec::new(), "", None);
+    for line in page.lines() {
+        if line.starts_with('#') {
+            heading = line;
+        }
+        let Some(row) = line.strip_prefix('|') else {
+            table = None;
             continue;
         };
-        let first = row.split(" |").next().unwrap_or_default().trim();
-        match &head {
-            None => head = Some(first.to_owned()),
-            Some(head) if head.starts_with("key") => {
-                let mut block = "";
-                for key in first.split('`').skip(1).step_by(2) {
-                    let Some((of, key)) = key.split_once('.') else {
-                        tables.entry(head.clone()).or_default().insert(key.to_owned());
-                        continue;
-                    };
-                    // `queue.size`, `.timeout`
-                    block = if of.is_empty() { block } else { of };
-                    tables.entry(head.clone()).or_default().insert(block.to_owned());
-                    tables.entry(format!("key of `{block}`")).or_default().insert(key.to_owned());
-                }
-            }
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        match table {
+            None => table = Some(cells[0]),
+            Some(table) if table == title && !cells[0].starts_with('-') => rows.push((heading, cells)),
             Some(_) => {}
         }
     }
-    tables
+    rows
 }
 
-#[test]
-fn every_key_stands_in_the_readme_and_every_key_there_is_one() {
-    let documented = documented();
-    for (head, block) in BLOCKS {
-        assert_eq!(documented.get(head), Some(&accepted(block)), "the table {head:?} of the README");
-    }
-    let known: BTreeSet<&str> = BLOCKS.iter().map(|(head, _)| *head).collect();
-    assert!(documented.keys().all(|head| known.contains(head.as_str())), "{:?}", documented.keys());
-}
-
-/// Keys whose default is not a value that could be written in their place.
-const TOLD_IN_WORDS: [&str; 6] =
-    ["hashBalanceFactor", "maxRequestsPerEndpoint", "protocols", "queue", "tracing", "workers"];
-
-#[test]
-fn whoever_writes_a_default_of_the_readme_changes_nothing() {
-    let same = Arc::new(Routes::catch_all(Strategy::RoundRobin, route::Limits::default()));
-    // Each has routes of its own, with keys of their own.
-    let resolved = |text: &str| {
-        let config = parse("README", text).and_then(|file| resolve(Flags::default(), file));
-        let config = config.unwrap_or_else(|e| panic!("{e} in {text}"));
-        let limits = config.routes.limits().clone();
-        format!("{limits:?} {:?}", Config { routes: same.clone(), ..config })
-    };
-    let (unsaid, mut told) = (resolved(""), 0);
-    let table = README.split("\n| key | flag | default | |\n").nth(1).expect("a table of keys");
-    for row in table.lines().skip(1).take_while(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let defaults = cells[3].replace('`', "");
-        let keys = cells[1].split('`').skip(1).step_by(2);
-        let mut block = "";
-        for (key, default) in keys.zip(defaults.split(", ").cycle()).filter(|(_, text)| !text.is_empty()) {
-            let text = match key.split_once('.') {
-                None => format!("{key}: {default}"),
-                Some((of, key)) => {
-                    block = if of.is_empty() { block } else { of };
-                    format!("{block}: {{{key}: {default}}}")
-                }
-            };
-            if !TOLD_IN_WORDS.iter().any(|key| text.starts_with(&format!("{key}:"))) {
-                assert_eq!(resolved(&text), unsaid, "{text}");
-                told += 1;
-            }
+/// Returns the documented keys of each block, with the second cell of each key's row.
+fn documented_keys(page: &str) -> BTreeMap<&str, BTreeMap<&str, &str>> {
+    let mut blocks = BTreeMap::<&str, BTreeMap<&str, &str>>::new();
+    for (heading, cells) in rows(page, "Key") {
+        let top_level = (!heading.contains('`')).then_some(TOP_LEVEL);
+        for block in code_spans(heading).chain(top_level) {
+            blocks.entry(block).or_default().extend(code_spans(cells[0]).map(|key| (key, cells[1])));
         }
     }
-    assert!(told > 30, "{told} defaults in the README");
+    blocks
+}
+
+/// Returns the keys that a block accepts, as listed in the parser's error for an unknown key.
+fn accepted_keys(template: &str) -> BTreeSet<&'static str> {
+    let text = template.replace('?', "no-such-key: 1");
+    let error = serde_saphyr::from_str::<File>(&text).expect_err("the key is unknown");
+    match error.without_snippet() {
+        serde_saphyr::Error::SerdeUnknownField { expected, .. } => expected.iter().copied().collect(),
+        other => panic!("{template}: {other}"),
+    }
+}
+
+fn resolved(text: &str) -> Config {
+    let config = parse("example", text).and_then(|file| resolve(Flags::default(), file));
+    config.unwrap_or_else(|e| panic!("{e} in\n{text}"))
 }
 
 #[test]
-fn every_strategy_stands_in_the_readme_and_every_one_there_is_one() {
-    let table = README.split("\n| `strategy` |").nth(1).expect("a table of strategies");
-    let rows = table.lines().skip(2).map_while(|line| line.strip_prefix("| `"));
-    let documented: BTreeSet<&str> = rows.filter_map(|row| row.split('`').next()).collect();
+fn documented_keys_match_parser() {
+    let page = page("configuration");
+    let documented = documented_keys(&page);
+    let blocks: BTreeSet<&str> = documented.keys().copied().collect();
+    assert_eq!(blocks, BLOCKS.iter().map(|(block, _)| *block).collect());
+    for (block, template) in BLOCKS {
+        let keys: BTreeSet<&str> = documented[block].keys().copied().collect();
+        assert_eq!(keys, accepted_keys(template), "keys of {block}");
+    }
+}
+
+#[test]
+fn documented_defaults_match_parser() {
+    // Each parsed route table has its own random state, so compare its limits and substitute a shared table.
+    let shared = Arc::new(Routes::catch_all(Strategy::RoundRobin, route::Limits::default()));
+    let effective = |text: &str| {
+        let config = resolved(text);
+        let limits = config.routes.limits().clone();
+        format!("{limits:?} {:?}", Config { routes: shared.clone(), ..config })
+    };
+    let page = page("configuration");
+    let (documented, mut checked) = (documented_keys(&page), 0);
+    for (block, template) in [
+        (TOP_LEVEL, "?"),
+        ("outlierDetection", "outlierDetection: { ? }"),
+        ("queue", "maxRequestsPerEndpoint: 1\nqueue: { ? }"),
+        ("tracing", "tracing: { endpoint: 'http://127.0.0.1:4318', ? }"),
+    ] {
+        let unset = effective(&template.replace('?', ""));
+        for (key, default) in &documented[block] {
+            if matches!(*default, "none" | "required") || DEFAULTS_IN_WORDS.contains(key) {
+                continue;
+            }
+            let text = template.replace('?', &format!("{key}: {}", default.trim_matches('`')));
+            assert_eq!(effective(&text), unset, "{text}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 30, "only {checked} defaults were checked");
+}
+
+#[test]
+fn documented_flags_match_parser() {
+    let page = page("configuration");
+    let row = |cells: &[&str]| format!("{} {}", cells[0], cells[1]).replace('`', "");
+    let documented: BTreeSet<String> = rows(&page, "Flag").iter().map(|(_, cells)| row(cells)).collect();
+    let flag = |arg: &clap::Arg| Some(format!("--{} {}", arg.get_long()?, arg.get_env()?.to_str()?));
+    assert_eq!(documented, Args::command().get_arguments().filter_map(flag).collect());
+}
+
+#[test]
+fn documented_strategies_match_parser() {
+    let page = page("load-balancing");
+    let documented: BTreeSet<&str> =
+        rows(&page, "Strategy").iter().flat_map(|(_, cells)| code_spans(cells[0])).collect();
     assert_eq!(documented, Strategy::value_variants().iter().map(|strategy| strategy.name()).collect());
 }
 
 #[test]
-fn the_readmes_examples_are_good() {
-    let examples: Vec<&str> =
-        README.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    assert!(!examples.is_empty());
-    for example in examples {
-        let config = parse("README", example).and_then(|file| resolve(Flags::default(), file));
-        let config = config.unwrap_or_else(|e| panic!("{e} in\n{example}"));
-        assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+fn yaml_examples_load_without_warnings() {
+    for name in PAGES {
+        let page = page(name);
+        let examples: Vec<&str> =
+            page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        assert!(!examples.is_empty(), "{name}.md has no examples");
+        for example in examples {
+            let warnings = resolved(example).warnings;
+            assert!(warnings.is_empty(), "{warnings:?} in\n{example}");
+        }
     }
 }
