@@ -1,5 +1,7 @@
-//! A web service that registers itself: `cargo run -p flux --example axum_service`, then
-//! `cargo registryctl instances hello`. Ctrl-C, or SIGTERM, lets it leave without failing a request.
+//! A web service that registers itself, and shuts down on Ctrl-C or SIGTERM without failing a request.
+//!
+//! With `cargo cluster up` running, start it with `cargo run -p flux --example axum_service`, then check it with `cargo
+//! registryctl instances hello`.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use axum::{Router, routing::get};
 use flux::{Client, Instance, ShutdownOptions};
 use tokio::sync::oneshot;
 
-/// How long requests may take that are on their way when the service leaves.
+/// How long requests in flight may take to finish during shutdown.
 const GRACE: Duration = Duration::from_secs(20);
 
 #[tokio::main]
@@ -18,7 +20,7 @@ async fn main() -> anyhow::Result<()> {
         .route("/", get(move || async move { format!("hello from {port}\n") }))
         .route("/health", get(|| async { "ok" }));
 
-    // The listener is bound, so requests may come as soon as the registry knows.
+    // Register only after binding the listener, because requests can arrive immediately.
     let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
     let hello = Instance::new("hello", "127.0.0.1", port).health_path("/health");
     let registration = client.register(hello).await?;
@@ -27,9 +29,9 @@ async fn main() -> anyhow::Result<()> {
     let (left, has_left) = oneshot::channel();
     let leave = async move {
         flux::asked_to_end().await;
-        // Balancers stop sending first, then the server stops taking, and finishes what it has.
+        // Drain and deregister first. The server then stops accepting and finishes its requests in flight.
         if let Err(error) = registration.shutdown(ShutdownOptions::default()).await {
-            eprintln!("not deregistered, the lease will expire: {error}");
+            eprintln!("deregistration failed, the lease will expire: {error}");
         }
         let _ = left.send(());
     };
@@ -40,6 +42,6 @@ async fn main() -> anyhow::Result<()> {
     };
     tokio::select! {
         served = serving => Ok(served?),
-        () = too_long => anyhow::bail!("cut off what was still on its way after {GRACE:?}"),
+        () = too_long => anyhow::bail!("requests were still in flight after {GRACE:?}"),
     }
 }

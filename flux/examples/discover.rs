@@ -1,4 +1,6 @@
-//! Who runs a service, now and from now on: `cargo run -p flux --example discover -- hello`.
+//! Lists the instances of a service, then watches them for changes.
+//!
+//! With `cargo cluster up` running, start it with `cargo run -p flux --example discover -- hello`.
 
 use flux::{Client, View};
 
@@ -7,11 +9,11 @@ async fn main() -> anyhow::Result<()> {
     let service = std::env::args().nth(1).unwrap_or_else(|| "hello".to_owned());
     let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
 
-    // Once, and certain to be current.
+    // A single linearizable read.
     let now = client.list(Some(&service)).await?;
     println!("revision {}: {} instances of {service}", now.revision, now.value.len());
 
-    // From now on: while the registry is away, the view stays as it is.
+    // A watch. While the registry is unreachable, the view keeps its last state.
     let mut watch = client.watch(Some(&service));
     let mut view = View::default();
     loop {

@@ -1,4 +1,4 @@
-//! Registers what the environment describes:
+//! Registers an instance that is configured by environment variables:
 //! `SERVICE_NAME=hello PORT=8082 REGISTRY_URL=http://127.0.0.1:8081 cargo run -p flux --example from_env`.
 
 use flux::{Client, Instance, ShutdownOptions};

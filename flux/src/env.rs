@@ -1,4 +1,4 @@
-//! What the environment says: the variables of the original SDK. The only reader of the environment.
+//! Configuration from the environment variables of the original Go SDK. No other SDK module reads the environment.
 
 use crate::{Client, Error, Instance, Transport};
 
@@ -6,17 +6,37 @@ use crate::{Client, Error, Instance, Transport};
 mod tests;
 
 impl Client {
-    /// A client of `REGISTRY_URL`, one URL or several with commas. `REGISTRY_TYPE=http` speaks REST only; `grpc`,
-    /// or none, is [`Transport::Auto`]. The client is named after `SERVICE_NAME`.
+    /// Creates a client from environment variables. An empty variable counts as unset.
+    ///
+    /// | Variable | Meaning | Default |
+    /// |---|---|---|
+    /// | `REGISTRY_URL` | One or more endpoints, separated by commas | required |
+    /// | `REGISTRY_TYPE` | `grpc` for [`Transport::Auto`], or `http` for [`Transport::Rest`] | `grpc` |
+    /// | `SERVICE_NAME` | The client's name | `flux` |
+    ///
+    /// # Errors
+    ///
+    /// [`Code::InvalidArgument`](crate::Code::InvalidArgument) if a variable is missing or invalid.
     pub fn from_env() -> Result<Client, Error> {
         client(&Env(process))
     }
 }
 
 impl Instance {
-    /// The instance that `SERVICE_NAME`, `HOSTNAME` (or else the machine's own name) and `PORT` describe: its id
-    /// is `SERVICE_NAME-HOSTNAME-PORT`, its URL `http://HOSTNAME:PORT`. `METRICS_PORT` goes into the metadata as
-    /// `metrics_port`.
+    /// Creates an instance from environment variables. An empty variable counts as unset.
+    ///
+    /// | Variable | Meaning | Default |
+    /// |---|---|---|
+    /// | `SERVICE_NAME` | The service name | required |
+    /// | `PORT` | The port | required |
+    /// | `HOSTNAME` | The host, which other machines must be able to resolve | the kernel's host name |
+    /// | `METRICS_PORT` | Stored in the metadata as `metrics_port` | none |
+    ///
+    /// The id is `SERVICE_NAME-HOSTNAME-PORT` and the URL is `http://HOSTNAME:PORT`.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::InvalidArgument`](crate::Code::InvalidArgument) if a variable is missing or invalid.
     pub fn from_env() -> Result<Instance, Error> {
         instance(&Env(process))
     }
@@ -26,7 +46,7 @@ fn process(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// A source of variables. An empty one counts as absent.
+/// A source of environment variables. An empty variable counts as unset.
 struct Env<F>(F);
 
 impl<F: Fn(&str) -> Option<String>> Env<F> {
@@ -35,7 +55,7 @@ impl<F: Fn(&str) -> Option<String>> Env<F> {
     }
 
     fn required(&self, name: &str, example: &str) -> Result<String, Error> {
-        let missing = || Error::invalid(format!("{name} is not set: set it as in {name}={example}"));
+        let missing = || Error::invalid(format!("{name} is not set; for example, set {name}={example}"));
         self.get(name).ok_or_else(missing)
     }
 }
@@ -45,7 +65,9 @@ fn client<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Client, Error> 
     let transport = match env.get("REGISTRY_TYPE").map(|kind| kind.to_ascii_lowercase()).as_deref() {
         None | Some("grpc") => Transport::Auto,
         Some("http") => Transport::Rest,
-        Some(other) => return Err(Error::invalid(format!("REGISTRY_TYPE is {other:?}, not http or grpc"))),
+        Some(other) => {
+            return Err(Error::invalid(format!("invalid REGISTRY_TYPE {other:?}: expected http or grpc")));
+        }
     };
     let name = env.get("SERVICE_NAME").unwrap_or_else(|| "flux".to_owned());
     Client::builder([urls]).transport(transport).name(name).build()
@@ -54,7 +76,8 @@ fn client<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Client, Error> 
 fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Error> {
     let service = env.required("SERVICE_NAME", "hello")?;
     let port = env.required("PORT", "8082")?;
-    let port: u16 = port.parse().map_err(|_| Error::invalid(format!("PORT is {port:?}, not 1 to 65535")))?;
+    let port: u16 =
+        port.parse().map_err(|_| Error::invalid(format!("invalid PORT {port:?}: expected 1 to 65535")))?;
     let host = match env.get("HOSTNAME").or_else(machine) {
         Some(host) => host,
         None => env.required("HOSTNAME", "10.0.0.1")?,
@@ -66,7 +89,7 @@ fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Err
     })
 }
 
-/// The machine's name, as the kernel knows it: shells set `HOSTNAME` without exporting it.
+/// Returns the kernel's host name. Shells set `HOSTNAME` but often do not export it.
 fn machine() -> Option<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())

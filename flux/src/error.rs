@@ -1,9 +1,11 @@
-//! The one error of the SDK. Every call is a remote call, so what can go wrong is the same everywhere, and a
-//! caller asks of all of it the same two questions: may I try again, and did anything happen?
+//! The SDK's error type. All operations are remote calls with the same failure modes, so they share one type.
 
 use std::fmt;
 
-/// Why a call failed.
+/// An error from the SDK or the registry.
+///
+/// [`Error::is_retryable`] reports whether a retry may succeed, and [`Error::had_no_effect`] whether the failed call
+/// certainly changed nothing. The message is for people and may change, so match on [`Error::code`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -13,71 +15,72 @@ pub struct Error {
     had_no_effect: bool,
 }
 
-/// Kinds of failures that a caller tells apart.
+/// The category of an [`Error`].
+#[doc(alias = "ErrorKind")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Code {
-    /// The request itself is wrong; the message says which part.
+    /// The request or configuration is invalid. The message names the invalid part.
     InvalidArgument,
     /// The instance is not registered.
     NotFound,
-    /// `expected_revision` did not match, or the request cannot be carried out as things are.
+    /// `expected_revision` did not match, or the cluster's current state does not allow the request.
     Precondition,
-    /// Another incarnation holds the id: `reg_rev` did not match.
+    /// `reg_rev` did not match, because a newer registration holds the id.
     Superseded,
-    /// The lease has run out; register again.
+    /// The lease has expired. Register again.
     LeaseLost,
-    /// So many later writes of this client went before that the registry has forgotten whether this one took
-    /// effect. The same write may be sent again as a new one.
+    /// The write's sequence number has left the registry's deduplication window, so its outcome is unknown. The write
+    /// may be sent again as a new request.
     StaleSequence,
-    /// The revision asked for is no longer remembered; the message names the oldest that is.
+    /// The requested revision has been compacted. The message gives the oldest available revision.
     Compacted,
-    /// A limit of the registry is reached.
+    /// A limit was reached: the registry is overloaded, its disk is full, or a queue is full.
     ResourceExhausted,
-    /// Nobody could take the request: no node reachable, no leader, or the node is not ready.
+    /// No node could serve the request: none is reachable or ready, or the cluster has no leader.
     Unavailable,
-    /// No answer in time.
+    /// No response arrived within the timeout.
     Timeout,
-    /// The registry does not offer this call.
+    /// The registry does not support this call.
     Unimplemented,
-    /// The registry, or what stands between, answered something that cannot be understood.
+    /// The registry failed internally, or it or a proxy returned an invalid response.
     Internal,
 }
 
 impl Error {
-    /// Whether the same call may succeed later. It says nothing about this one: see
-    /// [`Error::had_no_effect`].
+    /// Returns whether the same call may succeed later. Check [`Error::had_no_effect`] before repeating a write that is
+    /// not idempotent.
     pub fn is_retryable(&self) -> bool {
         self.retryable
     }
 
-    /// Whether the call certainly changed nothing. False means the outcome is unknown.
+    /// Returns `true` if the call certainly changed nothing, and `false` if its outcome is unknown.
     pub fn had_no_effect(&self) -> bool {
         self.had_no_effect
     }
 
-    /// What kind of failure it is.
+    /// Returns the error's category.
     pub fn code(&self) -> Code {
         self.code
     }
 
-    /// An error with what its code says of retries and effects.
+    /// Creates an error with the default retry and effect flags of `code`.
     pub(crate) fn new(code: Code, message: impl Into<String>) -> Error {
         let (retryable, had_no_effect) = code.retryable_and_had_no_effect();
         Error { code, message: message.into(), retryable, had_no_effect }
     }
 
-    /// The request is wrong: it was not sent.
+    /// Creates an error for an invalid request that was not sent.
     pub(crate) fn invalid(message: impl Into<String>) -> Error {
         Error::new(Code::InvalidArgument, message)
     }
 
-    /// The same, with what the registry itself says of retries.
+    /// Overrides the retry flag, unless the argument is `None`.
     pub(crate) fn retryable(mut self, retryable: Option<bool>) -> Error {
         self.retryable = retryable.unwrap_or(self.retryable);
         self
     }
 
-    /// The same, with what is known of effects.
+    /// Overrides the effect flag, unless the argument is `None`.
     pub(crate) fn no_effect(mut self, had_no_effect: Option<bool>) -> Error {
         self.had_no_effect = had_no_effect.unwrap_or(self.had_no_effect);
         self
@@ -85,7 +88,7 @@ impl Error {
 }
 
 impl Code {
-    /// The code for a name on the wire. The registry tells more causes apart than a caller can.
+    /// Parses an error code from the protocol. Several of the registry's codes map to the same `Code`.
     pub(crate) fn named(name: &str) -> Option<Code> {
         Some(match name {
             "INVALID_ARGUMENT" | "INVALID" => Code::InvalidArgument,
@@ -104,7 +107,7 @@ impl Code {
         })
     }
 
-    /// What holds for a code unless the registry says otherwise.
+    /// Returns the default flags, which apply unless the response overrides them.
     fn retryable_and_had_no_effect(self) -> (bool, bool) {
         match self {
             Code::InvalidArgument
@@ -120,7 +123,7 @@ impl Code {
         }
     }
 
-    /// A stable name.
+    /// Returns a stable name, such as `NOT_FOUND`.
     pub fn as_str(self) -> &'static str {
         match self {
             Code::InvalidArgument => "INVALID_ARGUMENT",

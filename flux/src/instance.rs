@@ -1,4 +1,4 @@
-//! What is registered: the SDK's own type, and its translation from and to the wire.
+//! The instance record and its conversion to and from protobuf.
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -9,64 +9,83 @@ use serde::Serialize;
 
 use crate::Error;
 
-/// The lease flux asks for. A beat each third of it leaves room for two lost ones.
+/// The default lease TTL of [`Instance::new`]: 10 s. A [`Registration`](crate::Registration) sends a heartbeat every
+/// third of the TTL, which leaves time to retry two lost heartbeats.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(10);
 
-/// The share of traffic of an instance that names none.
+/// The default [`Instance::weight`].
 pub const WEIGHT_DEFAULT: u32 = 100;
 
 /// One running copy of a service.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// let instance = flux::Instance::new("pay", "10.0.0.1", 8082)
+///     .health_path("/health")
+///     .ttl(Duration::from_secs(30))
+///     .zone("eu-1");
+/// assert_eq!(instance.id, "pay-10.0.0.1-8082");
+/// assert_eq!(instance.url, "http://10.0.0.1:8082");
+/// ```
+///
+/// The limits below are checked at registration. The whole record may be at most 16 KiB.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Instance {
-    /// Unique in the whole registry, 1..256 bytes.
+    /// The instance id, 1 to 256 bytes. It is unique across all services.
     pub id: String,
-    /// 1..256 bytes.
+    /// The service name, 1 to 256 bytes.
     pub service: String,
-    /// May be empty; then `url` alone says where the instance is.
+    /// The host name or IP address. May be empty, in which case only `url` gives the address.
     pub host: String,
-    /// 0 if unknown.
+    /// The port, or 0 if unknown.
     pub port: u16,
-    /// Requests go to this URL + path.
+    /// The base URL. Balancers append the request path to it.
     pub url: String,
-    /// Path of the health probe; empty means the balancer's default.
+    /// The health check path. Empty selects the balancer's default.
     pub health_path: String,
-    /// How long the registration lives without a heartbeat: 3 s to 1 h.
+    /// The lease TTL, from 3 s to 1 h. The instance expires after this long without a heartbeat.
     #[serde(rename = "ttl_ms", serialize_with = "as_millis")]
     pub ttl: Duration,
-    /// Share of traffic relative to the others, 1..1000.
+    /// The share of traffic relative to other instances, from 1 to 1000.
     pub weight: u32,
-    /// Where it runs, for balancers that prefer their own zone.
+    /// The availability zone, for balancers that prefer their own zone. May be empty.
     pub zone: String,
-    /// Of the program.
+    /// The instance's software version. May be empty.
     pub version: String,
-    /// Free words to select by.
+    /// Free-form labels for selecting instances.
     pub tags: Vec<String>,
-    /// At most 64 keys.
+    /// Free-form key-value pairs, at most 64.
     pub metadata: BTreeMap<String, String>,
-    /// Whether it takes requests.
+    /// Whether the instance should receive requests.
     pub status: Status,
-    /// The revision that registered this incarnation: the fencing token. 0 before it is registered.
+    /// The revision that created this registration (the create revision), or 0 before registration. It serves as a
+    /// fencing token, because registering the id again assigns a higher value.
+    #[doc(alias = "create_revision", alias = "fencing_token")]
     pub reg_rev: u64,
-    /// The revision that last changed the record. 0 before it is registered.
+    /// The revision that last changed the record, or 0 before registration.
+    #[doc(alias = "mod_revision")]
     pub mod_rev: u64,
 }
 
-/// Whether an instance takes requests.
+/// Whether an instance should receive requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
-    /// Takes requests.
+    /// Receives requests.
     #[default]
     Up,
-    /// Finishes what is in flight, takes nothing new.
+    /// Finishes requests in flight and receives no new ones.
     Draining,
-    /// Registered, takes nothing, by an operator's wish.
+    /// Taken out of rotation by an operator. Stays registered.
     Maintenance,
 }
 
 impl Instance {
-    /// An instance at `http://host:port` with the id `service-host-port`, a lease of [`TTL_DEFAULT`], and the
-    /// balancer's health path. An IPv6 address is given as it is: the URL gets its brackets.
+    /// Creates an instance with the URL `http://host:port` and the id `service-host-port`.
+    ///
+    /// It has the TTL [`TTL_DEFAULT`], the weight [`WEIGHT_DEFAULT`], the status [`Status::Up`] and the balancer's
+    /// default health check path. Pass an IPv6 address without brackets.
     pub fn new(service: impl Into<String>, host: impl Into<String>, port: u16) -> Instance {
         let (service, host) = (service.into(), host.into());
         let url = match host.parse::<Ipv6Addr>() {
@@ -92,31 +111,31 @@ impl Instance {
         }
     }
 
-    /// Replaces the id.
+    /// Sets the id, 1 to 256 bytes.
     pub fn id(mut self, id: impl Into<String>) -> Instance {
         self.id = id.into();
         self
     }
 
-    /// Replaces the URL.
+    /// Sets the base URL.
     pub fn url(mut self, url: impl Into<String>) -> Instance {
         self.url = url.into();
         self
     }
 
-    /// Sets the path of the health probe.
+    /// Sets the health check path.
     pub fn health_path(mut self, path: impl Into<String>) -> Instance {
         self.health_path = path.into();
         self
     }
 
-    /// Sets the lease, 3 s to 1 h.
+    /// Sets the lease TTL, from 3 s to 1 h. The default is 10 s.
     pub fn ttl(mut self, ttl: Duration) -> Instance {
         self.ttl = ttl;
         self
     }
 
-    /// Sets the share of traffic, 1..1000.
+    /// Sets the relative share of traffic, from 1 to 1000. The default is 100.
     pub fn weight(mut self, weight: u32) -> Instance {
         self.weight = weight;
         self
@@ -128,7 +147,7 @@ impl Instance {
         self
     }
 
-    /// Sets the program's version.
+    /// Sets the software version.
     pub fn version(mut self, version: impl Into<String>) -> Instance {
         self.version = version.into();
         self
@@ -140,43 +159,43 @@ impl Instance {
         self
     }
 
-    /// Adds or replaces one entry of the metadata.
+    /// Adds or replaces a metadata entry.
     pub fn meta(mut self, key: impl Into<String>, value: impl Into<String>) -> Instance {
         self.metadata.insert(key.into(), value.into());
         self
     }
 
-    /// Sets the status to register with.
+    /// Sets the initial status. The default is [`Status::Up`].
     pub fn status(mut self, status: Status) -> Instance {
         self.status = status;
         self
     }
 
-    /// What the registry would refuse anyway, said before anything is sent.
+    /// Rejects obviously invalid records before they are sent.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let limit = |what: &str, value: &str| match value.len() {
             1..=256 => Ok(()),
             0 => Err(Error::invalid(format!("the instance has no {what}"))),
-            n => Err(Error::invalid(format!("the {what} is {n} bytes long, more than 256"))),
+            n => Err(Error::invalid(format!("the {what} is {n} bytes long, the limit is 256"))),
         };
         limit("id", &self.id)?;
         limit("service", &self.service)?;
         if self.url.is_empty() {
             return Err(Error::invalid("the instance has no url"));
         }
-        // On the wire these would ask for the defaults.
+        // The protocol would treat these zero values as requests for the defaults.
         if self.ttl < Duration::from_millis(1) {
-            return Err(Error::invalid("the instance has no ttl: 3 s to 1 h are allowed"));
+            return Err(Error::invalid("the instance has no ttl: set it to between 3 s and 1 h"));
         }
         if self.weight == 0 {
-            return Err(Error::invalid("the instance has no weight: 1 to 1000 are allowed"));
+            return Err(Error::invalid("the instance has no weight: set it to between 1 and 1000"));
         }
         Ok(())
     }
 }
 
 impl Status {
-    /// The name in tables and JSON.
+    /// Returns the lowercase name used in `registryctl` tables and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Status::Up => "up",

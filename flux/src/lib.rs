@@ -1,55 +1,145 @@
-//! The SDK a service embeds: register, stay registered, discover, follow changes, leave without failing a
-//! request.
+//! The client SDK of the service registry. A service uses it to register itself, to discover other services, and to
+//! shut down without failing requests.
+//!
+//! The crate needs a [Tokio](tokio) runtime on Unix. It is not the `flux` crate on crates.io, so add it from a
+//! checkout with `cargo add --path CHECKOUT/flux`.
+//!
+//! # Example
 //!
 //! ```no_run
-//! use flux::{Client, Instance, ShutdownOptions, View};
+//! use flux::{Client, Instance, ShutdownOptions, Status, View};
 //!
-//! # async fn example() -> Result<(), flux::Error> {
-//! let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
-//! let registration = client.register(Instance::new("hello", "10.0.0.1", 8082)).await?;
+//! #[tokio::main]
+//! async fn main() -> Result<(), flux::Error> {
+//!     let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
 //!
-//! let (mut watch, mut view) = (client.watch(Some("pay")), View::default());
-//! view.apply(&watch.next().await);
+//!     // Register. A background task sends heartbeats until shutdown.
+//!     let instance = Instance::new("hello", "10.0.0.1", 8082).health_path("/health");
+//!     let registration = client.register(instance).await?;
 //!
-//! flux::asked_to_end().await;
-//! registration.shutdown(ShutdownOptions::default()).await?;
-//! # Ok(())
+//!     // Look up another service once.
+//!     let pay = client.list(Some("pay")).await?;
+//!     println!("{} instances at revision {}", pay.value.len(), pay.revision);
+//!
+//!     // Or keep a local copy up to date.
+//!     let mut watch = client.watch(Some("pay"));
+//!     tokio::spawn(async move {
+//!         let mut view = View::default();
+//!         loop {
+//!             if view.apply(&watch.next().await) {
+//!                 let up = view.instances().values().filter(|i| i.status == Status::Up);
+//!                 println!("{} instances are up", up.count());
+//!             }
+//!         }
+//!     });
+//!
+//!     // On SIGTERM or Ctrl-C, drain and deregister.
+//!     flux::asked_to_end().await;
+//!     registration.shutdown(ShutdownOptions::default()).await
+//! }
+//! ```
+//!
+//! The `examples` directory has three complete programs: `axum_service`, `discover` and `from_env`.
+//!
+//! # Overview
+//!
+//! | Task | API |
+//! |---|---|
+//! | Create a client | [`Client::connect`], [`Client::builder`], [`Client::from_env`] |
+//! | Describe an instance | [`Instance::new`], [`Instance::from_env`] |
+//! | Stay registered | [`Client::register`], [`Registration`] |
+//! | Shut down gracefully | [`asked_to_end`], [`Registration::shutdown`] |
+//! | Look up instances | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
+//! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
+//! | Read past state | [`Client::history`], [`Client::list_at`] |
+//! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
+//! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
+//! | Administer the cluster | [`Client::members`], [`Client::status`], [`Client::add_learner`], [`Client::backup`] |
+//!
+//! Calls return an [`Answer`], which holds the value and the catalog *revision* that it reflects. The revision
+//! increases with every change to the catalog. An instance stays registered for as long as heartbeats renew its
+//! *lease*.
+//!
+//! # Failover
+//!
+//! The client sends calls to the leader as soon as a response names it. It discovers the other nodes, and refreshes
+//! the member list about every 30 s once it has created a registration, watch or pipeline. It never drops a configured
+//! endpoint. A call takes at most 5 s across all nodes, unless [`Builder::call_timeout`] sets another limit.
+//!
+//! The client prefers gRPC and falls back to REST where HTTP/2 is blocked. See [`Transport`]. It does not support TLS,
+//! and does not cache the catalog on disk.
+//!
+//! # Errors
+//!
+//! Every fallible method returns [`Error`]. A write is retried automatically only when that is safe, so a failed write
+//! has two possible meanings:
+//!
+//! ```no_run
+//! # async fn example(client: flux::Client) {
+//! match client.deregister("pay-1", None).await {
+//!     Ok(answer) => println!("removed: {}", answer.value),
+//!     Err(error) if error.had_no_effect() => println!("nothing changed: {error}"),
+//!     Err(error) => println!("the outcome is unknown: {error}"),
+//! }
 //! # }
 //! ```
 //!
-//! # How it is built
+//! # Metrics
 //!
-//! Decisions are plain code without I/O: whom to ask next (`leader_hint`), what a message of a watch means
-//! (`watch::cursor`), what the holder then holds ([`View`]), when to beat or to register again
-//! (`registration::lease`). Around them: `calls` goes from node to node until one answers, `transport` finds the
-//! protocol that gets through, `registration` and `watch` are one task each. Facts flow one way; nothing here
-//! knows how the registry works.
+//! [`Builder::metrics`] adds these metrics to a Prometheus registry. The first three match the original Go SDK.
+//!
+//! | Name | Type | Labels | Meaning |
+//! |---|---|---|---|
+//! | `flux_registry_calls_total` | counter | `operation`, `protocol`, `status` | Call attempts |
+//! | `flux_registry_call_duration_seconds` | histogram | `operation`, `protocol`, `status` | Duration of each attempt |
+//! | `flux_registrar_state` | gauge | `instance_id`, `service_name` | 1 while the registration is acknowledged |
+//! | `flux_watch_revision` | gauge | `service` (`*` for all) | Latest revision received |
+//! | `flux_watch_connected` | gauge | `transport` (`grpc`, `rest`) | Connected watches |
+//!
+//! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
+//! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
+//! `status`, `change_members`, `history`, `restore`, `snapshot` and `release_leases`.
+//!
+//! Logs are emitted through [`tracing`].
+//!
+//! # Cargo features
+//!
+//! Both features are off by default.
+//!
+//! - `cli` builds the `registryctl` binary, and the `cli` module for embedding it.
+//! - `failpoints` compiles in the injected bugs that the project's fault tests must detect. Applications should not
+//!   enable it.
 
-mod answer;
 mod backoff;
-mod calls;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod client;
-mod end;
 mod env;
 mod error;
+mod failover;
 mod instance;
 mod leader_hint;
 mod metrics;
 mod pipeline;
+mod protocol;
 mod registration;
+mod response;
+mod signal;
 mod transport;
+mod update;
 mod view;
 mod watch;
+mod write_options;
 
-pub use answer::{Answer, Change, History, Member, NodeStatus, Role, ServiceSummary};
-pub use client::{Backup, Builder, Client, WriteOptions};
-pub use end::asked_to_end;
+pub use client::{Backup, Builder, Client};
 pub use error::{Code, Error};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
 pub use pipeline::Pipeline;
+pub use protocol::Transport;
 pub use registration::{DRAIN_MIN, Registration, RegistrationState, ShutdownOptions};
-pub use transport::Transport;
+pub use response::{Answer, Change, History, Member, NodeStatus, Role, ServiceSummary};
+pub use signal::asked_to_end;
+pub use update::{Event, EventKind, Update};
 pub use view::View;
-pub use watch::{Event, EventKind, Update, Watch, WatchStatus};
+pub use watch::{Watch, WatchStatus};
+pub use write_options::WriteOptions;

@@ -1,4 +1,4 @@
-//! What the SDK counts. The first three names are the original's; label values are closed sets.
+//! Prometheus metrics of the SDK. The `flux_registry_*` and `flux_registrar_state` names match the original Go SDK.
 
 use std::time::Instant;
 
@@ -12,19 +12,19 @@ mod tests;
 /// All metrics of one client.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
-    /// Attempts of calls, each counted where it ends.
+    /// Completed call attempts.
     calls: IntCounterVec,
-    /// How long an attempt took.
+    /// The duration of each attempt.
     duration: HistogramVec,
     /// 1 while the lease of a registration is acknowledged, else 0.
     pub(crate) registrar_state: IntGaugeVec,
-    /// The revision a watch holds.
+    /// The current revision of each watch.
     pub(crate) watch_revision: IntGaugeVec,
-    /// Watches that are connected.
+    /// The number of connected watches.
     pub(crate) watch_connected: IntGaugeVec,
 }
 
-/// What a call does, as a label. `list` bears the original's name.
+/// The `operation` label. `List` keeps the original SDK's label value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
     Register,
@@ -43,7 +43,7 @@ pub(crate) enum Operation {
     ReleaseLeases,
 }
 
-/// One attempt under way.
+/// Measures one attempt.
 pub(crate) struct CallTimer<'a> {
     metrics: &'a Metrics,
     operation: &'static str,
@@ -54,15 +54,14 @@ pub(crate) struct CallTimer<'a> {
 impl Metrics {
     pub(crate) fn new() -> Metrics {
         let labels = ["operation", "protocol", "status"];
-        let calls =
-            Opts::new("flux_registry_calls_total", "Calls to the registry, by outcome of each attempt");
+        let calls = Opts::new("flux_registry_calls_total", "Call attempts to the registry, by outcome");
         let duration = HistogramOpts::new(
             "flux_registry_call_duration_seconds",
-            "Duration of calls to the registry, each attempt by itself",
+            "Duration of each call attempt to the registry, in seconds",
         );
         let state = Opts::new("flux_registrar_state", "1 while the registration is acknowledged, else 0");
-        let revision = Opts::new("flux_watch_revision", "Revision that the watch holds");
-        let connected = Opts::new("flux_watch_connected", "Watches that are connected, by protocol");
+        let revision = Opts::new("flux_watch_revision", "Latest revision received by the watch");
+        let connected = Opts::new("flux_watch_connected", "Number of connected watches, by transport");
         let valid = "names and labels are valid";
         Metrics {
             calls: IntCounterVec::new(calls, &labels).expect(valid),
@@ -73,7 +72,7 @@ impl Metrics {
         }
     }
 
-    /// Puts all of them into `registry`. Fails if another client's are there already.
+    /// Registers all metrics with `registry`. Fails if it already holds another client's metrics.
     pub(crate) fn expose(&self, registry: &Registry) -> Result<(), Error> {
         let all: [Box<dyn prometheus::core::Collector>; 5] = [
             Box::new(self.calls.clone()),
@@ -84,7 +83,7 @@ impl Metrics {
         ];
         for collector in all {
             registry.register(collector).map_err(|error| {
-                Error::invalid(format!("{error}: clone one client instead of making two with one registry"))
+                Error::invalid(format!("failed to register metrics: {error}; clone one client instead of building two with the same registry"))
             })?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! What a watcher holds: the catalog, or one service of it, as of one revision. Pure: updates in, state out.
+//! A local copy of the catalog, built from watch updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,17 +8,21 @@ use crate::{EventKind, Instance, Update};
 #[cfg(test)]
 mod tests;
 
-/// The instances a watch has told of so far. Apply every [`Update`] in order.
+/// A local copy of the watched instances at one revision.
+///
+/// Start with `View::default()` and [`apply`](View::apply) every [`Update`] of one [`Watch`](crate::Watch), in order.
+#[doc(alias = "cache")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// Everything up to here is in `instances`. Falls only by a reset, when the registry itself is another.
+    /// `instances` reflects all events up to this revision. It decreases only on a reset from a different cluster.
     revision: u64,
     instances: BTreeMap<String, Arc<Instance>>,
 }
 
 impl View {
-    /// Takes one update in. Returns whether any instance was added, changed or removed. Events the view
-    /// already holds are passed over, so applying an update twice is applying it once.
+    /// Applies an update. Returns whether any instance was added, changed or removed.
+    ///
+    /// Events at or below the view's revision are skipped, so applying the same update twice is harmless.
     pub fn apply(&mut self, update: &Update) -> bool {
         match update {
             Update::Reset { revision, instances } => self.replace(*revision, instances),
@@ -46,12 +50,12 @@ impl View {
         }
     }
 
-    /// The revision the view is as of; 0 before the first update.
+    /// Returns the revision that the view reflects, or 0 before the first update.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The instances by id.
+    /// Returns the instances by id, in every [`Status`](crate::Status).
     pub fn instances(&self) -> &BTreeMap<String, Arc<Instance>> {
         &self.instances
     }

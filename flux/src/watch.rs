@@ -1,9 +1,7 @@
-//! Follows changes: gapless, in order, and never back. What a message means is decided by the cursor; this is
-//! the loop that keeps a stream open to some node, over gRPC or by long polls.
+//! The watch handle and the task that keeps a gRPC stream or a long poll open. `cursor` validates the messages.
 //!
-//! Any node can serve a watch, so watches begin at random nodes and do not follow the leader. A stream that is
-//! silent, ends, or comes from a node that has lost its leader is left for another node, and resumed there at
-//! the same position. While no node answers nothing is told: the holder keeps what it has.
+//! Any node can serve a watch, so watches start on a random node and do not follow the leader. If the stream goes idle
+//! or ends, or the node loses its leader, the watch resumes at the same revision on another node.
 
 mod cursor;
 #[cfg(test)]
@@ -22,105 +20,57 @@ use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
 
-use self::cursor::{Cursor, Verdict};
-use crate::backoff::{Backoff, is_worth_a_line};
-use crate::calls::{Calls, is_full, leader_of};
+use self::cursor::{Action, Cursor};
+use crate::backoff::{Backoff, should_log};
+use crate::failover::{Dispatcher, is_exhausted, leader_of};
 use crate::leader_hint::Node;
-use crate::transport::{Failure, SILENCE_MAX, grpc};
-use crate::{Instance, Transport};
+use crate::transport::{Failure, STREAM_IDLE_TIMEOUT, grpc};
+use crate::{Transport, Update};
 
-/// How long a poll over REST waits for news: as often as a stream would speak.
+/// How long a REST poll waits for changes. It matches the progress interval of a gRPC stream.
 const POLL_WAIT: Duration = Duration::from_secs(1);
 
-/// The least time from one poll to the next if the first brought nothing new: a node that cannot wait, as one
-/// whose catalog is still at revision 0, is not asked in a spin.
+/// The minimum interval between polls that return nothing new. It prevents a busy loop against a node that responds
+/// immediately, as one at revision 0 does.
 const POLL_GAP: Duration = Duration::from_millis(250);
 
-/// A node that has not heard of a leader for so long may be cut off; another may know more.
-const AGE_MAX: Duration = Duration::from_secs(3);
+/// A node without leader contact for this long may be partitioned, so another node may be more up to date.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a watch looks for a fresher node: when the whole registry has no leader, none is.
-const FRESHER_EVERY: Duration = Duration::from_secs(10);
+/// The minimum interval between moves away from a leaderless node. If the cluster has no leader, moving does not help.
+const LEADERLESS_MOVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Between streams. The first retry goes to another node almost at once.
+/// The reconnect backoff. The first retry goes to another node almost immediately.
 const RECONNECT: Backoff = Backoff { base: Duration::from_millis(50), cap: Duration::from_secs(2) };
 
-/// Updates that wait for the holder. A slow holder holds back the stream, and the node keeps its place.
-const UPDATES_WAITING_MAX: usize = 64;
+/// The number of updates buffered for the consumer. When the buffer is full, the stream is paused and no update is
+/// lost.
+const UPDATE_BUFFER_SIZE: usize = 64;
 
-/// What a watch says next.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Update {
-    /// Replaces everything held so far.
-    Reset {
-        /// What `instances` is as of.
-        revision: u64,
-        /// Everything there is.
-        instances: Vec<Arc<Instance>>,
-    },
-    /// What happened since the last update.
-    Events {
-        /// Everything up to here has been told.
-        revision: u64,
-        /// By ascending revision; several may share one.
-        events: Vec<Event>,
-    },
-    /// Nothing more happened up to `revision`.
-    Progress {
-        /// Everything up to here has been told.
-        revision: u64,
-    },
-}
-
-/// One change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    /// The change's place in the order of all changes.
-    pub revision: u64,
-    /// What happened.
-    pub kind: EventKind,
-    /// For a put the record; for a removal the record as it was.
-    pub instance: Arc<Instance>,
-}
-
-/// What happened to an instance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum EventKind {
-    /// Registered or changed.
-    Put,
-    /// Deregistered, or moved to another service.
-    Delete,
-    /// Its lease ran out.
-    Expire,
-}
-
-impl From<wire::event::Kind> for EventKind {
-    /// A kind that is newer than this program is a change of the record.
-    fn from(kind: wire::event::Kind) -> EventKind {
-        match kind {
-            wire::event::Kind::Delete => EventKind::Delete,
-            wire::event::Kind::Expire => EventKind::Expire,
-            wire::event::Kind::Put | wire::event::Kind::Unspecified => EventKind::Put,
-        }
-    }
-}
-
-/// How a watch is doing.
+/// The connection state of a [`Watch`].
 #[derive(Clone, Debug)]
 pub struct WatchStatus {
-    /// Whether a node is sending now. While it is not, the holder keeps what it has.
+    /// Whether the watch is receiving from a node. While it is not, keep using the last known instances.
     pub connected: bool,
-    /// The protocol in use, or last used.
+    /// The current or most recent protocol. It is [`Transport::Auto`] until a node has been reached.
     pub transport: Transport,
-    /// The node in use, or last tried.
+    /// The URL of the current or most recently tried node.
     pub endpoint: String,
-    /// The revision held.
+    /// The revision that the watch has received. Buffered updates may not have been consumed yet.
     pub revision: u64,
-    /// When anything last came from a node.
+    /// The time of the last contact with a node, or of the watch's creation if there has been none.
+    #[doc(alias = "last_contact")]
     pub last_heard: Instant,
 }
 
-/// Follows one service, or all. Reconnects for ever; dropping it ends it.
+/// A stream of changes to one service or to all services. Created by [`Client::watch`](crate::Client::watch).
+///
+/// Updates arrive in order and without gaps, and the revision never decreases within a cluster. After a connection
+/// failure, or 3 s without data, the watch resumes at its revision, on another node if necessary. It ignores nodes that
+/// are behind that revision. If the missed events are no longer available, it delivers an [`Update::Reset`].
+///
+/// A watch never fails. While no node is reachable, it keeps reconnecting and delivers nothing, so the application
+/// keeps its last known instances. Use [`Watch::status`] to detect this. Drop the watch to stop it.
 #[derive(Debug)]
 pub struct Watch {
     updates: mpsc::Receiver<Update>,
@@ -129,25 +79,26 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The next update. Waits as long as it takes; while the registry is away it keeps silent and keeps
-    /// trying. Cancel-safe: an update is either returned or still there.
+    /// Waits for the next update, with no timeout.
+    ///
+    /// This method is cancel-safe: dropping the future does not lose an update.
     pub async fn next(&mut self) -> Update {
         match self.updates.recv().await {
             Some(update) => update,
-            // The task ends only with the runtime.
+            // The task ends only when its runtime shuts down.
             None => std::future::pending().await,
         }
     }
 
-    /// How the watch is doing, as it changes.
+    /// Returns a receiver for the connection state and its changes.
     pub fn status(&self) -> watch::Receiver<WatchStatus> {
         self.status.clone()
     }
 
-    /// Begins to follow `service`; empty follows all.
-    pub(crate) fn begin(calls: Arc<Calls>, service: &str) -> Watch {
-        calls.keep_up();
-        let (updates, incoming) = mpsc::channel(UPDATES_WAITING_MAX);
+    /// Starts watching `service`, or all services if it is empty.
+    pub(crate) fn begin(dispatcher: Arc<Dispatcher>, service: &str) -> Watch {
+        dispatcher.start_member_refresh();
+        let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
         let (status, seen) = watch::channel(WatchStatus {
             connected: false,
             transport: Transport::Auto,
@@ -155,46 +106,46 @@ impl Watch {
             revision: 0,
             last_heard: Instant::now(),
         });
-        let follower = Follower {
+        let watch_task = WatchTask {
             service: service.to_owned(),
-            calls,
+            dispatcher,
             cursor: Cursor::default(),
             updates,
             status,
-            looked_for_fresher: None,
+            last_leaderless_move: None,
             tried: Vec::new(),
         };
-        let task = AbortOnDropHandle::new(tokio::spawn(follower.run()));
+        let task = AbortOnDropHandle::new(tokio::spawn(watch_task.run()));
         Watch { updates: incoming, status: seen, _task: task }
     }
 }
 
-/// The task behind a watch.
-struct Follower {
-    calls: Arc<Calls>,
+/// The background task of a watch.
+struct WatchTask {
+    dispatcher: Arc<Dispatcher>,
     service: String,
     cursor: Cursor,
     updates: mpsc::Sender<Update>,
     status: watch::Sender<WatchStatus>,
-    looked_for_fresher: Option<tokio::time::Instant>,
-    /// Nodes that were left since one had heard of a leader, the latest at the end.
+    last_leaderless_move: Option<tokio::time::Instant>,
+    /// The nodes disconnected from since the last message from a node with a leader, oldest first.
     tried: Vec<Node>,
 }
 
-/// Why a stream was left.
+/// The reason that a stream ended.
 #[derive(Debug)]
-struct Left {
+struct Disconnect {
     why: String,
-    /// Whether the node itself is in doubt, and not only this stream.
+    /// Whether the node itself failed, and not only this stream.
     unreachable: bool,
-    /// Whether to go on at the same node.
+    /// Whether to reconnect to the same node.
     stay: bool,
 }
 
-/// A stream is followed until it is left.
-type Followed = Result<Infallible, Left>;
+/// Streams run until they are disconnected, so there is no success value.
+type StreamResult = Result<Infallible, Disconnect>;
 
-impl Follower {
+impl WatchTask {
     async fn run(mut self) {
         let mut rng = fastrand::Rng::new();
         let turn = rng.usize(..1024);
@@ -208,28 +159,28 @@ impl Follower {
     }
 
     fn choose(&self, turn: usize) -> Node {
-        let order = self.calls.nodes().order_for_watch(turn, &self.tried, tokio::time::Instant::now());
+        let order = self.dispatcher.nodes().order_for_watch(turn, &self.tried, tokio::time::Instant::now());
         order.into_iter().next().expect("a client has at least one endpoint")
     }
 
-    /// Takes note that the stream has ended, after so many `failures`. Returns whether anything had come over it.
-    fn disconnected(&mut self, node: &Node, left: &Left, failures: u32) -> bool {
-        if left.unreachable {
-            self.calls.wire.doubt(node);
-            self.calls.nodes().failed(node, tokio::time::Instant::now());
+    /// Records a disconnect after `failures` earlier failures. Returns whether the stream had received any message.
+    fn disconnected(&mut self, node: &Node, disconnect: &Disconnect, failures: u32) -> bool {
+        if disconnect.unreachable {
+            self.dispatcher.connections.invalidate(node);
+            self.dispatcher.nodes().failed(node, tokio::time::Instant::now());
         }
         let mut was_connected = false;
         self.status.send_modify(|status| {
             was_connected = std::mem::replace(&mut status.connected, false);
         });
         self.tried.retain(|other| other != node);
-        if !left.stay {
+        if !disconnect.stay {
             self.tried.push(node.clone());
         }
-        let (service, node, why, failures) = (&self.service, &node.rest, &left.why, failures + 1);
+        let (service, node, why, failures) = (&self.service, &node.rest, &disconnect.why, failures + 1);
         if was_connected {
             info!(service, %node, why, "watch interrupted");
-        } else if is_worth_a_line(failures) {
+        } else if should_log(failures) {
             warn!(service, %node, why, failures, "watch not connected");
         } else {
             debug!(service, %node, why, failures, "watch not connected");
@@ -237,9 +188,9 @@ impl Follower {
         was_connected
     }
 
-    async fn follow(&mut self, node: &Node) -> Followed {
+    async fn follow(&mut self, node: &Node) -> StreamResult {
         self.status.send_modify(|status| status.endpoint = node.rest.to_string());
-        let transport = self.calls.way(node).await?;
+        let transport = self.dispatcher.transport_for(node).await?;
         let endpoint = if transport == Transport::Rest { &node.rest } else { &node.grpc };
         self.status.send_modify(|status| {
             status.transport = transport;
@@ -251,10 +202,10 @@ impl Follower {
         }
     }
 
-    async fn open(&mut self, node: &Node) -> Followed {
-        let open = self.cursor.open(&self.service, &self.calls.name, self.calls.known());
-        let opening = timeout(SILENCE_MAX, self.calls.wire.grpc().watch(node, open));
-        let stream = opening.await.map_err(|_| Left::node("the node does not answer"))??;
+    async fn open(&mut self, node: &Node) -> StreamResult {
+        let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
+        let opening = timeout(STREAM_IDLE_TIMEOUT, self.dispatcher.connections.grpc().watch(node, open));
+        let stream = opening.await.map_err(|_| Disconnect::node("the node is not responding"))??;
         self.read(stream).await
     }
 
@@ -262,35 +213,40 @@ impl Follower {
     async fn read(
         &mut self,
         stream: impl Stream<Item = Result<wire::WatchResponse, tonic::Status>>,
-    ) -> Followed {
+    ) -> StreamResult {
         let mut stream = pin!(stream);
         let mut _connected = None;
         loop {
-            let next = timeout(SILENCE_MAX, stream.next()).await;
-            let next = next.map_err(|_| Left::node(format!("silent for {SILENCE_MAX:?}")))?;
-            let message = next.ok_or_else(|| Left::stream("the node ended the stream"))?;
+            let next = timeout(STREAM_IDLE_TIMEOUT, stream.next()).await;
+            let next = next.map_err(|_| Disconnect::node(format!("no data for {STREAM_IDLE_TIMEOUT:?}")))?;
+            let message = next.ok_or_else(|| Disconnect::stream("the node ended the stream"))?;
             _connected.get_or_insert_with(|| self.connected(Transport::Grpc));
-            // What the node refuses from here on has nothing to do with the way to it.
-            let message = message.map_err(|status| Left::refused(&grpc::failure(&status)))?;
+            // The stream was established, so a rejection now does not indicate a connection problem.
+            let message = message.map_err(|status| Disconnect::refused(&grpc::failure(&status)))?;
             self.take(message).await?;
         }
     }
 
-    /// Polls until gRPC gets through again, or REST does not.
-    async fn poll(&mut self, node: &Node) -> Followed {
+    /// Long-polls until gRPC works again or REST fails.
+    async fn poll(&mut self, node: &Node) -> StreamResult {
         let mut _connected = None;
         loop {
             let next = tokio::time::Instant::now() + POLL_GAP;
-            let open = self.cursor.open(&self.service, &self.calls.name, self.calls.known());
+            let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
             let held = open.after_revision;
-            let messages = self.calls.wire.rest().poll(node, &open, POLL_WAIT).await?;
+            let messages = self.dispatcher.connections.rest().poll(node, &open, POLL_WAIT).await?;
             _connected.get_or_insert_with(|| self.connected(Transport::Rest));
             for message in messages {
                 self.take(message).await?;
             }
-            // It is known, unless a call was left without an answer: then nobody probes any more, either.
-            if self.calls.way(node).await? == Transport::Grpc {
-                return Err(Left { why: "grpc gets through again".into(), unreachable: false, stay: true });
+            // The protocol is normally cached. A failed call clears it and stops the background probe, so detect it
+            // again here.
+            if self.dispatcher.transport_for(node).await? == Transport::Grpc {
+                return Err(Disconnect {
+                    why: "gRPC is reachable again".into(),
+                    unreachable: false,
+                    stay: true,
+                });
             }
             if self.cursor.revision() == held {
                 sleep_until(next).await;
@@ -298,26 +254,26 @@ impl Follower {
         }
     }
 
-    async fn take(&mut self, message: wire::WatchResponse) -> Result<(), Left> {
+    async fn take(&mut self, message: wire::WatchResponse) -> Result<(), Disconnect> {
         let header = message.header.clone().unwrap_or_default();
-        let verdict = self.cursor.take(message);
-        if let Verdict::Leave(why) = verdict {
-            return Err(Left::stream(why));
+        let action = self.cursor.take(message);
+        if let Action::Disconnect(why) = action {
+            return Err(Disconnect::stream(why));
         }
-        self.heard(&header);
-        if let Verdict::Tell(update) = verdict {
-            self.updates.send(update).await.map_err(|_| Left::stream("nobody listens any more"))?;
+        self.record_contact(&header);
+        if let Action::Deliver(update) = action {
+            self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
         }
-        self.look_for_fresher(Duration::from_millis(header.age_ms))
+        self.check_leader_contact(Duration::from_millis(header.age_ms))
     }
 
-    fn heard(&self, header: &wire::ResponseHeader) {
+    fn record_contact(&self, header: &wire::ResponseHeader) {
         if let Some(leader) = leader_of(header) {
-            self.calls.nodes().follow(&leader);
+            self.dispatcher.nodes().follow(&leader);
         }
         let revision = self.cursor.revision();
         let shown = i64::try_from(revision).unwrap_or(i64::MAX);
-        self.calls.metrics.watch_revision.with_label_values(&[self.service_label()]).set(shown);
+        self.dispatcher.metrics.watch_revision.with_label_values(&[self.service_label()]).set(shown);
         self.status.send_modify(|status| {
             status.connected = true;
             status.revision = revision;
@@ -325,25 +281,27 @@ impl Follower {
         });
     }
 
-    /// Leaves a node that has lost its leader, if there is another to ask and it was not tried just now.
-    fn look_for_fresher(&mut self, age: Duration) -> Result<(), Left> {
-        if age <= AGE_MAX {
+    /// Disconnects from a node that has lost its leader, unless it is the only node or the watch moved recently.
+    fn check_leader_contact(&mut self, age: Duration) -> Result<(), Disconnect> {
+        if age <= LEADER_CONTACT_TIMEOUT {
             self.tried.clear();
             return Ok(());
         }
         let now = tokio::time::Instant::now();
-        let just_tried = self.looked_for_fresher.is_some_and(|then| now < then + FRESHER_EVERY);
-        if just_tried || self.calls.nodes().len() == 1 {
+        let just_tried = self.last_leaderless_move.is_some_and(|then| now < then + LEADERLESS_MOVE_INTERVAL);
+        if just_tried || self.dispatcher.nodes().len() == 1 {
             return Ok(());
         }
-        self.looked_for_fresher = Some(now);
-        Err(Left::stream(format!("the node has not heard of a leader for {age:?}")))
+        self.last_leaderless_move = Some(now);
+        Err(Disconnect::stream(format!("the node has had no leader contact for {age:?}")))
     }
 
-    fn connected(&self, transport: Transport) -> Connected {
+    fn connected(&self, transport: Transport) -> ConnectedGuard {
         let node = self.status.borrow().endpoint.clone();
         info!(service = %self.service, %node, %transport, revision = self.cursor.revision(), "watch connected");
-        Connected::new(self.calls.metrics.watch_connected.with_label_values(&[&transport.to_string()]))
+        ConnectedGuard::new(
+            self.dispatcher.metrics.watch_connected.with_label_values(&[&transport.to_string()]),
+        )
     }
 
     fn service_label(&self) -> &str {
@@ -351,46 +309,46 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for WatchTask {
     fn drop(&mut self) {
-        // Another watch of the same service shows it again when it next hears something.
-        let _ = self.calls.metrics.watch_revision.remove_label_values(&[self.service_label()]);
+        // Another watch of the same service recreates the series on its next message.
+        let _ = self.dispatcher.metrics.watch_revision.remove_label_values(&[self.service_label()]);
     }
 }
 
-impl Left {
-    fn stream(why: impl Into<String>) -> Left {
-        Left { why: why.into(), unreachable: false, stay: false }
+impl Disconnect {
+    fn stream(why: impl Into<String>) -> Disconnect {
+        Disconnect { why: why.into(), unreachable: false, stay: false }
     }
 
-    fn refused(failure: &Failure) -> Left {
-        Left { why: failure.error.to_string(), unreachable: !failure.reached, stay: false }
+    fn refused(failure: &Failure) -> Disconnect {
+        Disconnect { why: failure.error.to_string(), unreachable: !failure.reached, stay: false }
     }
 
-    fn node(why: impl Into<String>) -> Left {
-        Left { why: why.into(), unreachable: true, stay: false }
-    }
-}
-
-impl From<Failure> for Left {
-    fn from(failure: Failure) -> Left {
-        // A connection that carries too many streams is no way for this one.
-        let left = Left::refused(&failure);
-        Left { unreachable: left.unreachable || is_full(&failure.error), ..left }
+    fn node(why: impl Into<String>) -> Disconnect {
+        Disconnect { why: why.into(), unreachable: true, stay: false }
     }
 }
 
-/// Counts a watch as connected for as long as it lives.
-struct Connected(IntGauge);
+impl From<Failure> for Disconnect {
+    fn from(failure: Failure) -> Disconnect {
+        // The connection may have reached its stream limit, so replace it.
+        let disconnect = Disconnect::refused(&failure);
+        Disconnect { unreachable: disconnect.unreachable || is_exhausted(&failure.error), ..disconnect }
+    }
+}
 
-impl Connected {
-    fn new(gauge: IntGauge) -> Connected {
+/// Increments the connected-watches gauge until it is dropped.
+struct ConnectedGuard(IntGauge);
+
+impl ConnectedGuard {
+    fn new(gauge: IntGauge) -> ConnectedGuard {
         gauge.inc();
-        Connected(gauge)
+        ConnectedGuard(gauge)
     }
 }
 
-impl Drop for Connected {
+impl Drop for ConnectedGuard {
     fn drop(&mut self) {
         self.0.dec();
     }

@@ -1,5 +1,4 @@
-//! What a program that serves for long arranges with its system: a log that holds nobody up, and as many open files as it
-//! may have.
+//! Process setup shared by the servers: non-blocking log output, panic logging and the open file limit.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write};
@@ -14,26 +13,28 @@ use tracing::{error, field};
 #[cfg(test)]
 mod tests;
 
-/// What a pipe takes without waiting if it has room at all (`PIPE_BUF`, pipe(7)).
-const AT_ONCE: usize = 4096;
+/// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF`, see pipe(7)).
+const PIPE_BUF: usize = 4096;
 
-/// How long a line waits for room while none is missing, in milliseconds. A reader that is awake has made some by then, even
-/// where it shares its processor with a burst of lines; and one that is not holds nobody up for longer, once.
-const PATIENCE_MS: u8 = 10;
+/// How long a write waits for the output to become writable, in milliseconds, unless lines are already being dropped.
+/// It is long enough for an active reader that shares a CPU with the writer. A stalled reader causes this delay only
+/// once.
+const WRITE_TIMEOUT_MS: u8 = 10;
 
-/// What a process may open where nothing says otherwise.
-const FILES_ASSUMED: usize = 1_024;
+/// The assumed open file limit if the real one cannot be read or raised.
+const DEFAULT_OPEN_FILES: usize = 1_024;
 
-/// Raises the limit of open files as far as this process may. Returns how many they are.
+/// Raises the soft limit on open files to the hard limit, and returns it. Returns 1024 on failure.
 pub fn raise_open_files() -> usize {
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
         Ok(usize::try_from(hard).unwrap_or(usize::MAX))
     });
-    raised.unwrap_or(FILES_ASSUMED)
+    raised.unwrap_or(DEFAULT_OPEN_FILES)
 }
 
-/// Has panics told in the log, which is set up already. By default they are written to standard error, however long that takes.
+/// Sends panic messages to `tracing`, which must already be initialised. The default hook writes to standard error and
+/// can block indefinitely.
 pub fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -43,38 +44,40 @@ pub fn log_panics() {
     }));
 }
 
-/// Lines on their way to whoever reads the log, and may have stopped: a pager that rests, a collector that hangs. A line that
-/// finds no room waits 10 ms for some, and then is dropped; so are those after it, at once, until one finds room and says how
-/// many are missing. Each write is one line, and none fails.
+/// A log writer that drops lines instead of blocking when its reader stalls, as a paused pager or a hung collector
+/// does.
 ///
-/// Two may still have to wait: a line that goes to a terminal which stops in its midst, and one that another process on
-/// the same pipe takes the last room from at this very moment.
+/// Each write is one line and never fails. If the output is not writable within 10 ms, the line is dropped. Later lines
+/// are dropped without waiting until the output is writable again, and the number of dropped lines is then logged.
+///
+/// A write can still block if a terminal is paused in the middle of a line, or if another process fills the same pipe
+/// at the same moment.
 ///
 /// # Why not `O_NONBLOCK`
-/// It belongs to the open pipe, not to a descriptor: every process that writes there would have it, too.
+/// The flag belongs to the open file description, so it would affect every process that writes to the pipe.
 ///
-/// # Why not a thread that waits in place of the others
-/// What a process says last, why it ends above all, would be lost with it.
+/// # Why not a writer thread
+/// The last lines before exit, which often explain the exit, would be lost with the thread.
 #[derive(Debug)]
 pub struct Lines<T> {
     to: T,
-    /// Lines that found no room since the last that did.
-    missing: u64,
-    /// Whether the last that did has no end.
-    is_cut: bool,
+    /// The number of lines dropped since the last complete write.
+    dropped: u64,
+    /// Whether the last line written was truncated before its newline.
+    is_truncated: bool,
 }
 
 impl<T: AsFd> Lines<T> {
-    /// Lines for `to`.
+    /// Creates a writer for the descriptor `to`.
     pub fn new(to: T) -> Lines<T> {
-        Lines { to, missing: 0, is_cut: false }
+        Lines { to, dropped: 0, is_truncated: false }
     }
 
-    /// Writes of `text` what there is room for. Returns how much that is.
+    /// Writes as much of `text` as the output accepts, and returns the number of bytes written.
     fn put(&self, text: &[u8]) -> usize {
         let mut written = 0;
-        while written < text.len() && self.has_room() {
-            let end = text.len().min(written + AT_ONCE);
+        while written < text.len() && self.is_writable() {
+            let end = text.len().min(written + PIPE_BUF);
             match unistd::write(&self.to, &text[written..end]) {
                 Ok(n @ 1..) => written += n,
                 Err(Errno::EINTR) => {}
@@ -84,25 +87,25 @@ impl<T: AsFd> Lines<T> {
         written
     }
 
-    fn has_room(&self) -> bool {
-        let mut asked = [PollFd::new(self.to.as_fd(), PollFlags::POLLOUT)];
-        let patience = if self.missing == 0 { PATIENCE_MS } else { 0 };
-        // If it fails, it found nothing: a signal ends the wait.
-        let _ = poll(&mut asked, patience);
-        asked[0].revents().is_some_and(|found| found.contains(PollFlags::POLLOUT))
+    fn is_writable(&self) -> bool {
+        let mut fds = [PollFd::new(self.to.as_fd(), PollFlags::POLLOUT)];
+        let timeout_ms = if self.dropped == 0 { WRITE_TIMEOUT_MS } else { 0 };
+        // A failure, such as an interruption by a signal, counts as not writable.
+        let _ = poll(&mut fds, timeout_ms);
+        fds[0].revents().is_some_and(|found| found.contains(PollFlags::POLLOUT))
     }
 }
 
 impl<T: AsFd> Write for Lines<T> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let end = if self.is_cut { "\n" } else { "" };
-        let told = match self.missing {
+        let end = if self.is_truncated { "\n" } else { "" };
+        let notice = match self.dropped {
             0 => String::new(),
-            n => format!("{end}lines missing here, for want of room: {n}\n"),
+            n => format!("{end}log lines dropped because the output was blocked: {n}\n"),
         };
-        let text = [told.as_bytes(), line].concat();
-        (self.missing, self.is_cut) = match self.put(&text) {
-            0 => (self.missing + 1, self.is_cut),
+        let text = [notice.as_bytes(), line].concat();
+        (self.dropped, self.is_truncated) = match self.put(&text) {
+            0 => (self.dropped + 1, self.is_truncated),
             written => (u64::from(written < text.len()), written < text.len()),
         };
         Ok(line.len())

@@ -1,4 +1,4 @@
-//! `registryctl` as a process: its arguments, its streams, its signals. What it does is in `flux::cli`.
+//! The `registryctl` binary. It sets up the runtime and signal handling, then calls `flux::cli::run`.
 
 use std::io;
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Ended by a second signal, as shells number it for SIGINT.
+/// The exit code after a second signal. Shells use the same code for SIGINT.
 const INTERRUPTED: i32 = 130;
 
 fn main() -> ExitCode {
@@ -22,16 +22,16 @@ fn main() -> ExitCode {
         tokio::spawn(stop_on_signal(stop.clone()));
         flux::cli::run(std::env::args_os(), &mut io::stdout(), &mut io::stderr(), stop).await
     });
-    // Dropping it would wait for names that are still looked up, long after the command has given up on them.
+    // Dropping the runtime would block on DNS lookups that the command has already abandoned.
     runtime.shutdown_background();
     ExitCode::from(code)
 }
 
-/// The first signal asks for an end, the second one is the end.
+/// Cancels `stop` on the first signal, and exits immediately on the second.
 async fn stop_on_signal(stop: CancellationToken) {
     let (Ok(mut int), Ok(mut term)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
-        return eprintln!("registryctl: signals cannot be handled: only kill ends it");
+        return eprintln!("registryctl: failed to install signal handlers; graceful shutdown is unavailable");
     };
     for first in [true, false] {
         tokio::select! { _ = int.recv() => {}, _ = term.recv() => {} }

@@ -1,4 +1,4 @@
-//! Registering, deregistering, and whether an instance takes requests. Every write tells the registry who and why.
+//! The commands that register, deregister and set the status of instances.
 
 use std::time::Duration;
 
@@ -6,79 +6,80 @@ use clap::{Args, ValueEnum};
 use http::Uri;
 use tokio::time::sleep;
 
-use super::{Failed, Session};
+use super::{CliError, Session};
 use crate::{
     Client, Code, Instance, RegistrationState, ShutdownOptions, Status, TTL_DEFAULT, WEIGHT_DEFAULT,
     WriteOptions,
 };
 
-/// The lease of a registration that nobody renews: long enough to look at.
+/// The default TTL without --keep. It is longer than the SDK's default, because no heartbeats follow.
 const TTL_ONCE: Duration = Duration::from_secs(30);
 
-/// A registration that is not acknowledged yet says so this often.
-const STILL_TRYING_EVERY: Duration = Duration::from_secs(5);
+/// How often `register --keep` prints a warning until the first registration succeeds.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) const REGISTER_HELP: &str = "Examples:
   registryctl register web --host 10.0.0.7 --port 8082 --keep
   registryctl register web --id web-7 --url http://10.0.0.7:8082 --ttl 1h --tag blue --meta rack=4 --why 'moved here'
 
-Without --keep nobody renews the lease: the instance is gone after --ttl unless it sends heartbeats itself.";
+Without --keep the lease is not renewed: the instance expires after --ttl unless it sends its own heartbeats.";
 
-/// Why, for whoever reads the history.
+/// The `--why` option.
 #[derive(Debug, Args)]
 pub(super) struct Reason {
-    /// Why, for people: kept with the change, at most 256 bytes.
+    /// Reason for the change, recorded in the history. At most 256 bytes.
     #[arg(long, default_value = "", hide_default_value = true)]
     why: String,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Register {
-    /// The service that it is an instance of.
+    /// Service name.
     service: String,
-    /// Unique in the whole registry [default: SERVICE-HOST-PORT]. Registering a known id replaces its record.
+    /// Instance id, unique across all services. An existing record with this id is replaced [default:
+    /// SERVICE-HOST-PORT].
     #[arg(long)]
     id: Option<String>,
-    /// Where it runs [default: the URL's].
+    /// Host name or IP address [default: from --url].
     #[arg(long)]
     host: Option<String>,
-    /// Where it listens [default: the URL's].
+    /// Port [default: from --url].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Requests go to this URL + path [default: http://HOST:PORT].
+    /// Base URL for requests [default: http://HOST:PORT].
     #[arg(long)]
     url: Option<String>,
-    /// Path of the health probe [default: the balancer's].
+    /// Health check path [default: the balancer's setting].
     #[arg(long, default_value = "", hide_default_value = true)]
     health_path: String,
-    /// How long the registration lives without a heartbeat, 3s to 1h [default: 30s; with --keep 10s].
+    /// Lease TTL, from 3s to 1h [default: 30s, or 10s with --keep].
     #[arg(long, value_parser = humantime::parse_duration)]
     ttl: Option<Duration>,
-    /// Its share of traffic relative to the others.
+    /// Share of traffic relative to other instances, from 1 to 1000.
     #[arg(long, default_value_t = WEIGHT_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
     weight: u32,
-    /// For balancers that prefer their own zone.
+    /// Availability zone, for balancers that prefer their own zone.
     #[arg(long, default_value = "", hide_default_value = true)]
     zone: String,
-    /// Of the program.
+    /// Software version of the instance.
     #[arg(long, default_value = "", hide_default_value = true)]
     version: String,
-    /// A word to select by; may be given again.
+    /// Tag for selecting instances. May be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
-    /// An entry of the metadata; may be given again.
+    /// Metadata entry. May be repeated.
     #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = key_value)]
     metadata: Vec<(String, String)>,
-    /// What it is registered as.
+    /// Initial status.
     #[arg(long, value_enum, default_value = "up")]
     status: StatusName,
-    /// Only if nothing is registered under the id; exit code 6 if something is.
+    /// Register only if the id is not registered. Otherwise exit with 6.
     #[arg(long, conflicts_with = "keep")]
     if_absent: bool,
-    /// Stay: renew the lease and register again if it is lost, until interrupted; then drain and deregister.
+    /// Renew the lease, and register again if it is lost, until interrupted. Then drain and deregister.
     #[arg(long)]
     keep: bool,
-    /// With --keep: how long it is draining before it is deregistered; at least 500ms.
+    /// With --keep, the time to drain before deregistering. At least 500ms.
     #[arg(long, default_value = "500ms", value_parser = humantime::parse_duration, requires = "keep")]
     drain: Duration,
     #[command(flatten)]
@@ -88,24 +89,24 @@ pub(super) struct Register {
 #[derive(Debug, Args)]
 pub(super) struct Deregister {
     #[command(flatten)]
-    mark: Mark,
+    target: Target,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct SetStatus {
     #[command(flatten)]
-    pub(super) mark: Mark,
-    /// What it is to be.
+    pub(super) target: Target,
+    /// New status.
     #[arg(value_enum)]
     pub(super) status: StatusName,
 }
 
-/// An instance, and perhaps which incarnation of it.
+/// Selects an instance, and optionally one registration of it.
 #[derive(Debug, Args)]
-pub(super) struct Mark {
-    /// The instance.
+pub(super) struct Target {
+    /// Instance id.
     id: String,
-    /// Only the incarnation that was registered at this revision; exit code 6 if it has been replaced.
+    /// Act only on the registration created at this revision. Exits with 6 if it has been replaced.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     reg_rev: Option<u64>,
     #[command(flatten)]
@@ -114,11 +115,11 @@ pub(super) struct Mark {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum StatusName {
-    /// Takes requests.
+    /// Receives requests.
     Up,
-    /// Finishes what is in flight, takes nothing new.
+    /// Finishes requests in flight and receives no new ones.
     Draining,
-    /// Stays registered, takes nothing.
+    /// Stays registered but receives no requests.
     Maintenance,
 }
 
@@ -133,26 +134,28 @@ impl From<StatusName> for Status {
 }
 
 impl Register {
-    /// Whether it goes on until it is interrupted.
+    /// Returns whether the command runs until it is interrupted.
     pub(super) fn keeps(&self) -> bool {
         self.keep
     }
 
-    /// The instance: what is not said is taken from the URL, or the URL from what is said.
-    fn instance(&self) -> Result<Instance, Failed> {
-        let usage = |what: String, hint: &str| Failed::Usage { what, hint: hint.to_owned() };
+    /// Builds the instance, deriving the host and port from the URL or the URL from them.
+    fn instance(&self) -> Result<Instance, CliError> {
+        let usage = |what: String, hint: &str| CliError::Usage { what, hint: hint.to_owned() };
         let url = self.url.as_deref().map(|url| {
             let parsed = url.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some());
-            parsed.ok_or_else(|| usage(format!("--url {url:?} is no URL"), "such as http://10.0.0.7:8082"))
+            parsed.ok_or_else(|| {
+                usage(format!("--url {url:?} is not a valid URL"), "use a URL such as http://10.0.0.7:8082")
+            })
         });
         let url = url.transpose()?;
         let host = self.host.as_deref().or_else(|| url.as_ref()?.host());
-        // An IPv6 address has brackets in a URL only.
+        // The host field holds an IPv6 address without brackets.
         let host = host.map(|host| host.trim_matches(['[', ']']).to_owned());
         let port = self.port.or_else(|| port_of(url.as_ref()?));
         let (Some(host), Some(port)) = (host, port) else {
             return Err(usage(
-                "it is not said where the instance is".to_owned(),
+                "the instance has no address".to_owned(),
                 "give --host and --port, or --url http://HOST:PORT",
             ));
         };
@@ -182,7 +185,7 @@ fn port_of(url: &Uri) -> Option<u16> {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("is not KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 
@@ -190,28 +193,31 @@ fn because(client: &Client, reason: &Reason) -> Client {
     client.because(reason.why.as_str())
 }
 
-pub(super) async fn register(session: &mut Session<'_>, what: &Register) -> Result<(), Failed> {
+pub(super) async fn register(session: &mut Session<'_>, what: &Register) -> Result<(), CliError> {
     let instance = what.instance()?;
     let options = WriteOptions { expected_revision: what.if_absent.then_some(0), ..Default::default() };
     let answer = because(&session.client, &what.reason).put(&instance, options).await.map_err(|error| {
         let failed = format!("cannot register {:?}", instance.id);
         let hint = match error.code() {
             Code::Precondition => format!(
-                "to replace it leave --if-absent out; `registryctl instances {}` shows it",
+                "omit --if-absent to replace the existing instance; `registryctl instances {}` shows it",
                 instance.service
             ),
             _ => String::new(),
         };
-        Failed::Call { what: failed, error, hint }
+        CliError::Call { what: failed, error, hint }
     })?;
     session.print(&session.output.instance(&answer))?;
     let ttl = humantime::format_duration(answer.value.ttl);
-    session.say(&format!("{} is gone in {ttl} unless heartbeats come; --keep sends them", answer.value.id));
+    session.log(&format!(
+        "{} expires in {ttl} unless it sends heartbeats; use --keep to send them",
+        answer.value.id
+    ));
     Ok(())
 }
 
-/// Registers, stays registered until stopped, then leaves in order.
-pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(), Failed> {
+/// Keeps an instance registered until the command is interrupted, then drains and deregisters it.
+pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(), CliError> {
     let instance = what.instance()?;
     let id = instance.id.clone();
     let stop = session.stop.clone();
@@ -221,12 +227,12 @@ pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
     let registration = loop {
         tokio::select! {
             registered = &mut registering => {
-                break registered.map_err(|error| Failed::call(format!("cannot register {id:?}"), error))?;
+                break registered.map_err(|error| CliError::call(format!("cannot register {id:?}"), error))?;
             }
-            () = sleep(STILL_TRYING_EVERY) => {
-                session.say(&format!("{id} is not registered yet, still trying at {}", session.endpoints.join(", ")));
+            () = sleep(WARNING_INTERVAL) => {
+                session.log(&format!("{id} is not registered yet, retrying at {}", session.endpoints.join(", ")));
             }
-            () = stop.cancelled() => return Err(Failed::Interrupted),
+            () = stop.cancelled() => return Err(CliError::Interrupted),
         }
     };
     session.print(&session.output.kept(&registration.instance()))?;
@@ -235,10 +241,10 @@ pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
         let state = states.borrow_and_update().clone();
         match state {
             RegistrationState::Registered { reg_rev } => {
-                session.say(&format!("{id} is registered at revision {reg_rev}"))
+                session.log(&format!("{id} is registered at revision {reg_rev}"))
             }
             RegistrationState::Lost { reason } => {
-                session.say(&format!("{id} is not acknowledged, trying again: {reason}"))
+                session.log(&format!("{id} is not acknowledged by the registry, retrying: {reason}"))
             }
             RegistrationState::Draining | RegistrationState::Stopped => {}
         }
@@ -247,18 +253,18 @@ pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
             () = stop.cancelled() => break,
         }
     }
-    session.say(&format!("{id} is draining for {}", humantime::format_duration(what.drain)));
-    registration.shutdown(ShutdownOptions { drain: what.drain }).await.map_err(|error| Failed::Call {
+    session.log(&format!("{id} is draining for {}", humantime::format_duration(what.drain)));
+    registration.shutdown(ShutdownOptions { drain: what.drain }).await.map_err(|error| CliError::Call {
         what: format!("cannot deregister {id:?}"),
         error,
-        hint: "its lease runs out by itself".to_owned(),
+        hint: "the instance will be removed when its lease expires".to_owned(),
     })?;
-    session.say(&format!("{id} is deregistered"));
+    session.log(&format!("{id} is deregistered"));
     Ok(())
 }
 
-pub(super) async fn deregister(session: &mut Session<'_>, what: &Deregister) -> Result<(), Failed> {
-    let Mark { id, reg_rev, reason } = &what.mark;
+pub(super) async fn deregister(session: &mut Session<'_>, what: &Deregister) -> Result<(), CliError> {
+    let Target { id, reg_rev, reason } = &what.target;
     let answer = because(&session.client, reason).deregister(id, *reg_rev).await;
     let answer = answer.map_err(|error| failed(format!("cannot deregister {id:?}"), error))?;
     if !answer.value {
@@ -267,25 +273,29 @@ pub(super) async fn deregister(session: &mut Session<'_>, what: &Deregister) -> 
     session.print(&session.output.deregistered(id, &answer))
 }
 
-pub(super) async fn set_status(session: &mut Session<'_>, mark: &Mark, status: Status) -> Result<(), Failed> {
-    let Mark { id, reg_rev, reason } = mark;
+pub(super) async fn set_status(
+    session: &mut Session<'_>,
+    target: &Target,
+    status: Status,
+) -> Result<(), CliError> {
+    let Target { id, reg_rev, reason } = target;
     let answer = because(&session.client, reason).set_status(id, status, *reg_rev).await;
     let answer = answer.map_err(|error| match error.code() {
         Code::NotFound => not_registered(id),
-        _ => failed(format!("cannot mark {id:?} {}", status.as_str()), error),
+        _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
     })?;
     session.print(&session.output.instance(&answer))
 }
 
-fn not_registered(id: &str) -> Failed {
-    let hint = "try `registryctl instances` for what is registered".to_owned();
-    Failed::NotFound { what: format!("{id:?} is not registered"), hint }
+fn not_registered(id: &str) -> CliError {
+    let hint = "list the registered instances with `registryctl instances`".to_owned();
+    CliError::NotFound { what: format!("{id:?} is not registered"), hint }
 }
 
-fn failed(what: String, error: crate::Error) -> Failed {
+fn failed(what: String, error: crate::Error) -> CliError {
     let hint = match error.code() {
-        Code::Superseded => "leave --reg-rev out to act on whichever incarnation is there",
+        Code::Superseded => "omit --reg-rev to act on the current registration",
         _ => "",
     };
-    Failed::Call { what, error, hint: hint.to_owned() }
+    CliError::Call { what, error, hint: hint.to_owned() }
 }

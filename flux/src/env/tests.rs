@@ -20,7 +20,7 @@ fn check(vars: &str, want: Expect) {
 }
 
 #[test]
-fn the_originals_variables_describe_client_and_instance() {
+fn legacy_variables_configure_client_and_instance() {
     check(
         "SERVICE_NAME=pay PORT=8082 METRICS_PORT=9092 HOSTNAME=h1 REGISTRY_URL=http://a:8081,http://b:8081 \
          REGISTRY_TYPE=GRPC",
@@ -39,7 +39,7 @@ fn the_originals_variables_describe_client_and_instance() {
 }
 
 #[test]
-fn an_ipv6_address_has_brackets_in_the_url() {
+fn ipv6_host_is_bracketed_in_the_url() {
     check(
         "SERVICE_NAME=pay PORT=8082 HOSTNAME=::1 REGISTRY_URL=http://[::1]:8081",
         expect![[r#"
@@ -50,25 +50,25 @@ fn an_ipv6_address_has_brackets_in_the_url() {
 }
 
 #[test]
-fn what_is_missing_or_wrong_is_named() {
+fn errors_name_the_missing_or_invalid_variable() {
     check(
         "PORT=8082 SERVICE_NAME= HOSTNAME=h1",
         expect![[r#"
-            REGISTRY_URL is not set: set it as in REGISTRY_URL=http://127.0.0.1:8081
-            SERVICE_NAME is not set: set it as in SERVICE_NAME=hello
+            REGISTRY_URL is not set; for example, set REGISTRY_URL=http://127.0.0.1:8081
+            SERVICE_NAME is not set; for example, set SERVICE_NAME=hello
         "#]],
     );
     check(
         "PORT=web SERVICE_NAME=pay REGISTRY_URL=http://a:8081 REGISTRY_TYPE=zookeeper",
         expect![[r#"
-            REGISTRY_TYPE is "zookeeper", not http or grpc
-            PORT is "web", not 1 to 65535
+            invalid REGISTRY_TYPE "zookeeper": expected http or grpc
+            invalid PORT "web": expected 1 to 65535
         "#]],
     );
 }
 
 #[test]
-fn without_a_hostname_the_machine_is_asked() {
+fn hostname_defaults_to_the_kernel_host_name() {
     let env = Env(|name: &str| match name {
         "SERVICE_NAME" => Some("pay".to_owned()),
         "PORT" => Some("80".to_owned()),

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Runs a script of what happens, one line each, with nodes named by their host. After each line: the order.
+/// Runs a script with one event per line, naming nodes by host. Prints the node order after each line.
 fn check(script: &str, want: Expect) {
     let node = |name: &str| Node::parse(&format!("http://{name}:1")).expect("a name is a host");
     let start = Instant::now();
@@ -34,13 +34,13 @@ fn check(script: &str, want: Expect) {
             .iter()
             .map(|n| n.rest.trim_start_matches("http://").trim_end_matches(":1").to_owned())
             .collect();
-        writeln!(out, "{line:<22} {}", order.join(" ")).expect("strings take everything");
+        writeln!(out, "{line:<22} {}", order.join(" ")).expect("writing to a String cannot fail");
     }
     want.assert_eq(&out);
 }
 
 #[test]
-fn the_hint_is_followed_at_once() {
+fn leader_hint_is_tried_first() {
     check(
         "
         configured a b c
@@ -58,7 +58,7 @@ fn the_hint_is_followed_at_once() {
 }
 
 #[test]
-fn a_dead_leader_is_asked_last_however_often_it_is_named() {
+fn failed_leader_is_tried_last_despite_hints() {
     check(
         "
         configured a b c
@@ -92,7 +92,7 @@ fn a_dead_leader_is_asked_last_however_often_it_is_named() {
 }
 
 #[test]
-fn members_are_learned_and_the_configured_are_never_forgotten() {
+fn discovery_never_drops_configured_nodes() {
     check(
         "
         configured a
@@ -118,7 +118,7 @@ fn members_are_learned_and_the_configured_are_never_forgotten() {
 }
 
 #[test]
-fn watches_spread_and_leave_a_node_for_another() {
+fn watches_spread_and_rotate_through_nodes() {
     let node = |name: &str| Node::parse(name).expect("an endpoint");
     let mut nodes = Nodes::new(vec![node("a:1"), node("b:1"), node("c:1")]);
     let now = Instant::now();
@@ -134,17 +134,17 @@ fn watches_spread_and_leave_a_node_for_another() {
 }
 
 #[test]
-fn a_configured_address_stands_for_the_members_own() {
+fn configured_address_overrides_the_advertised_one() {
     let configured = Node::parse("127.0.0.1:8081").expect("an endpoint");
     let mut nodes = Nodes::new(vec![configured.clone()]);
-    let member = Node::of_urls("http://127.0.0.1:9091", "http://127.0.0.1:8081").expect("addresses");
+    let member = Node::from_urls("http://127.0.0.1:9091", "http://127.0.0.1:8081").expect("addresses");
     nodes.answered(&configured, Some(&member));
     nodes.learn([member]);
     assert_eq!(nodes.order(Instant::now()), [configured]);
 }
 
 #[test]
-fn endpoints_are_read_as_people_write_them() {
+fn endpoints_are_normalized_or_rejected() {
     let read = |text: &str| match Node::parse(text) {
         Ok(node) => node.rest.to_string(),
         Err(error) => error.to_string(),
@@ -168,17 +168,17 @@ fn endpoints_are_read_as_people_write_them() {
         " http://a:8081/ " -> http://a:8081
         "http://a:8081/api/v1/services" -> http://a:8081
         "http://[::1]:8081" -> http://[::1]:8081
-        "https://a:8081" -> "https://a:8081" is not an endpoint: only http:// is spoken
-        "http://a:80810" -> "http://a:80810" is not an endpoint: the port is not one
-        "http://" -> "http://" is not an endpoint: give it as http://host:port
-        "" -> "" is not an endpoint: give it as http://host:port
-        "http://a:1/x" -> "http://a:1/x" is not an endpoint: give it as http://host:port
+        "https://a:8081" -> "https://a:8081" is not a valid endpoint: only http:// is supported
+        "http://a:80810" -> "http://a:80810" is not a valid endpoint: invalid port
+        "http://" -> "http://" is not a valid endpoint: expected http://host:port
+        "" -> "" is not a valid endpoint: expected http://host:port
+        "http://a:1/x" -> "http://a:1/x" is not a valid endpoint: expected http://host:port
     "#]]
     .assert_eq(&out);
 }
 
 proptest! {
-    /// Whatever happens, every configured node stays in the order, once, and none is invented.
+    /// After any sequence of events, the order contains each configured node once and no unknown node.
     #[test]
     fn configured_nodes_are_always_in_the_order(steps in prop::collection::vec((0u8..5, 0usize..6), 0..60)) {
         let all: Vec<Node> =

@@ -1,4 +1,4 @@
-//! When to beat and when to register again. Pure: it is told what happened and when.
+//! Schedules heartbeats and re-registration. Does no I/O and takes the time as an argument.
 
 use std::time::Duration;
 
@@ -9,39 +9,38 @@ use crate::backoff::Backoff;
 #[cfg(test)]
 mod tests;
 
-/// After a beat that was not answered: soon, because two more must fit into the lease.
-const BEAT_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(1) };
+/// Backoff after a failed heartbeat. It is short, because two more attempts must fit within the TTL.
+const HEARTBEAT_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(1) };
 
-/// After a registration that was not answered. Many instances lose their leases together; they must not come
-/// back together.
+/// Backoff after a failed registration. Many instances can lose their leases at once, so retries must spread out.
 pub(crate) const REGISTER_RETRY: Backoff =
     Backoff { base: Duration::from_millis(100), cap: Duration::from_secs(5) };
 
-/// The lease as this side knows it.
+/// The client's view of a lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
     ttl: Duration,
-    /// The incarnation to beat for; none once the registry says that it is gone.
+    /// The fencing token, or `None` once the registry has reported the lease lost.
     reg_rev: Option<u64>,
-    /// When the last acknowledged beat was sent: the lease lives at least `ttl` from here.
+    /// The send time of the last acknowledged heartbeat. The lease lasts at least `ttl` from then.
     renewed_at: Instant,
-    /// When to do the next step.
+    /// When the next step is due.
     next_at: Instant,
-    /// In a row.
+    /// Consecutive failures.
     failures: u32,
 }
 
-/// What to do next.
+/// The next request to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Renew this incarnation.
+    /// Renew the lease.
     Beat { reg_rev: u64 },
-    /// Register a new one.
+    /// Register the instance again.
     Register,
 }
 
 impl Lease {
-    /// A registration that was sent at `sent_at` is acknowledged.
+    /// Creates the lease for an acknowledged registration that was sent at `sent_at`.
     pub(crate) fn registered(
         ttl: Duration,
         reg_rev: u64,
@@ -52,49 +51,49 @@ impl Lease {
         Lease { ttl, reg_rev: Some(reg_rev), renewed_at: sent_at, next_at, failures: 0 }
     }
 
-    /// What to do next, and when.
+    /// Returns the next step and when it is due.
     pub(crate) fn due(&self) -> (Instant, Step) {
         let step = self.reg_rev.map_or(Step::Register, |reg_rev| Step::Beat { reg_rev });
         (self.next_at, step)
     }
 
-    /// The beat sent at `sent_at` is acknowledged.
+    /// Records that the heartbeat sent at `sent_at` was acknowledged.
     pub(crate) fn renewed(&mut self, sent_at: Instant, rng: &mut fastrand::Rng) {
         (self.renewed_at, self.failures) = (sent_at, 0);
         self.next_at = sent_at + interval(self.ttl, rng);
     }
 
-    /// The registry says that the incarnation is gone.
+    /// Records that the registry reported the lease lost.
     pub(crate) fn lost(&mut self, now: Instant, rng: &mut fastrand::Rng) {
         (self.reg_rev, self.failures) = (None, 1);
         self.next_at = now + REGISTER_RETRY.wait(self.failures, rng);
     }
 
-    /// The last step was not answered. Until the registry says otherwise the incarnation is the same: a leader
-    /// that is new, or back, grants every lease anew.
+    /// Records that the last step failed. The fencing token is kept until the registry rejects it, because a new or
+    /// recovered leader renews every lease.
     pub(crate) fn failed(&mut self, now: Instant, rng: &mut fastrand::Rng) {
         self.failures += 1;
-        let retry = if self.reg_rev.is_some() { BEAT_RETRY } else { REGISTER_RETRY };
+        let retry = if self.reg_rev.is_some() { HEARTBEAT_RETRY } else { REGISTER_RETRY };
         self.next_at = now + retry.wait(self.failures, rng);
     }
 
-    /// Whether the registry certainly still holds the lease.
+    /// Returns whether the lease is certainly still valid.
     pub(crate) fn is_held(&self, now: Instant) -> bool {
         self.reg_rev.is_some() && now < self.renewed_at + self.ttl
     }
 
-    /// The incarnation, unless it is gone.
+    /// Returns the fencing token, or `None` if the lease is lost.
     pub(crate) fn reg_rev(&self) -> Option<u64> {
         self.reg_rev
     }
 
-    /// How long a beat may take: the next one is due then.
-    pub(crate) fn beat_limit(&self) -> Duration {
+    /// Returns the heartbeat timeout, which ends when the next heartbeat is due.
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
         (self.ttl / 3).max(Duration::from_secs(1))
     }
 }
 
-/// A third of the lease, up to a tenth less, so that instances which started together drift apart.
+/// Returns a third of the TTL, minus up to 10% jitter to spread out instances that started together.
 fn interval(ttl: Duration, rng: &mut fastrand::Rng) -> Duration {
     (ttl / 3).mul_f64(1.0 - rng.f64() / 10.0)
 }

@@ -1,4 +1,4 @@
-//! Every call of the registry, once: how it goes over gRPC, how over REST, and whether repeating it is harmless.
+//! The gRPC and REST encodings of each unary call, and whether it is idempotent.
 
 use std::future::Future;
 use std::time::Duration;
@@ -11,43 +11,43 @@ use tonic::{Request, Response, Status};
 use wire::admin_client::AdminClient;
 use wire::registry_client::RegistryClient;
 
-use super::ANSWER_BYTES_MAX;
+use super::RESPONSE_BYTES_MAX;
 use super::rest;
 use crate::metrics::Operation;
 
-/// One kind of call.
+/// A unary request to the registry.
 pub(crate) trait Call: Clone + Send + Sync + 'static {
     type Reply: DeserializeOwned + Send + 'static;
     const OPERATION: Operation;
-    /// Whether it changes nothing.
-    const READS: bool = false;
+    /// Whether the call is read-only.
+    const READ_ONLY: bool = false;
 
-    /// Whether it is about the configured nodes themselves, and not to be answered by others.
+    /// Whether the call addresses a specific node, and so must go only to configured endpoints.
     const CONFIGURED_ONLY: bool = false;
 
-    /// Whether sending it twice is the same as sending it once.
-    fn repeatable(&self) -> bool {
+    /// Returns whether sending the call twice has the same effect as sending it once.
+    fn is_idempotent(&self) -> bool {
         true
     }
 
-    /// Sends it over gRPC; the node is told the time `limit`.
+    /// Sends the call over gRPC, with `limit` as the request's timeout.
     fn grpc(
         self,
         channel: Channel,
         limit: Duration,
     ) -> impl Future<Output = Result<Response<Self::Reply>, Status>> + Send;
 
-    /// The same as a REST request.
+    /// Returns the equivalent REST request.
     fn rest(&self) -> rest::Request;
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader>;
 }
 
-/// Asks for the members.
+/// Requests the member list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Members;
 
-/// Asks a node for what it knows of itself.
+/// Requests a node's own status.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeStatus;
 
@@ -55,8 +55,8 @@ impl Call for wire::RegisterRequest {
     type Reply = wire::RegisterResponse;
     const OPERATION: Operation = Operation::Register;
 
-    /// A request with a client and a number takes effect once, however often it is sent.
-    fn repeatable(&self) -> bool {
+    /// The registry deduplicates requests that have an idempotency key.
+    fn is_idempotent(&self) -> bool {
         !self.client.is_empty()
     }
 
@@ -102,7 +102,7 @@ impl Call for wire::DeregisterRequest {
     type Reply = wire::DeregisterResponse;
     const OPERATION: Operation = Operation::Deregister;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         !self.client.is_empty()
     }
 
@@ -128,7 +128,7 @@ impl Call for wire::SetStatusRequest {
     type Reply = wire::SetStatusResponse;
     const OPERATION: Operation = Operation::SetStatus;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         !self.client.is_empty()
     }
 
@@ -148,7 +148,7 @@ impl Call for wire::SetStatusRequest {
 impl Call for wire::ListRequest {
     type Reply = wire::ListResponse;
     const OPERATION: Operation = Operation::List;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
         registry(channel).list(timed(self, limit)).await
@@ -171,7 +171,7 @@ impl Call for wire::ListRequest {
 impl Call for wire::GetRequest {
     type Reply = wire::GetResponse;
     const OPERATION: Operation = Operation::Get;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
         registry(channel).get(timed(self, limit)).await
@@ -191,7 +191,7 @@ impl Call for wire::GetRequest {
 impl Call for wire::HistoryRequest {
     type Reply = wire::HistoryResponse;
     const OPERATION: Operation = Operation::History;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
         registry(channel).history(timed(self, limit)).await
@@ -212,7 +212,7 @@ impl Call for wire::HistoryRequest {
 impl Call for wire::ListServicesRequest {
     type Reply = wire::ListServicesResponse;
     const OPERATION: Operation = Operation::ListServices;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
         registry(channel).list_services(timed(self, limit)).await
@@ -232,7 +232,7 @@ impl Call for wire::ListServicesRequest {
 impl Call for Members {
     type Reply = wire::MembersResponse;
     const OPERATION: Operation = Operation::Members;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
         admin(channel).members(timed(wire::MembersRequest {}, limit)).await
@@ -250,7 +250,7 @@ impl Call for Members {
 impl Call for NodeStatus {
     type Reply = wire::StatusResponse;
     const OPERATION: Operation = Operation::Status;
-    const READS: bool = true;
+    const READ_ONLY: bool = true;
     const CONFIGURED_ONLY: bool = true;
 
     async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
@@ -270,7 +270,7 @@ impl Call for wire::AddLearnerRequest {
     type Reply = wire::MembersResponse;
     const OPERATION: Operation = Operation::ChangeMembers;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -291,7 +291,7 @@ impl Call for wire::PromoteRequest {
     type Reply = wire::MembersResponse;
     const OPERATION: Operation = Operation::ChangeMembers;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -312,7 +312,7 @@ impl Call for wire::RemoveMemberRequest {
     type Reply = wire::MembersResponse;
     const OPERATION: Operation = Operation::ChangeMembers;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -333,7 +333,7 @@ impl Call for wire::TransferLeadershipRequest {
     type Reply = wire::TransferLeadershipResponse;
     const OPERATION: Operation = Operation::ChangeMembers;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -355,7 +355,7 @@ impl Call for wire::SnapshotRequest {
     const OPERATION: Operation = Operation::Snapshot;
     const CONFIGURED_ONLY: bool = true;
 
-    fn repeatable(&self) -> bool {
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -376,8 +376,8 @@ impl Call for wire::RestoreRequest {
     type Reply = wire::RestoreResponse;
     const OPERATION: Operation = Operation::Restore;
 
-    /// A second attempt would find what the first one restored, and count it as what was there before.
-    fn repeatable(&self) -> bool {
+    /// A retry would count the records restored by the first attempt as already present.
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -398,8 +398,8 @@ impl Call for wire::ReleaseLeasesRequest {
     type Reply = wire::ReleaseLeasesResponse;
     const OPERATION: Operation = Operation::ReleaseLeases;
 
-    /// A second attempt would find nothing left, and say that nothing was held back.
-    fn repeatable(&self) -> bool {
+    /// A retry would report that no leases were released.
+    fn is_idempotent(&self) -> bool {
         false
     }
 
@@ -416,9 +416,9 @@ impl Call for wire::ReleaseLeasesRequest {
     }
 }
 
-/// The stub of the registry's own calls.
+/// Returns a gRPC client for the `Registry` service.
 pub(super) fn registry(channel: Channel) -> RegistryClient<Channel> {
-    RegistryClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    RegistryClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
 pub(super) fn admin(channel: Channel) -> AdminClient<Channel> {

@@ -1,7 +1,7 @@
-//! gRPC over HTTP/2 without TLS: one connection per node, made when needed.
+//! gRPC over cleartext HTTP/2, with one lazily opened connection per node.
 //!
 //! # Why not tonic's balanced channel
-//! It picks endpoints that are dead, and hides which node answered; the leader hint needs to know.
+//! It picks dead endpoints, and it hides which node responded, which the leader hint needs.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -16,25 +16,25 @@ use tonic::{ConnectError, Status, Streaming, TimeoutExpired};
 use tonic_types::StatusExt;
 
 use super::call::{self, Call};
-use super::{CONNECT_TIMEOUT, Failure, Pieces};
+use super::{ByteStream, CONNECT_TIMEOUT, Failure};
 use crate::Error;
 use crate::error::Code;
 use crate::leader_hint::Node;
 
-/// A connection that carries nothing is pinged this often, so that a dead one is noticed by both sides.
-const PING_EVERY: Duration = Duration::from_secs(4);
+/// The keepalive ping interval. Pings let both sides detect a dead connection while it is idle.
+const PING_INTERVAL: Duration = Duration::from_secs(4);
 
-/// A ping unanswered for so long ends the connection.
+/// The connection is closed if a ping is not acknowledged within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The connections.
+/// The gRPC connections to all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Grpc {
     channels: Mutex<HashMap<Node, Channel>>,
 }
 
 impl Grpc {
-    /// One call to `node`, which is told the time `limit`; keeping it is the caller's part.
+    /// Sends one call to `node` with `limit` as the request's timeout. The caller must also enforce it locally.
     pub(crate) async fn call<C: Call>(
         &self,
         node: &Node,
@@ -62,7 +62,7 @@ impl Grpc {
         }
     }
 
-    /// Opens a pipeline. What is sent to `requests` leaves together if it comes together.
+    /// Opens a pipeline stream. Requests that are queued together are written together.
     pub(crate) async fn pipeline(
         &self,
         node: &Node,
@@ -75,11 +75,11 @@ impl Grpc {
         }
     }
 
-    /// Opens the stream of a backup file's bytes.
-    pub(crate) async fn backup(&self, node: &Node) -> Result<Pieces, Failure> {
+    /// Opens a backup stream.
+    pub(crate) async fn backup(&self, node: &Node) -> Result<ByteStream, Failure> {
         match call::admin(self.channel(node)?).backup(wire::BackupRequest {}).await {
-            Ok(reply) => Ok(Box::pin(reply.into_inner().map(|piece| match piece {
-                Ok(piece) => Ok(piece.data.into()),
+            Ok(reply) => Ok(Box::pin(reply.into_inner().map(|chunk| match chunk {
+                Ok(chunk) => Ok(chunk.data.into()),
                 Err(status) => Err(failure(&status).error),
             }))),
             Err(status) => Err(failure(&status)),
@@ -96,11 +96,11 @@ impl Grpc {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(node.grpc.to_string())
-            .map_err(|error| Failure::unreached(Error::invalid(format!("{}: {error}", node.grpc))))?;
+            .map_err(|error| Failure::no_response(Error::invalid(format!("{}: {error}", node.grpc))))?;
         let channel = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
-            .http2_keep_alive_interval(PING_EVERY)
+            .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .connect_lazy();
@@ -113,37 +113,37 @@ impl Grpc {
     }
 }
 
-/// Reads a refusal. A status that has a source was made on this side: the connection failed. One without, and
-/// without the registry's own details, came from something in between.
+/// Converts a gRPC error. A status with a source is a local connection failure. A status with neither a source nor the
+/// registry's error details came from a proxy.
 pub(crate) fn failure(status: &Status) -> Failure {
     if let Some(source) = std::error::Error::source(status) {
-        return Failure::unreached(disconnected(source));
+        return Failure::no_response(disconnected(source));
     }
     let info = status.get_details_error_info().filter(|info| info.domain == "registry.v1");
     let code =
         info.as_ref().and_then(|info| Code::named(&info.reason)).unwrap_or_else(|| code_of(status.code()));
     let error = Error::new(code, status.message());
     let Some(info) = info else {
-        // Only the registry knows whether anything happened. What answers in its place may let REST through.
-        return Failure::unreached(error.retryable(Some(true)).no_effect(Some(false)));
+        // A proxy cannot report whether the call took effect. It may still forward REST.
+        return Failure::no_response(error.retryable(Some(true)).no_effect(Some(false)));
     };
-    let said = |key: &str| info.metadata.get(key).map(String::as_str);
-    let flag = |key: &str| said(key).and_then(|text| text.parse().ok());
+    let metadata = |key: &str| info.metadata.get(key).map(String::as_str);
+    let flag = |key: &str| metadata(key).and_then(|text| text.parse().ok());
     Failure {
         error: error.retryable(flag("retryable")).no_effect(flag("had_no_effect")),
         reached: true,
-        leader: Node::of_urls(said("leader_grpc").unwrap_or(""), said("leader_rest").unwrap_or("")),
+        leader: Node::from_urls(metadata("leader_grpc").unwrap_or(""), metadata("leader_rest").unwrap_or("")),
     }
 }
 
 fn disconnected(source: &(dyn std::error::Error + 'static)) -> Error {
     let chain: Vec<_> = std::iter::successors(Some(source), |error| error.source()).collect();
-    // The last one is the cause; those before say that there is one.
+    // The innermost error is the root cause. The others only wrap it.
     let cause = chain.last().map_or_else(String::new, |error| error.to_string());
     let never_sent = chain.iter().any(|error| error.is::<ConnectError>());
-    // The deadline that goes with a request is kept on this side as well.
-    let late = chain.iter().any(|error| error.is::<TimeoutExpired>());
-    Error::new(if late { Code::Timeout } else { Code::Unavailable }, cause).no_effect(Some(never_sent))
+    // tonic also enforces the request's timeout locally.
+    let timed_out = chain.iter().any(|error| error.is::<TimeoutExpired>());
+    Error::new(if timed_out { Code::Timeout } else { Code::Unavailable }, cause).no_effect(Some(never_sent))
 }
 
 fn code_of(code: tonic::Code) -> Code {

@@ -1,4 +1,4 @@
-//! REST over HTTP/1.1: proto3 JSON of the same messages, and long polls for watches.
+//! REST over HTTP/1.1. Messages are proto3 JSON, and watches use long polling.
 
 use std::fmt::{Display, Write as _};
 use std::pin::pin;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use super::call::Call;
-use super::{ANSWER_BYTES_MAX, CONNECT_TIMEOUT, Failure, SILENCE_MAX};
+use super::{CONNECT_TIMEOUT, Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
 use crate::Error;
 use crate::error::Code;
 use crate::leader_hint::Node;
@@ -26,20 +26,20 @@ use crate::leader_hint::Node;
 #[cfg(test)]
 mod tests;
 
-/// A connection unused for so long is closed: sooner than the nodes close it, so that none is used while it
-/// goes away.
-const IDLE_MAX: Duration = Duration::from_secs(15);
+/// The idle timeout of pooled connections. It is shorter than the nodes' timeout, so that a request is never sent on a
+/// connection that the node is closing.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What stands as it is in a path segment or a query value (RFC 3986, unreserved).
+/// The bytes to percent-encode in path segments and query values: all but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// The connections to all nodes.
+/// The HTTP connection pool for all nodes.
 #[derive(Debug)]
 pub(crate) struct Rest {
     client: Client<HttpConnector, Full<Bytes>>,
 }
 
-/// A request of the API, without the node.
+/// A REST request without the node's address.
 #[derive(Debug)]
 pub(crate) struct Request {
     method: Method,
@@ -47,14 +47,15 @@ pub(crate) struct Request {
     body: Bytes,
 }
 
-/// What a long poll brings.
+/// The response to a long poll.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Poll {
     #[serde(default)]
     pub(crate) updates: Vec<wire::WatchResponse>,
 }
 
-/// RFC 9457, with the registry's own members. What lacks one of those that are always there is not the registry's.
+/// An RFC 9457 problem with the registry's extension members. A body without the required ones did not come from the
+/// registry.
 #[derive(Deserialize)]
 struct Problem {
     #[serde(default)]
@@ -75,7 +76,7 @@ struct ProblemLeader {
 }
 
 impl Request {
-    /// A request to `/v1/` + `segments`, each of them escaped.
+    /// Creates a request for `/v1/` followed by the percent-encoded `segments`.
     pub(crate) fn new(method: Method, segments: &[&str]) -> Request {
         let mut path_and_query = "/v1".to_owned();
         for segment in segments {
@@ -91,7 +92,8 @@ impl Request {
             let separator = if self.path_and_query.contains('?') { '&' } else { '?' };
             let value = value.to_string();
             let value = utf8_percent_encode(&value, ESCAPED);
-            write!(self.path_and_query, "{separator}{name}={value}").expect("strings take everything");
+            write!(self.path_and_query, "{separator}{name}={value}")
+                .expect("writing to a String cannot fail");
         }
         self
     }
@@ -109,7 +111,7 @@ impl Rest {
         connector.set_nodelay(true);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
+            .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .build(connector);
         Rest { client }
     }
@@ -118,8 +120,8 @@ impl Rest {
         self.send(node, call.rest()).await
     }
 
-    /// One long poll: what happened since `open`, or after `wait`, in whole seconds, that nothing did. A catalog may
-    /// take long to come, as long as it comes.
+    /// Makes one long poll for changes after the position in `open`. `wait` is rounded down to whole seconds. A large
+    /// response may take any time, as long as data keeps arriving.
     pub(crate) async fn poll(
         &self,
         node: &Node,
@@ -129,39 +131,41 @@ impl Rest {
         let request = Request::new(Method::GET, &["watch"])
             .query("service", Some(&open.service).filter(|service| !service.is_empty()))
             .query("cluster_id", Some(&open.cluster_id).filter(|id| !id.is_empty()))
-            // Who begins holds nothing, not even what was there at revision 0.
+            // A new watch has no state, which is different from having the state of revision 0.
             .query("since", Some(open.after_revision).filter(|_| open.min_revision == 0))
             .query("min_revision", Some(open.min_revision).filter(|revision| *revision > 0))
             .query("wait", Some(format!("{}s", wait.as_secs())));
-        let response = unless_silent(self.open(node, request)).await;
-        let (status, body) = read(response.map_err(Failure::unreached)?).await.map_err(Failure::unreached)?;
-        Ok(answer::<Poll>(status, &body)?.updates)
+        let response = with_idle_timeout(self.open(node, request)).await;
+        let (status, body) =
+            read(response.map_err(Failure::no_response)?).await.map_err(Failure::no_response)?;
+        Ok(parse_response::<Poll>(status, &body)?.updates)
     }
 
-    /// Opens the stream of a backup file's bytes.
-    pub(crate) async fn backup(&self, node: &Node) -> Result<super::Pieces, Failure> {
+    /// Opens a backup stream.
+    pub(crate) async fn backup(&self, node: &Node) -> Result<super::ByteStream, Failure> {
         let request = Request::new(Method::GET, &["snapshot"]);
-        let response = self.open(node, request).await.map_err(Failure::unreached)?;
+        let response = self.open(node, request).await.map_err(Failure::no_response)?;
         let status = response.status();
-        let broke_off = |error| Error::new(Code::Unavailable, format!("the answer broke off: {error}"));
+        let interrupted =
+            |error| Error::new(Code::Unavailable, format!("the response was interrupted: {error}"));
         if !status.is_success() {
-            let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
             return Err(body.map_or_else(
-                |error| Failure::unreached(broke_off(error.to_string())),
-                |body| refusal(status, &body.to_bytes()),
+                |error| Failure::no_response(interrupted(error.to_string())),
+                |body| parse_error(status, &body.to_bytes()),
             ));
         }
-        let pieces = BodyDataStream::new(response.into_body());
-        Ok(Box::pin(pieces.map(move |piece| piece.map_err(|error| broke_off(error.to_string())))))
+        let chunks = BodyDataStream::new(response.into_body());
+        Ok(Box::pin(chunks.map(move |chunk| chunk.map_err(|error| interrupted(error.to_string())))))
     }
 
     async fn send<T: DeserializeOwned>(&self, node: &Node, request: Request) -> Result<T, Failure> {
-        let response = self.open(node, request).await.map_err(Failure::unreached)?;
-        let (status, body) = read(response).await.map_err(Failure::unreached)?;
-        answer(status, &body)
+        let response = self.open(node, request).await.map_err(Failure::no_response)?;
+        let (status, body) = read(response).await.map_err(Failure::no_response)?;
+        parse_response(status, &body)
     }
 
-    /// Sends a request; its answer's body is still to come.
+    /// Sends a request and returns once the response headers arrive.
     async fn open(&self, node: &Node, request: Request) -> Result<http::Response<Incoming>, Error> {
         let url = format!("{}{}", node.rest, request.path_and_query);
         let request = http::Request::builder()
@@ -178,43 +182,44 @@ impl Rest {
     }
 }
 
-/// The whole of a response, which may take long, but not stop.
+/// Reads a whole response body, with an idle timeout but no total timeout.
 async fn read(response: http::Response<Incoming>) -> Result<(StatusCode, Bytes), Error> {
     let status = response.status();
-    let mut body = pin!(Limited::new(response.into_body(), ANSWER_BYTES_MAX));
+    let mut body = pin!(Limited::new(response.into_body(), RESPONSE_BYTES_MAX));
     let mut bytes = BytesMut::new();
     loop {
-        let broke_off = |error| {
-            Error::new(Code::Unavailable, format!("the answer broke off: {error}")).no_effect(Some(false))
+        let interrupted = |error| {
+            Error::new(Code::Unavailable, format!("the response was interrupted: {error}"))
+                .no_effect(Some(false))
         };
-        let frame = unless_silent(async { body.frame().await.transpose().map_err(broke_off) }).await?;
+        let frame = with_idle_timeout(async { body.frame().await.transpose().map_err(interrupted) }).await?;
         match frame.map(Frame::into_data) {
             Some(Ok(data)) => bytes.extend_from_slice(&data),
-            Some(Err(_)) => {} // trailers say nothing here
+            Some(Err(_)) => {} // trailers are ignored
             None => return Ok((status, bytes.freeze())),
         }
     }
 }
 
-async fn unless_silent<T>(next: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let silent = |_| Error::new(Code::Timeout, format!("the node is silent for {SILENCE_MAX:?}"));
-    timeout(SILENCE_MAX, next).await.map_err(silent)?
+async fn with_idle_timeout<T>(next: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let silent = |_| Error::new(Code::Timeout, format!("no data from the node for {STREAM_IDLE_TIMEOUT:?}"));
+    timeout(STREAM_IDLE_TIMEOUT, next).await.map_err(silent)?
 }
 
-fn answer<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T, Failure> {
+fn parse_response<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T, Failure> {
     if !status.is_success() {
-        return Err(refusal(status, body));
+        return Err(parse_error(status, body));
     }
     serde_json::from_slice(body).map_err(|error| {
-        Failure::unreached(Error::new(Code::Internal, format!("the answer is not the registry's: {error}")))
+        Failure::no_response(Error::new(Code::Internal, format!("invalid registry response: {error}")))
     })
 }
 
-/// Reads a refusal: the registry's own, or that of something in between.
-fn refusal(status: StatusCode, body: &[u8]) -> Failure {
+/// Converts an error response from the registry or from a proxy.
+fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
     let Ok(problem) = serde_json::from_slice::<Problem>(body) else {
-        let message = format!("answered {status}, which is not the registry's own");
-        return Failure::unreached(Error::new(Code::Unavailable, message).no_effect(Some(false)));
+        let message = format!("received {status} from a proxy or a server other than the registry");
+        return Failure::no_response(Error::new(Code::Unavailable, message).no_effect(Some(false)));
     };
     let message = if problem.detail.is_empty() { problem.title } else { problem.detail };
     let leader = problem.leader.unwrap_or_default();
@@ -223,11 +228,11 @@ fn refusal(status: StatusCode, body: &[u8]) -> Failure {
             .retryable(Some(problem.retryable))
             .no_effect(Some(problem.had_no_effect)),
         reached: true,
-        leader: Node::of_urls(&leader.grpc, &leader.rest),
+        leader: Node::from_urls(&leader.grpc, &leader.rest),
     }
 }
 
-/// For a code that is newer than this program.
+/// Maps the HTTP status, for error codes that this version does not recognise.
 fn code_of(status: StatusCode) -> Code {
     match status {
         StatusCode::NOT_FOUND | StatusCode::GONE => Code::NotFound,

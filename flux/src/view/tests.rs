@@ -9,7 +9,7 @@ fn instance(id: u8, revision: u64) -> Arc<Instance> {
     Arc::new(instance)
 }
 
-/// The naive model: the whole history, replayed from its beginning for every question.
+/// The reference model: replays the history from the start up to revision `upto`.
 fn replay(history: &[Event], upto: u64) -> BTreeMap<String, Arc<Instance>> {
     let mut held = BTreeMap::new();
     for event in history.iter().filter(|event| event.revision <= upto) {
@@ -25,7 +25,7 @@ fn histories() -> impl Strategy<Value = Vec<Event>> {
     prop::collection::vec((0u8..5, 0u8..4, any::<bool>()), 0..60).prop_map(|steps| {
         let mut revision = 0;
         let mut event = |(id, kind, joins): (u8, u8, bool)| {
-            // Several events may share a revision, as when leases run out together.
+            // Several events may share a revision, as when leases expire together.
             revision += u64::from(revision == 0 || !joins);
             let kind = match kind {
                 0 => EventKind::Delete,
@@ -39,10 +39,10 @@ fn histories() -> impl Strategy<Value = Vec<Event>> {
 }
 
 proptest! {
-    /// However the history is cut into updates, repeated, or replaced by a snapshot in its middle: at every
-    /// revision the view holds what the whole history up to there amounts to.
+    /// The view matches the model at every revision, however the history is batched, repeated or interrupted by
+    /// snapshots.
     #[test]
-    fn a_view_is_the_history_up_to_its_revision(
+    fn view_matches_the_replayed_history(
         history in histories(),
         cuts in prop::collection::vec((0u8..4, 1u64..6), 1..40),
     ) {
@@ -55,7 +55,7 @@ proptest! {
             };
             let update = match kind {
                 0 => Update::Reset { revision, instances: replay(&history, revision).into_values().collect() },
-                // From the beginning: the view must pass over what it holds.
+                // Replay from the start. The view must skip the events that it has already applied.
                 1 => Update::Events { revision, events: between(0) },
                 _ => Update::Events { revision, events: between(view.revision()) },
             };
@@ -66,7 +66,7 @@ proptest! {
             prop_assert_eq!(view.instances(), &replay(&history, revision));
             let once = view.clone();
             view.apply(&update);
-            prop_assert_eq!(&view, &once, "twice is once");
+            prop_assert_eq!(&view, &once, "applying an update is idempotent");
         }
     }
 }
@@ -81,7 +81,7 @@ fn progress_moves_the_revision_forward_only() {
 }
 
 #[test]
-fn another_registry_with_lower_revisions_replaces_everything() {
+fn reset_from_another_cluster_replaces_the_view() {
     let mut view = View::default();
     view.apply(&Update::Reset { revision: 700, instances: vec![instance(1, 5)] });
     assert!(view.apply(&Update::Reset { revision: 2, instances: vec![instance(2, 2)] }));

@@ -1,38 +1,53 @@
-//! The position of a watch, and what a message means at that position. Pure.
+//! Tracks the position of a watch and validates each message against it. Does no I/O.
 //!
-//! This is where *never back, never a gap* is decided. The position moves only by messages that were received
-//! whole; whatever a node sends that is not a continuation of it, or a snapshot that is not behind it, is
-//! passed over or ends the stream. A node is not trusted to have understood where the watch is.
+//! This module guarantees that a watch has no gaps and never goes backwards. The position advances only on complete
+//! messages and snapshots. Any other message is skipped or ends the stream, so the guarantee does not depend on the
+//! node resuming at the right position.
 
 use std::sync::Arc;
 
-use failpoints::Bug;
 use proto::registry::v1 as wire;
 use wire::watch_response::Kind;
 
-use crate::calls::Known;
+use crate::failover::LastSeen;
 use crate::{Event, Instance, Update};
+
+/// Whether a test has enabled the named `failpoints::Bug`.
+#[cfg(feature = "failpoints")]
+macro_rules! injected_bug {
+    ($bug:ident) => {
+        failpoints::is(failpoints::Bug::$bug)
+    };
+}
+
+/// Always `false`, so that applications contain no injected bugs.
+#[cfg(not(feature = "failpoints"))]
+macro_rules! injected_bug {
+    ($bug:ident) => {
+        false
+    };
+}
 
 /// A position in the history of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
-    /// Whose history. Empty before the first snapshot.
+    /// Empty before the first snapshot.
     cluster_id: String,
-    /// Everything up to here was told.
+    /// All events up to this revision have been delivered.
     revision: u64,
-    /// The part of a snapshot that has come so far.
+    /// The instances received so far of an incomplete snapshot.
     snapshot: Option<Vec<Arc<Instance>>>,
 }
 
-/// What to do with a message.
+/// The action to take for a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Tell the holder.
-    Tell(Update),
-    /// Nothing new.
-    Pass,
-    /// This stream cannot go on: open another one, elsewhere. For people: why.
-    Leave(&'static str),
+pub(crate) enum Action {
+    /// Deliver this update to the consumer.
+    Deliver(Update),
+    /// There is nothing to deliver.
+    Skip,
+    /// Close the stream for the given reason and connect to another node.
+    Disconnect(&'static str),
 }
 
 impl Cursor {
@@ -40,11 +55,11 @@ impl Cursor {
         self.revision
     }
 
-    /// How a stream resumes here; one that only begins begins with no less than what is `known` from elsewhere. What
-    /// was left of an unfinished snapshot is dropped.
-    pub(crate) fn open(&mut self, service: &str, watcher: &str, known: Known) -> wire::WatchOpen {
+    /// Builds the request that resumes at this position, and discards any incomplete snapshot. A new watch requests at
+    /// least the `known` revision.
+    pub(crate) fn open(&mut self, service: &str, watcher: &str, known: LastSeen) -> wire::WatchOpen {
         self.snapshot = None;
-        if failpoints::is(Bug::RevisionAdvances) && known.cluster_id == self.cluster_id {
+        if injected_bug!(RevisionAdvances) && known.cluster_id == self.cluster_id {
             self.revision = self.revision.max(known.revision);
         }
         let (cluster_id, min_revision) = match self.cluster_id.is_empty() {
@@ -60,68 +75,67 @@ impl Cursor {
         }
     }
 
-    /// Takes one message in.
-    pub(crate) fn take(&mut self, message: wire::WatchResponse) -> Verdict {
+    /// Processes one message.
+    pub(crate) fn take(&mut self, message: wire::WatchResponse) -> Action {
         let header = message.header.unwrap_or_default();
         match message.kind {
             Some(Kind::Reset(reset)) => self.reset(header, reset),
             _ if header.cluster_id != self.cluster_id || self.cluster_id.is_empty() => {
-                Verdict::Leave("changes came before the snapshot they belong to")
+                Action::Disconnect("received changes without a preceding snapshot")
             }
-            _ if self.snapshot.is_some() => Verdict::Leave("a snapshot broke off"),
+            _ if self.snapshot.is_some() => Action::Disconnect("the snapshot is incomplete"),
             Some(Kind::Events(events)) => self.events(events),
             Some(Kind::Progress(_)) => self.progress(header.revision),
-            // A kind that is newer than this program.
-            None => Verdict::Pass,
+            // This version does not recognise the message kind.
+            None => Action::Skip,
         }
     }
 
-    fn reset(&mut self, header: wire::ResponseHeader, reset: wire::WatchReset) -> Verdict {
+    fn reset(&mut self, header: wire::ResponseHeader, reset: wire::WatchReset) -> Action {
         if header.cluster_id.is_empty() {
-            return Verdict::Leave("the snapshot names no cluster");
+            return Action::Disconnect("the snapshot has no cluster id");
         }
         let older = header.cluster_id == self.cluster_id && header.revision < self.revision;
-        if older && !failpoints::is(Bug::OlderSnapshotAccepted) {
-            return Verdict::Leave("the node is behind what is held");
+        if older && !injected_bug!(OlderSnapshotAccepted) {
+            return Action::Disconnect("the node's snapshot is older than the watch's revision");
         }
         if reset.first {
             self.snapshot = Some(Vec::with_capacity(reset.instances.len()));
         }
         let Some(snapshot) = &mut self.snapshot else {
-            return Verdict::Leave("a snapshot began in its middle");
+            return Action::Disconnect("the first part of the snapshot is missing");
         };
         snapshot.extend(reset.instances.into_iter().map(|instance| Arc::new(instance.into())));
         if reset.more {
-            return Verdict::Pass;
+            return Action::Skip;
         }
         let instances = self.snapshot.take().unwrap_or_default();
         (self.cluster_id, self.revision) = (header.cluster_id, header.revision);
-        Verdict::Tell(Update::Reset { revision: self.revision, instances })
+        Action::Deliver(Update::Reset { revision: self.revision, instances })
     }
 
-    /// The position moves to the last event, not to the header's revision: that one may be ahead of what this
-    /// message carries.
-    fn events(&mut self, events: wire::WatchEvents) -> Verdict {
+    /// Advances to the last event's revision. The header's revision may be ahead of the events in this message.
+    fn events(&mut self, events: wire::WatchEvents) -> Action {
         let fresh: Vec<Event> =
             events.events.into_iter().filter(|event| event.revision > self.revision).map(event).collect();
         if !fresh.is_sorted_by_key(|event| event.revision) {
-            return Verdict::Leave("events came out of order");
+            return Action::Disconnect("received events out of order");
         }
-        let Some(last) = fresh.last() else { return Verdict::Pass };
+        let Some(last) = fresh.last() else { return Action::Skip };
         self.revision = last.revision;
-        Verdict::Tell(Update::Events { revision: self.revision, events: fresh })
+        Action::Deliver(Update::Events { revision: self.revision, events: fresh })
     }
 
-    fn progress(&mut self, revision: u64) -> Verdict {
+    fn progress(&mut self, revision: u64) -> Action {
         if revision < self.revision {
-            return Verdict::Pass;
+            return Action::Skip;
         }
         self.revision = revision;
-        Verdict::Tell(Update::Progress { revision })
+        Action::Deliver(Update::Progress { revision })
     }
 }
 
-/// An event of a kind that is newer than this program is a change of the record, which it carries.
+/// Converts an event. An unrecognised kind is treated as a put of the record that it carries.
 fn event(event: wire::Event) -> Event {
     let kind = event.kind().into();
     Event { revision: event.revision, kind, instance: Arc::new(event.instance.unwrap_or_default().into()) }

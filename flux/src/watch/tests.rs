@@ -8,9 +8,9 @@ use proptest::prelude::*;
 use wire::watch_response::Kind;
 
 use super::*;
-use crate::View;
-use crate::calls::Known;
+use crate::failover::LastSeen;
 use crate::metrics::Metrics;
+use crate::{Event, View};
 
 fn header(cluster_id: &str, revision: u64) -> Option<wire::ResponseHeader> {
     Some(wire::ResponseHeader { cluster_id: cluster_id.to_owned(), revision, ..Default::default() })
@@ -41,7 +41,7 @@ fn events(cluster_id: &str, reached: u64, events: Vec<wire::Event>) -> wire::Wat
 }
 
 #[test]
-fn a_watch_begins_with_no_less_than_is_known() {
+fn new_watch_starts_at_the_last_seen_revision() {
     check(
         "
         open
@@ -55,15 +55,15 @@ fn a_watch_begins_with_no_less_than_is_known() {
             open                     after 0 of ""
             open c1 0                after 0 of ""
             open c1 7                after 0 of "c1", at least 7
-            reset c1 8 a             tell reset 8 a
+            reset c1 8 a             deliver reset 8 a
             open c1 9                after 8 of "c1"
             open c2 9                after 8 of "c1"
         "#]],
     );
 }
 
-/// Runs a script of messages against a fresh cursor. `events c1 9 7+a 8-b` reaches 9 with a put of a at 7 and an
-/// expiry of b at 8. `open` shows how a stream resumes.
+/// Runs a script of messages against a new cursor. `events c1 9 7+a 8-b` has header revision 9, a put of `a` at 7 and
+/// an expiry of `b` at 8. `open` prints the resume request.
 fn check(script: &str, want: Expect) {
     let mut cursor = Cursor::default();
     let mut out = String::new();
@@ -72,14 +72,14 @@ fn check(script: &str, want: Expect) {
         let revision = words.get(2).map_or(0, |text| text.parse().expect("a revision"));
         let rest = words.get(3..).unwrap_or_default();
         let message = match words[0] {
-            // `open c1 7`: answers of cluster c1 have named revision 7.
+            // `open c1 7` means that the client has seen revision 7 of cluster c1.
             "open" => {
                 let known = words.get(1).map_or("", |cluster_id| cluster_id).to_owned();
-                let open = cursor.open("pay", "lb-1", Known { cluster_id: known, revision });
+                let open = cursor.open("pay", "lb-1", LastSeen { cluster_id: known, revision });
                 write!(out, "{line:<24} after {} of {:?}", open.after_revision, open.cluster_id)
-                    .expect("strings take everything");
+                    .expect("writing to a String cannot fail");
                 let least = (open.min_revision > 0).then(|| format!(", at least {}", open.min_revision));
-                writeln!(out, "{}", least.unwrap_or_default()).expect("strings take everything");
+                writeln!(out, "{}", least.unwrap_or_default()).expect("writing to a String cannot fail");
                 continue;
             }
             "reset" => reset(words[1], revision, rest, true, false),
@@ -91,19 +91,19 @@ fn check(script: &str, want: Expect) {
             other => panic!("unknown message {other}"),
         };
         let shown = match cursor.take(message) {
-            Verdict::Tell(Update::Reset { revision, instances }) => {
+            Action::Deliver(Update::Reset { revision, instances }) => {
                 let ids: Vec<&str> = instances.iter().map(|i| i.id.as_str()).collect();
-                format!("tell reset {revision} {}", ids.join(" "))
+                format!("deliver reset {revision} {}", ids.join(" "))
             }
-            Verdict::Tell(Update::Events { revision, events }) => {
+            Action::Deliver(Update::Events { revision, events }) => {
                 let shown = |e: &Event| format!(" {}:{:?}:{}", e.revision, e.kind, e.instance.id);
-                format!("tell events {revision}{}", events.iter().map(shown).collect::<String>())
+                format!("deliver events {revision}{}", events.iter().map(shown).collect::<String>())
             }
-            Verdict::Tell(Update::Progress { revision }) => format!("tell progress {revision}"),
-            Verdict::Pass => "pass".to_owned(),
-            Verdict::Leave(why) => format!("leave: {why}"),
+            Action::Deliver(Update::Progress { revision }) => format!("deliver progress {revision}"),
+            Action::Skip => "skip".to_owned(),
+            Action::Disconnect(why) => format!("disconnect: {why}"),
         };
-        writeln!(out, "{line:<24} {}", shown.trim_end()).expect("strings take everything");
+        writeln!(out, "{line:<24} {}", shown.trim_end()).expect("writing to a String cannot fail");
     }
     want.assert_eq(&out);
 }
@@ -115,7 +115,7 @@ fn change(text: &str) -> wire::Event {
 }
 
 #[test]
-fn events_are_told_once_and_in_order() {
+fn events_are_delivered_once_and_in_order() {
     check(
         "
         open
@@ -133,23 +133,23 @@ fn events_are_told_once_and_in_order() {
         ",
         expect![[r#"
             open                     after 0 of ""
-            events c1 5 5+a          leave: changes came before the snapshot they belong to
-            reset c1 5 a b           tell reset 5 a b
-            events c1 6 6+c          tell events 6 6:Put:c
-            events c1 7 5+a 6+c 7-a  tell events 7 7:Expire:a
-            events c1 7 6+c 7-a      pass
-            progress c1 9            tell progress 9
-            progress c1 8            pass
-            events c1 12 9+x 10+d 10-b tell events 10 10:Put:d 10:Expire:b
+            events c1 5 5+a          disconnect: received changes without a preceding snapshot
+            reset c1 5 a b           deliver reset 5 a b
+            events c1 6 6+c          deliver events 6 6:Put:c
+            events c1 7 5+a 6+c 7-a  deliver events 7 7:Expire:a
+            events c1 7 6+c 7-a      skip
+            progress c1 9            deliver progress 9
+            progress c1 8            skip
+            events c1 12 9+x 10+d 10-b deliver events 10 10:Put:d 10:Expire:b
             open                     after 10 of "c1"
-            events c1 14 13+e 12+f   leave: events came out of order
-            events c2 20 20+z        leave: changes came before the snapshot they belong to
+            events c1 14 13+e 12+f   disconnect: received events out of order
+            events c2 20 20+z        disconnect: received changes without a preceding snapshot
         "#]],
     );
 }
 
 #[test]
-fn a_snapshot_counts_when_it_is_whole() {
+fn only_complete_snapshots_are_delivered() {
     check(
         "
         middle c1 5 a
@@ -163,21 +163,21 @@ fn a_snapshot_counts_when_it_is_whole() {
         reset c1 9
         ",
         expect![[r#"
-            middle c1 5 a            leave: a snapshot began in its middle
-            first c1 5 a             pass
-            middle c1 5 b            pass
-            last c1 5 c              tell reset 5 a b c
-            first c1 9 a             pass
-            progress c1 9            leave: a snapshot broke off
+            middle c1 5 a            disconnect: the first part of the snapshot is missing
+            first c1 5 a             skip
+            middle c1 5 b            skip
+            last c1 5 c              deliver reset 5 a b c
+            first c1 9 a             skip
+            progress c1 9            disconnect: the snapshot is incomplete
             open                     after 5 of "c1"
-            last c1 9 b              leave: a snapshot began in its middle
-            reset c1 9               tell reset 9
+            last c1 9 b              disconnect: the first part of the snapshot is missing
+            reset c1 9               deliver reset 9
         "#]],
     );
 }
 
 #[test]
-fn a_node_behind_is_left_and_another_cluster_is_believed() {
+fn older_snapshot_is_accepted_only_from_another_cluster() {
     check(
         "
         reset c1 50 a
@@ -191,20 +191,20 @@ fn a_node_behind_is_left_and_another_cluster_is_believed() {
         progress c1 60
         ",
         expect![[r#"
-            reset c1 50 a            tell reset 50 a
-            reset c1 49              leave: the node is behind what is held
-            first c1 49              leave: the node is behind what is held
-            progress c1 49           pass
+            reset c1 50 a            deliver reset 50 a
+            reset c1 49              disconnect: the node's snapshot is older than the watch's revision
+            first c1 49              disconnect: the node's snapshot is older than the watch's revision
+            progress c1 49           skip
             open                     after 50 of "c1"
-            reset c1 50 a b          tell reset 50 a b
-            reset c2 3 z             tell reset 3 z
-            progress c2 4            tell progress 4
-            progress c1 60           leave: changes came before the snapshot they belong to
+            reset c1 50 a b          deliver reset 50 a b
+            reset c2 3 z             deliver reset 3 z
+            progress c2 4            deliver progress 4
+            progress c1 60           disconnect: received changes without a preceding snapshot
         "#]],
     );
 }
 
-/// What the whole history up to `upto` amounts to.
+/// The reference model: replays the history up to revision `upto`.
 fn replay(history: &[wire::Event], upto: u64) -> BTreeMap<String, u64> {
     let mut held = BTreeMap::new();
     for event in history.iter().filter(|event| event.revision <= upto) {
@@ -217,8 +217,8 @@ fn replay(history: &[wire::Event], upto: u64) -> BTreeMap<String, u64> {
     held
 }
 
-/// All that a node which has applied `applied` sends to a watch that opens so: in pieces of `piece` revisions,
-/// beginning `again` revisions too early, and with a snapshot if it was asked for what it does not know.
+/// Returns the messages that a node at revision `applied` sends in response to `open`. Each covers `piece` revisions,
+/// and `again` controls how many are repeated. A snapshot comes first if the node cannot resume.
 fn sent(
     history: &[wire::Event],
     applied: u64,
@@ -250,10 +250,10 @@ fn sent(
     messages
 }
 
-/// Changes of a history: of which instance, whether a put, and whether of the same revision as the one before.
+/// For each change: the instance, whether it is a put, and whether it shares the previous change's revision.
 type Changes = Vec<(u8, bool, bool)>;
-/// Streams, one after the other: what the node has applied, revisions of a message, how many it repeats (0 begins
-/// with a snapshot), and after how many messages it breaks off.
+/// For each successive stream: the node's applied revision, the revisions per message, the number of repeated revisions
+/// (0 starts with a snapshot), and the number of messages before the stream breaks.
 type Streams = Vec<(u64, u64, u64, usize)>;
 
 fn changes() -> impl Strategy<Value = Changes> {
@@ -264,7 +264,7 @@ fn streams() -> impl Strategy<Value = Streams> {
     prop::collection::vec((0u64..45, 1u64..5, 0u64..4, 0usize..8), 1..25)
 }
 
-fn wander(changes: Changes, streams: Streams) -> Result<(), TestCaseError> {
+fn check_against_model(changes: Changes, streams: Streams) -> Result<(), TestCaseError> {
     let mut revision = 0;
     let of_one = |(id, put, joins): (u8, bool, bool)| {
         revision += u64::from(revision == 0 || !joins);
@@ -272,16 +272,16 @@ fn wander(changes: Changes, streams: Streams) -> Result<(), TestCaseError> {
         event_of(revision, &format!("pay-{id}"), kind)
     };
     let history: Vec<wire::Event> = changes.into_iter().map(of_one).collect();
-    let (mut cursor, mut view, mut known) = (Cursor::default(), View::default(), Known::default());
+    let (mut cursor, mut view, mut known) = (Cursor::default(), View::default(), LastSeen::default());
     for (applied, piece, again, whole) in streams {
         let applied = applied.min(revision);
         let open = cursor.open("", "", known.clone());
         prop_assert_eq!(open.after_revision, view.revision());
         for message in sent(&history, applied, &open, piece, again).into_iter().take(whole) {
             let update = match cursor.take(message) {
-                Verdict::Tell(update) => update,
-                Verdict::Pass => continue,
-                Verdict::Leave(_) => break,
+                Action::Deliver(update) => update,
+                Action::Skip => continue,
+                Action::Disconnect(_) => break,
             };
             let before = view.revision();
             view.apply(&update);
@@ -290,48 +290,49 @@ fn wander(changes: Changes, streams: Streams) -> Result<(), TestCaseError> {
                 view.instances().iter().map(|(id, i)| (id.clone(), i.mod_rev)).collect();
             prop_assert_eq!(&held, &replay(&history, view.revision()), "at {}", view.revision());
         }
-        // Other calls to that node were answered meanwhile.
-        known = Known { cluster_id: "c1".into(), revision: known.revision.max(applied) };
+        // Meanwhile, the client received responses to other calls from that node.
+        known = LastSeen { cluster_id: "c1".into(), revision: known.revision.max(applied) };
     }
     Ok(())
 }
 
 proptest! {
-    /// A watch that wanders between nodes which are behind, repeat themselves, and break off anywhere, always holds
-    /// exactly what the history up to its revision amounts to, and its revision never falls.
+    /// The watch matches the model and never goes backwards, even if nodes lag, repeat events or disconnect at any
+    /// point.
     #[test]
-    fn a_watch_holds_the_history_up_to_its_revision(changes in changes(), streams in streams()) {
-        wander(changes, streams)?;
+    fn watch_matches_the_replayed_history(changes in changes(), streams in streams()) {
+        check_against_model(changes, streams)?;
     }
 }
 
-/// What that model is worth: it finds a bug that is planted in the position within 50 watches.
+/// The property test must detect each injected cursor bug within 50 cases.
 #[cfg(debug_assertions)]
 #[test]
-fn planted_bugs_of_the_position_are_found() {
+fn injected_cursor_bugs_are_detected() {
     use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
     let look_for = |bug| {
         let config = Config { cases: 50, failure_persistence: None, ..Config::default() };
         let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
         failpoints::here(bug, || {
-            runner.run(&(changes(), streams()), |(changes, streams)| wander(changes, streams))
+            runner.run(&(changes(), streams()), |(changes, streams)| check_against_model(changes, streams))
         })
     };
     for bug in [failpoints::Bug::RevisionAdvances, failpoints::Bug::OlderSnapshotAccepted] {
         let Err(TestError::Fail(why, _)) = look_for(Some(bug)) else {
-            panic!("50 watches did not find {bug}")
+            panic!("50 cases did not detect {bug}")
         };
         println!("{bug}: {why}");
     }
-    look_for(None).expect("nothing is planted");
+    look_for(None).expect("the property holds without an injected bug");
 }
 
-/// A follower whose streams are given to it, and the holder's end.
-fn follower() -> (Follower, mpsc::Receiver<Update>) {
+/// Returns a watch task that the test feeds directly, and the receiver of its updates.
+fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
     let node = Node::parse("127.0.0.1:1").expect("an endpoint");
-    let calls = Calls::new(vec![node], Transport::Grpc, "t".into(), Duration::from_secs(1), Metrics::new());
-    let (updates, incoming) = mpsc::channel(UPDATES_WAITING_MAX);
+    let dispatcher =
+        Dispatcher::new(vec![node], Transport::Grpc, "t".into(), Duration::from_secs(1), Metrics::new());
+    let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
     let status = WatchStatus {
         connected: false,
         transport: Transport::Auto,
@@ -339,96 +340,99 @@ fn follower() -> (Follower, mpsc::Receiver<Update>) {
         revision: 0,
         last_heard: Instant::now(),
     };
-    let follower = Follower {
-        calls: Arc::new(calls),
+    let watch_task = WatchTask {
+        dispatcher: Arc::new(dispatcher),
         service: String::new(),
         cursor: Cursor::default(),
         updates,
         status: watch::Sender::new(status),
-        looked_for_fresher: None,
+        last_leaderless_move: None,
         tried: Vec::new(),
     };
-    (follower, incoming)
+    (watch_task, incoming)
 }
 
-/// Two that take no watch, or are cut off with each other and take it, must not hide a third that knows more.
+/// Two nodes that reject the watch, or that accept it while partitioned, must not hide a healthy third node.
 #[tokio::test]
 async fn every_node_is_tried_in_turn() {
-    for takes_it in [false, true] {
-        let (mut follower, _incoming) = follower();
+    for accepts in [false, true] {
+        let (mut watch_task, _incoming) = watch_task();
         let others = ["127.0.0.1:2", "127.0.0.1:3"].map(|at| Node::parse(at).expect("an endpoint"));
-        follower.calls.nodes().learn(others);
+        watch_task.dispatcher.nodes().learn(others);
         let mut tried = Vec::new();
         for failures in 0..4 {
-            let node = follower.choose(0);
-            follower.status.send_modify(|status| status.connected = takes_it);
-            follower.disconnected(&node, &Left::stream("no leader"), failures);
+            let node = watch_task.choose(0);
+            watch_task.status.send_modify(|status| status.connected = accepts);
+            watch_task.disconnected(&node, &Disconnect::stream("no leader"), failures);
             tried.push(node.rest.trim_start_matches("http://127.0.0.1:").to_owned());
         }
-        assert_eq!(tried, ["1", "2", "3", "1"], "takes it: {takes_it}");
+        assert_eq!(tried, ["1", "2", "3", "1"], "accepts the watch: {accepts}");
     }
 }
 
 #[tokio::test]
-async fn a_watch_that_has_ended_shows_no_revision() {
-    let (mut follower, _incoming) = follower();
-    let revisions = follower.calls.metrics.watch_revision.clone();
+async fn dropped_watch_removes_its_revision_metric() {
+    let (mut watch_task, _incoming) = watch_task();
+    let revisions = watch_task.dispatcher.metrics.watch_revision.clone();
     let shown = || revisions.collect().iter().map(|family| family.get_metric().len()).sum::<usize>();
-    follower.take(reset("c1", 5, &[], true, false)).await.expect("fresh");
+    watch_task.take(reset("c1", 5, &[], true, false)).await.expect("fresh");
     assert_eq!(shown(), 1);
-    drop(follower);
+    drop(watch_task);
     assert_eq!(shown(), 0);
 }
 
 #[tokio::test]
-async fn a_stream_is_dead_when_it_is_silent_and_not_before() {
-    let (mut follower, _incoming) = follower();
+async fn stream_times_out_only_when_idle() {
+    let (mut watch_task, _incoming) = watch_task();
     let begun = tokio::time::Instant::now();
     let pause = Duration::from_millis(100);
     let messages = [reset("c1", 5, &[], true, false), progress("c1", 5), progress("c1", 6)];
-    let spoken = stream::iter(messages).then(|message| async move {
+    let delayed = stream::iter(messages).then(|message| async move {
         sleep(pause).await;
         Ok(message)
     });
-    let Err(left) = follower.read(spoken.chain(stream::pending())).await;
-    assert_eq!((left.why.as_str(), left.unreachable), ("silent for 3s", true));
-    assert!(begun.elapsed() >= 3 * pause + SILENCE_MAX, "left after {:?}", begun.elapsed());
-    assert_eq!(follower.cursor.revision(), 6);
+    let Err(disconnect) = watch_task.read(delayed.chain(stream::pending())).await;
+    assert_eq!((disconnect.why.as_str(), disconnect.unreachable), ("no data for 3s", true));
+    assert!(begun.elapsed() >= 3 * pause + STREAM_IDLE_TIMEOUT, "left after {:?}", begun.elapsed());
+    assert_eq!(watch_task.cursor.revision(), 6);
 }
 
 #[tokio::test]
-async fn a_slow_holder_holds_the_stream_back_and_loses_nothing() {
-    let (mut follower, mut incoming) = follower();
-    let many = UPDATES_WAITING_MAX as u64 * 3;
+async fn slow_consumer_applies_backpressure_without_loss() {
+    let (mut watch_task, mut incoming) = watch_task();
+    let many = UPDATE_BUFFER_SIZE as u64 * 3;
     let put = |revision| events("c1", revision, vec![event_of(revision, "a", wire::event::Kind::Put)]);
     let messages: Vec<_> =
         std::iter::once(reset("c1", 1, &[], true, false)).chain((2..=many).map(put)).map(Ok).collect();
-    let reading = tokio::spawn(async move { follower.read(stream::iter(messages)).await });
-    while incoming.len() < UPDATES_WAITING_MAX {
+    let reading = tokio::spawn(async move { watch_task.read(stream::iter(messages)).await });
+    while incoming.len() < UPDATE_BUFFER_SIZE {
         tokio::task::yield_now().await;
     }
     let mut view = View::default();
     for revision in 1..=many {
-        view.apply(&incoming.recv().await.expect("the stream goes on"));
+        view.apply(&incoming.recv().await.expect("the stream stays open"));
         assert_eq!(view.revision(), revision);
     }
-    let Err(left) = reading.await.expect("no panic");
-    assert_eq!(left.why, "the node ended the stream");
+    let Err(disconnect) = reading.await.expect("no panic");
+    assert_eq!(disconnect.why, "the node ended the stream");
 }
 
 #[tokio::test]
-async fn a_node_without_a_leader_is_left_once_in_a_while() {
-    let (mut follower, _incoming) = follower();
-    follower.calls.nodes().learn([Node::parse("127.0.0.1:2").expect("an endpoint")]);
+async fn moves_away_from_leaderless_nodes_are_rate_limited() {
+    let (mut watch_task, _incoming) = watch_task();
+    watch_task.dispatcher.nodes().learn([Node::parse("127.0.0.1:2").expect("an endpoint")]);
     let stale = || {
         let mut message = progress("c1", 5);
-        message.header.as_mut().expect("it has one").age_ms = 4000;
+        message.header.as_mut().expect("the message has a header").age_ms = 4000;
         message
     };
-    follower.take(reset("c1", 5, &[], true, false)).await.expect("fresh");
-    let left = follower.take(stale()).await.expect_err("stale");
-    assert_eq!((left.why.as_str(), left.unreachable), ("the node has not heard of a leader for 4s", false));
-    follower.take(stale()).await.expect("it was just left for that");
-    follower.looked_for_fresher = tokio::time::Instant::now().checked_sub(FRESHER_EVERY);
-    follower.take(stale()).await.expect_err("stale still, and long ago");
+    watch_task.take(reset("c1", 5, &[], true, false)).await.expect("fresh");
+    let disconnect = watch_task.take(stale()).await.expect_err("stale");
+    assert_eq!(
+        (disconnect.why.as_str(), disconnect.unreachable),
+        ("the node has had no leader contact for 4s", false)
+    );
+    watch_task.take(stale()).await.expect("the watch moved recently");
+    watch_task.last_leaderless_move = tokio::time::Instant::now().checked_sub(LEADERLESS_MOVE_INTERVAL);
+    watch_task.take(stale()).await.expect_err("the node is still stale and the interval has passed");
 }

@@ -1,4 +1,4 @@
-//! `registryctl` as a process: what it prints where, and how it exits.
+//! Runs the `registryctl` binary and checks its output and exit codes.
 
 use std::process::Stdio;
 
@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use crate::fake::{Catalog, Node};
-use crate::soon;
+use crate::within_deadline;
 
 fn registryctl(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_registryctl"));
@@ -15,14 +15,14 @@ fn registryctl(args: &[&str]) -> Command {
     command
 }
 
-/// Runs it to its end. Gives its exit code, stdout and stderr.
+/// Runs the command. Returns its exit code, stdout and stderr.
 async fn run(mut command: Command) -> (i32, String, String) {
-    let output = soon("the end", command.output()).await.expect("registryctl starts");
+    let output = within_deadline("registryctl to exit", command.output()).await.expect("registryctl starts");
     let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
     (output.status.code().unwrap_or(-1), out, err)
 }
 
-/// Runs it to its end. Shown: exit code, stdout, and stderr behind bars; the node's port is replaced.
+/// Compares the exit code, stdout and stderr (prefixed with `|`) with `want`. The node's port is replaced by `PORT`.
 async fn check(command: Command, port: u16, want: Expect) {
     let (code, out, err) = run(command).await;
     let err: String = err.lines().map(|line| format!("| {line}\n")).collect();
@@ -30,7 +30,7 @@ async fn check(command: Command, port: u16, want: Expect) {
 }
 
 #[tokio::test]
-async fn answers_go_to_stdout_and_exit_with_0() {
+async fn results_go_to_stdout_with_exit_code_0() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     catalog.put("pay-1");
@@ -78,7 +78,7 @@ async fn answers_go_to_stdout_and_exit_with_0() {
 }
 
 #[tokio::test]
-async fn failures_say_what_why_and_what_next() {
+async fn errors_give_the_cause_and_a_hint() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let (url, port) = (node.url(), node.address.port());
@@ -88,7 +88,7 @@ async fn failures_say_what_why_and_what_next() {
         expect![[r#"
         exit 3
         | registryctl: no instance of service "nope" is registered
-        | try `registryctl services` for what is registered
+        | list the registered services with `registryctl services`
     "#]],
     )
     .await;
@@ -97,8 +97,8 @@ async fn failures_say_what_why_and_what_next() {
         port,
         expect![[r#"
             exit 4
-            | registryctl: cannot list services: no node could take the call within 1s: http://127.0.0.1:1: Connection refused (os error 111)
-            | is the registry running at http://127.0.0.1:1? name its nodes by --endpoints or REGISTRY_ENDPOINTS; a node's own view is at its /readyz?verbose
+            | registryctl: cannot list services: no node could serve the request within 1s: http://127.0.0.1:1: Connection refused (os error 111)
+            | check that the registry is running at http://127.0.0.1:1, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose
         "#]],
     )
     .await;
@@ -107,7 +107,7 @@ async fn failures_say_what_why_and_what_next() {
         port,
         expect![[r#"
         exit 2
-        | registryctl: cannot use --endpoints: "https://x" is not an endpoint: only http:// is spoken
+        | registryctl: invalid --endpoints: "https://x" is not a valid endpoint: only http:// is supported
         | try `registryctl --help`
     "#]],
     )
@@ -126,9 +126,9 @@ async fn failures_say_what_why_and_what_next() {
     .await;
 }
 
-/// Where nothing is said, as by a script whose variable is empty, not everything is meant.
+/// The protocol treats empty and zero values as "all" or "default", which an unset shell variable must not select.
 #[tokio::test]
-async fn what_would_be_taken_for_something_else_is_refused() {
+async fn empty_and_zero_arguments_are_rejected() {
     let wrong: [(&[&str], &str); 4] = [
         (&["instances", ""], "a value is required"),
         (&["watch", ""], "a value is required"),
@@ -136,13 +136,13 @@ async fn what_would_be_taken_for_something_else_is_refused() {
         (&["register", "web", "--host", "h", "--port", "1", "--ttl", "0s"], "the instance has no ttl"),
     ];
     for (args, why) in wrong {
-        let (code, _, said) = run(registryctl(args)).await;
-        assert!(code == 2 && said.contains(why), "{args:?}: {said}");
+        let (code, _, stderr) = run(registryctl(args)).await;
+        assert!(code == 2 && stderr.contains(why), "{args:?}: {stderr}");
     }
 }
 
 #[tokio::test]
-async fn an_ipv6_address_has_brackets_in_the_url_alone() {
+async fn ipv6_host_is_bracketed_only_in_the_url() {
     let catalog = Catalog::new("c1");
     let url = Node::start(&catalog).await.url();
     let places: [&[&str]; 2] = [&["--host", "::1", "--port", "80"], &["--url", "http://[::1]:80"]];
@@ -156,20 +156,20 @@ async fn an_ipv6_address_has_brackets_in_the_url_alone() {
     }
 }
 
-/// A name may be another node's id.
+/// One node's name may equal another node's id.
 #[tokio::test]
-async fn a_node_is_known_by_its_id_first() {
+async fn node_ids_take_precedence_over_names() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let member =
         |id: u64, name: &str| proto::registry::v1::Member { id, name: name.to_owned(), ..Default::default() };
-    node.set(|knobs| knobs.members = vec![member(1, "3"), member(3, "1")]);
-    let (_, _, said) = run(registryctl(&["--endpoints", &node.url(), "cluster", "promote", "3"])).await;
-    assert!(said.contains("cannot promote node 3"), "{said}");
+    node.set(|settings| settings.members = vec![member(1, "3"), member(3, "1")]);
+    let (_, _, stderr) = run(registryctl(&["--endpoints", &node.url(), "cluster", "promote", "3"])).await;
+    assert!(stderr.contains("cannot promote node 3"), "{stderr}");
 }
 
 #[tokio::test]
-async fn the_cluster_has_a_leader_or_exits_with_4() {
+async fn cluster_status_exits_with_4_without_a_leader() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let me = proto::registry::v1::Member {
@@ -179,16 +179,16 @@ async fn the_cluster_has_a_leader_or_exits_with_4() {
         rest: node.url(),
         ..Default::default()
     };
-    node.set(|knobs| knobs.members = vec![me.clone()]);
+    node.set(|settings| settings.members = vec![me.clone()]);
     let (url, port) = (node.url(), node.address.port());
     check(registryctl(&["--endpoints", &url, "cluster", "status"]), port, expect![[r#"
         exit 4
         NAME    ID  ROLE      TERM  REVISION  APPLIED  REST                    STATE
         node-1  1   follower  0     0         0        http://127.0.0.1:PORT  ready
-        | registryctl: no node is the leader now: nothing can be registered
-        | try again in two seconds: an election takes less. If it stays so, a majority of the nodes is down: start them
+        | registryctl: the cluster has no leader and cannot accept writes
+        | retry in two seconds, in case an election is in progress. If the error persists, a majority of the nodes is down; start them
     "#]]).await;
-    node.set(|knobs| knobs.leader = Some(me));
+    node.set(|settings| settings.leader = Some(me));
     check(
         registryctl(&["--endpoints", &url, "cluster", "status"]),
         port,
@@ -201,9 +201,9 @@ async fn the_cluster_has_a_leader_or_exits_with_4() {
     .await;
 }
 
-/// It may serve everybody but this machine.
+/// The leader may be unreachable only from this machine.
 #[tokio::test]
-async fn a_leader_out_of_reach_is_not_taken_for_none() {
+async fn unreachable_leader_is_not_reported_as_no_leader() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let leader = proto::registry::v1::Member {
@@ -212,42 +212,42 @@ async fn a_leader_out_of_reach_is_not_taken_for_none() {
         role: proto::registry::v1::member::Role::Leader.into(),
         ..Default::default()
     };
-    node.set(|knobs| knobs.members = vec![leader]);
+    node.set(|settings| settings.members = vec![leader]);
     let status = registryctl(&["--endpoints", &node.url(), "--timeout-s", "1", "cluster", "status"]);
-    let (code, _, said) = run(status).await;
-    let why = "the others follow node 7, which does not answer at http://127.0.0.1:1";
-    assert!(code == 4 && said.contains(why), "{said}");
+    let (code, _, stderr) = run(status).await;
+    let why = "the leader is node 7, but it is unreachable at http://127.0.0.1:1";
+    assert!(code == 4 && stderr.contains(why), "{stderr}");
 }
 
-/// What it was under its id is no reason to call it a member where it is now.
+/// A node whose id is a member at another address does not count as already joined.
 #[tokio::test]
-async fn a_member_that_has_moved_does_not_join_without_a_word() {
+async fn join_fails_for_a_member_with_a_new_address() {
     let catalog = Catalog::new("c1");
     let (node, moved) = (Node::start(&catalog).await, Node::start(&catalog).await);
-    moved.set(|knobs| knobs.id = 4);
+    moved.set(|settings| settings.id = 4);
     let (url, port) = (node.url(), node.address.port());
     let member =
         |rest: String| proto::registry::v1::Member { id: 4, grpc: rest.clone(), rest, ..Default::default() };
     let join = || registryctl(&["--endpoints", &url, "cluster", "join", &moved.url()]);
 
-    node.set(|knobs| knobs.members = vec![member("http://127.0.0.1:1".into())]);
+    node.set(|settings| settings.members = vec![member("http://127.0.0.1:1".into())]);
     check(
         join(),
         port,
         expect![[r#"
         exit 6
         | registryctl: cannot add node 4: it has another address: replace it
-        | if another change of members is under way, try again in a moment
+        | if another membership change is in progress, retry shortly
     "#]],
     )
     .await;
-    node.set(|knobs| knobs.members = vec![member(moved.url())]);
-    let (code, _, said) = run(join()).await;
-    assert!(code == 0 && said.contains("node 4 is a member already"), "{said}");
+    node.set(|settings| settings.members = vec![member(moved.url())]);
+    let (code, _, stderr) = run(join()).await;
+    assert!(code == 0 && stderr.contains("node 4 is already a member"), "{stderr}");
 }
 
 #[tokio::test]
-async fn watching_prints_what_there_is_and_then_what_changes() {
+async fn watch_prints_the_snapshot_then_changes() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     catalog.put("pay-1");
@@ -255,8 +255,10 @@ async fn watching_prints_what_there_is_and_then_what_changes() {
         .stdout(Stdio::piped())
         .spawn()
         .expect("registryctl starts");
-    let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-    let mut next = async || soon("a line", lines.next_line()).await.expect("text").expect("it goes on");
+    let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
+    let mut next = async || {
+        within_deadline("a line", lines.next_line()).await.expect("text").expect("the output continues")
+    };
     assert!(next().await.starts_with("REVISION"));
     assert!(next().await.starts_with("1           HELD     pay-1"));
     catalog.expire("pay-1");

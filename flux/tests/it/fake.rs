@@ -1,4 +1,4 @@
-//! A registry of a few lines: one catalog, one or more nodes that serve it over both protocols on one port.
+//! A fake registry: one catalog, served by one or more nodes over gRPC and REST on a single port.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -27,10 +27,10 @@ use wire::pipeline_response::Result as Reply;
 use wire::registry_server::{Registry, RegistryServer};
 use wire::watch_response::Kind;
 
-/// How often an idle stream speaks. The contract says each second at least.
+/// The progress interval of an idle stream. The API requires at least one message per second.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// What all nodes of one registry share.
+/// The state shared by all nodes of one fake registry.
 #[derive(Clone)]
 pub struct Catalog {
     state: Arc<Mutex<Records>>,
@@ -42,55 +42,55 @@ struct Records {
     cluster_id: String,
     instances: BTreeMap<String, wire::Instance>,
     history: Vec<wire::Event>,
-    /// The writes, as they came.
+    /// The applied writes, in order.
     log: Vec<String>,
-    /// Client and number of every write that came, applied or not.
-    tickets: Vec<(String, u64)>,
-    /// The reasons that writes of pipelines gave.
+    /// The idempotency key of every write received, whether or not it was applied.
+    idempotency_keys: Vec<(String, u64)>,
+    /// The `why` field of each pipeline write.
     reasons: Vec<String>,
 }
 
-/// One node.
+/// A fake node.
 #[derive(Clone)]
 pub struct Node {
     pub address: SocketAddr,
     catalog: Catalog,
-    knobs: Arc<Mutex<Knobs>>,
+    settings: Arc<Mutex<Settings>>,
 }
 
-/// How a node misbehaves, and what it says of the cluster.
+/// A node's injected faults, its view of the cluster, and its counters.
 #[derive(Clone, Default)]
-pub struct Knobs {
+pub struct Settings {
     pub id: u64,
-    /// Whom it names as the leader.
+    /// The leader that it reports.
     pub leader: Option<wire::Member>,
-    /// Whom it names as members.
+    /// The members that it reports.
     pub members: Vec<wire::Member>,
-    /// Refuses every call, naming the leader.
+    /// Rejects every call, with a leader hint.
     pub unavailable: bool,
-    /// Applies registrations and never answers them.
-    pub mute_registrations: bool,
-    /// Marks no instance until so many more heartbeats have come: its disk is full.
-    pub beats_before_marks: usize,
-    /// Lets leases go and never says how many.
-    pub mute_releases: bool,
-    /// So many registrations and marks are refused: their numbers come too late.
+    /// Applies registrations but never responds.
+    pub drop_register_responses: bool,
+    /// Rejects status changes with DISK_FULL until this many more heartbeats have arrived.
+    pub heartbeats_before_status_change: usize,
+    /// Never responds to `ReleaseLeases`.
+    pub drop_release_responses: bool,
+    /// The number of registrations and status changes to reject with STALE_SEQUENCE.
     pub stale_writes: usize,
-    /// What stands before it answers for it whoever speaks gRPC.
+    /// Responds to gRPC requests as a failing gateway would.
     pub bad_gateway: bool,
-    /// So many pipelines end at their first registration, which is applied and not answered.
+    /// The number of pipeline streams to close after applying their first registration, without responding.
     pub breaking_pipelines: usize,
-    /// What the calls of pipelines are answered, one each, before any is carried out.
+    /// Errors to return for the next pipeline calls, one per call.
     pub refusals: VecDeque<wire::CallError>,
-    /// What they are answered after that, if not what they ask for.
+    /// The error to return for all pipeline calls once `refusals` is empty.
     pub refusal: Option<wire::CallError>,
-    /// Calls that came through pipelines.
-    pub piped: usize,
-    /// Has applied nothing after this revision, and tells watchers so.
+    /// The number of pipeline calls received.
+    pub pipeline_calls: usize,
+    /// Simulates a lagging node that has applied nothing after this revision.
     pub stuck_at: Option<u64>,
-    /// How long ago it last heard of a leader.
+    /// The reported time since the last leader contact.
     pub age_ms: u64,
-    /// Calls it has answered.
+    /// The number of calls answered.
     pub answered: usize,
 }
 
@@ -116,15 +116,15 @@ impl Catalog {
         self.lock().log.clone()
     }
 
-    pub fn tickets(&self) -> Vec<(String, u64)> {
-        self.lock().tickets.clone()
+    pub fn idempotency_keys(&self) -> Vec<(String, u64)> {
+        self.lock().idempotency_keys.clone()
     }
 
     pub fn reasons(&self) -> Vec<String> {
         self.lock().reasons.clone()
     }
 
-    /// Registers `id` as of the service `pay`, from nowhere.
+    /// Registers `id` in the service `pay`, bypassing the API.
     pub fn put(&self, id: &str) -> u64 {
         let instance = wire::Instance { id: id.into(), service: "pay".into(), ..Default::default() };
         self.register(instance).reg_rev
@@ -136,7 +136,7 @@ impl Catalog {
         }
     }
 
-    /// Lets a lease run out.
+    /// Expires the lease of `id`.
     pub fn expire(&self, id: &str) {
         self.remove(id, wire::event::Kind::Expire);
     }
@@ -171,7 +171,7 @@ impl Catalog {
         })
     }
 
-    /// Makes one change under the next revision, if there is one to make.
+    /// Applies one change at the next revision, if there is a change to apply.
     fn commit(
         &self,
         change: impl FnOnce(&mut Records, u64) -> Option<(wire::event::Kind, wire::Instance)>,
@@ -193,9 +193,9 @@ impl Catalog {
 impl Node {
     pub async fn start(catalog: &Catalog) -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
-        let knobs = Knobs { id: 1, ..Knobs::default() };
-        let node = Node { address, catalog: catalog.clone(), knobs: Arc::new(Mutex::new(knobs)) };
+        let address = listener.local_addr().expect("the listener is bound");
+        let settings = Settings { id: 1, ..Settings::default() };
+        let node = Node { address, catalog: catalog.clone(), settings: Arc::new(Mutex::new(settings)) };
         let grpc = Routes::new(RegistryServer::new(node.clone())).add_service(AdminServer::new(node.clone()));
         let app = grpc.into_axum_router().merge(rest(node.clone()));
         let app = app.layer(middleware::from_fn_with_state(node.clone(), gateway));
@@ -207,37 +207,37 @@ impl Node {
         format!("http://{}", self.address)
     }
 
-    pub fn set(&self, change: impl FnOnce(&mut Knobs)) {
-        change(&mut self.knobs.lock().expect("no test panics while it holds the knobs"));
+    pub fn set(&self, change: impl FnOnce(&mut Settings)) {
+        change(&mut self.settings.lock().expect("no test panics while it holds the settings"));
     }
 
-    pub fn knobs(&self) -> Knobs {
-        self.knobs.lock().expect("no test panics while it holds the knobs").clone()
+    pub fn settings(&self) -> Settings {
+        self.settings.lock().expect("no test panics while it holds the settings").clone()
     }
 
     fn revision(&self) -> u64 {
-        self.knobs().stuck_at.unwrap_or(u64::MAX).min(self.catalog.revision())
+        self.settings().stuck_at.unwrap_or(u64::MAX).min(self.catalog.revision())
     }
 
     fn header(&self) -> Option<wire::ResponseHeader> {
-        let knobs = self.knobs();
+        let settings = self.settings();
         Some(wire::ResponseHeader {
             cluster_id: self.catalog.lock().cluster_id.clone(),
-            node_id: knobs.id,
+            node_id: settings.id,
             revision: self.revision(),
-            leader: knobs.leader,
-            age_ms: knobs.age_ms,
+            leader: settings.leader,
+            age_ms: settings.age_ms,
             ..Default::default()
         })
     }
 
     fn enter(&self) -> Result<(), Status> {
-        let knobs = self.knobs();
-        if !knobs.unavailable {
-            self.set(|knobs| knobs.answered += 1);
+        let settings = self.settings();
+        if !settings.unavailable {
+            self.set(|settings| settings.answered += 1);
             return Ok(());
         }
-        let leader = knobs.leader.unwrap_or_default();
+        let leader = settings.leader.unwrap_or_default();
         let metadata = HashMap::from([
             ("retryable".to_owned(), "true".to_owned()),
             ("had_no_effect".to_owned(), "true".to_owned()),
@@ -249,24 +249,24 @@ impl Node {
     }
 
     fn note(&self, client: String, seq: u64) {
-        self.catalog.lock().tickets.push((client, seq));
+        self.catalog.lock().idempotency_keys.push((client, seq));
     }
 
-    fn in_time(&self) -> Result<(), Status> {
-        let left = self.knobs().stale_writes;
+    fn check_sequence(&self) -> Result<(), Status> {
+        let left = self.settings().stale_writes;
         if left == 0 {
             return Ok(());
         }
-        self.set(|knobs| knobs.stale_writes = left - 1);
+        self.set(|settings| settings.stale_writes = left - 1);
         let no = || "false".to_owned();
         let metadata = HashMap::from([("retryable".to_owned(), no()), ("had_no_effect".to_owned(), no())]);
         let details = ErrorDetails::with_error_info("STALE_SEQUENCE", "registry.v1", metadata);
         Err(Status::with_error_details(tonic::Code::FailedPrecondition, "stale sequence number", details))
     }
 
-    /// What a watcher at `after` of `cluster_id` is told next, if there is anything.
-    fn news(&self, cluster_id: &str, after: u64, service: &str) -> Option<wire::WatchResponse> {
-        let header = self.header().expect("there is always one");
+    /// Returns the next message for a watcher at revision `after` of `cluster_id`, if there is one.
+    fn next_message(&self, cluster_id: &str, after: u64, service: &str) -> Option<wire::WatchResponse> {
+        let header = self.header().expect("header() always returns Some");
         let records = self.catalog.lock();
         let wanted = |i: &wire::Instance| service.is_empty() || i.service == service;
         let kind = if cluster_id != records.cluster_id || after == 0 || after > header.revision {
@@ -288,8 +288,8 @@ impl Node {
         wire::WatchResponse { header: self.header(), kind: Some(Kind::Progress(wire::WatchProgress {})) }
     }
 
-    /// Answers the calls of a pipeline, until its end or the node's whim.
-    async fn carry(
+    /// Serves a pipeline stream until it ends or an injected fault closes it.
+    async fn serve_pipeline(
         self,
         mut requests: Streaming<wire::PipelineRequest>,
         out: mpsc::Sender<Result<wire::PipelineResponse, Status>>,
@@ -297,12 +297,12 @@ impl Node {
         while let Ok(Some(wire::PipelineRequest { seq, call: Some(call) })) = requests.message().await {
             self.note_reason(&call);
             let (mut breaks, mut refusal) = (false, None);
-            self.set(|knobs| {
-                knobs.piped += 1;
-                breaks = knobs.breaking_pipelines > 0 && matches!(call, Call::Register(_));
-                knobs.breaking_pipelines -= usize::from(breaks);
+            self.set(|settings| {
+                settings.pipeline_calls += 1;
+                breaks = settings.breaking_pipelines > 0 && matches!(call, Call::Register(_));
+                settings.breaking_pipelines -= usize::from(breaks);
                 if !breaks {
-                    refusal = knobs.refusals.pop_front().or_else(|| knobs.refusal.clone());
+                    refusal = settings.refusals.pop_front().or_else(|| settings.refusal.clone());
                 }
             });
             let registers = matches!(call, Call::Register(_));
@@ -311,17 +311,17 @@ impl Node {
                     self.note_call(&call);
                     Reply::Error(error)
                 }
-                None if breaks || registers && self.knobs().mute_registrations => {
+                None if breaks || registers && self.settings().drop_register_responses => {
                     let node = self.clone();
-                    // Never answered if the node is mute, which the stream's other calls are not to feel.
-                    let applied = tokio::spawn(async move { node.carry_out(call).await });
+                    // An unanswered registration must not block the stream's other calls.
+                    let applied = tokio::spawn(async move { node.apply(call).await });
                     if !breaks {
                         continue;
                     }
                     let _ = applied.await;
                     return;
                 }
-                None => self.carry_out(call).await,
+                None => self.apply(call).await,
             };
             if out.send(Ok(wire::PipelineResponse { seq, result: Some(result) })).await.is_err() {
                 return;
@@ -348,12 +348,12 @@ impl Node {
         self.catalog.lock().reasons.push(reason.clone());
     }
 
-    /// Whether a watch asks for more than this node has applied.
+    /// Returns whether a watch requires a revision that this node has not applied.
     fn is_behind(&self, cluster_id: &str, min_revision: u64) -> bool {
         cluster_id == self.catalog.lock().cluster_id && min_revision > self.revision()
     }
 
-    async fn carry_out(&self, call: Call) -> Reply {
+    async fn apply(&self, call: Call) -> Reply {
         let done = match call {
             Call::Register(call) => {
                 self.register(Request::new(call)).await.map(|r| Reply::Register(r.into_inner()))
@@ -383,7 +383,7 @@ impl Node {
         let (mut cluster_id, mut after) = (open.cluster_id, open.after_revision);
         loop {
             revisions.mark_unchanged();
-            let message = match self.news(&cluster_id, after, &open.service) {
+            let message = match self.next_message(&cluster_id, after, &open.service) {
                 Some(message) => message,
                 None => {
                     let _ = tokio::time::timeout(PROGRESS_EVERY, revisions.changed()).await;
@@ -392,7 +392,7 @@ impl Node {
             };
             let header = message.header.clone().unwrap_or_default();
             let stale = matches!(message.kind, Some(Kind::Progress(_))) && header.revision > after;
-            if stale && self.news(&cluster_id, after, &open.service).is_some() {
+            if stale && self.next_message(&cluster_id, after, &open.service).is_some() {
                 continue;
             }
             (cluster_id, after) = (header.cluster_id, header.revision);
@@ -411,7 +411,7 @@ impl Registry for Node {
         self.enter()?;
         let request = request.into_inner();
         self.note(request.client, request.seq);
-        self.in_time()?;
+        self.check_sequence()?;
         let instance = request.instance.unwrap_or_default();
         if let Some(expected) = request.expected_revision
             && expected != self.catalog.lock().instances.get(&instance.id).map_or(0, |held| held.mod_rev)
@@ -419,7 +419,7 @@ impl Registry for Node {
             return Err(refused(tonic::Code::Aborted, "PRECONDITION", "precondition failed"));
         }
         let instance = self.catalog.register(instance);
-        if self.knobs().mute_registrations {
+        if self.settings().drop_register_responses {
             std::future::pending::<()>().await;
         }
         Ok(wire::RegisterResponse { header: self.header(), instance: Some(instance) }.into())
@@ -427,7 +427,10 @@ impl Registry for Node {
 
     async fn heartbeat(&self, request: Request<wire::HeartbeatRequest>) -> Answer<wire::HeartbeatResponse> {
         self.enter()?;
-        self.set(|knobs| knobs.beats_before_marks = knobs.beats_before_marks.saturating_sub(1));
+        self.set(|settings| {
+            settings.heartbeats_before_status_change =
+                settings.heartbeats_before_status_change.saturating_sub(1)
+        });
         let records = self.catalog.lock();
         let renewed = |beat: &wire::Beat| {
             records.instances.get(&beat.id).is_some_and(|i| beat.reg_rev == 0 || i.reg_rev == beat.reg_rev)
@@ -457,8 +460,8 @@ impl Registry for Node {
         self.enter()?;
         let request = request.into_inner();
         self.note(request.client.clone(), request.seq);
-        self.in_time()?;
-        if self.knobs().beats_before_marks > 0 {
+        self.check_sequence()?;
+        if self.settings().heartbeats_before_status_change > 0 {
             return Err(refused(tonic::Code::ResourceExhausted, "DISK_FULL", "the disk is full"));
         }
         let instance = self.catalog.set_status(&request).ok_or_else(|| gone(&request.id))?;
@@ -483,7 +486,7 @@ impl Registry for Node {
     }
 
     async fn history(&self, _: Request<wire::HistoryRequest>) -> Answer<wire::HistoryResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn list_services(
@@ -510,7 +513,7 @@ impl Registry for Node {
     ) -> Answer<Self::PipelineStream> {
         self.enter()?;
         let (out, stream) = mpsc::channel(64);
-        tokio::spawn(self.clone().carry(requests.into_inner(), out));
+        tokio::spawn(self.clone().serve_pipeline(requests.into_inner(), out));
         Ok(tonic::Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
@@ -524,7 +527,7 @@ impl Registry for Node {
             return Err(Status::invalid_argument("open first"));
         };
         if self.is_behind(&open.cluster_id, open.min_revision) {
-            return Err(Status::unavailable("the watch needs more"));
+            return Err(Status::unavailable("the node is behind min_revision"));
         }
         let (out, stream) = mpsc::channel(4);
         tokio::spawn(self.clone().stream(open, out));
@@ -536,14 +539,14 @@ impl Registry for Node {
 impl Admin for Node {
     async fn status(&self, _: Request<wire::StatusRequest>) -> Answer<wire::StatusResponse> {
         self.enter()?;
-        let knobs = self.knobs();
-        let leads = knobs.leader.is_some_and(|leader| leader.rest == self.url());
+        let settings = self.settings();
+        let leads = settings.leader.is_some_and(|leader| leader.rest == self.url());
         let role = if leads { wire::member::Role::Leader } else { wire::member::Role::Follower };
         let (grpc, rest) = (self.url(), self.url());
         let status = wire::StatusResponse {
             header: self.header(),
-            name: format!("node-{}", knobs.id),
-            node: Some(wire::Member { id: knobs.id, grpc, rest, ..Default::default() }),
+            name: format!("node-{}", settings.id),
+            node: Some(wire::Member { id: settings.id, grpc, rest, ..Default::default() }),
             role: role.into(),
             ready: true,
             ..Default::default()
@@ -553,7 +556,7 @@ impl Admin for Node {
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Answer<wire::MembersResponse> {
         self.enter()?;
-        Ok(wire::MembersResponse { header: self.header(), members: self.knobs().members }.into())
+        Ok(wire::MembersResponse { header: self.header(), members: self.settings().members }.into())
     }
 
     async fn add_learner(&self, _: Request<wire::AddLearnerRequest>) -> Answer<wire::MembersResponse> {
@@ -561,32 +564,32 @@ impl Admin for Node {
     }
 
     async fn promote(&self, _: Request<wire::PromoteRequest>) -> Answer<wire::MembersResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn remove_member(&self, _: Request<wire::RemoveMemberRequest>) -> Answer<wire::MembersResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn transfer_leadership(
         &self,
         _: Request<wire::TransferLeadershipRequest>,
     ) -> Answer<wire::TransferLeadershipResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     type BackupStream = ReceiverStream<Result<wire::BackupResponse, Status>>;
 
     async fn backup(&self, _: Request<wire::BackupRequest>) -> Answer<Self::BackupStream> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn restore(&self, _: Request<wire::RestoreRequest>) -> Answer<wire::RestoreResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn snapshot(&self, _: Request<wire::SnapshotRequest>) -> Answer<wire::SnapshotResponse> {
-        Err(Status::unimplemented("not here"))
+        Err(Status::unimplemented("not supported by the fake"))
     }
 
     async fn release_leases(
@@ -594,14 +597,14 @@ impl Admin for Node {
         _: Request<wire::ReleaseLeasesRequest>,
     ) -> Answer<wire::ReleaseLeasesResponse> {
         self.enter()?;
-        if self.knobs().mute_releases {
+        if self.settings().drop_release_responses {
             std::future::pending::<()>().await;
         }
         Ok(wire::ReleaseLeasesResponse { header: self.header(), released: 0 }.into())
     }
 }
 
-/// A refusal of which its code says everything.
+/// Builds an error that carries only a reason code.
 fn refused(code: tonic::Code, reason: &str, message: &str) -> Status {
     let metadata: HashMap<String, String> = HashMap::new();
     let details = ErrorDetails::with_error_info(reason, "registry.v1", metadata);
@@ -614,7 +617,7 @@ fn gone(id: &str) -> Status {
 
 async fn gateway(State(node): State<Node>, request: axum::extract::Request, next: Next) -> Response {
     let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());
-    if node.knobs().bad_gateway && kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
+    if node.settings().bad_gateway && kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
         return StatusCode::BAD_GATEWAY.into_response();
     }
     next.run(request).await
@@ -622,7 +625,7 @@ async fn gateway(State(node): State<Node>, request: axum::extract::Request, next
 
 type Params = Query<HashMap<String, String>>;
 
-/// The same calls as JSON.
+/// Serves the same calls over REST.
 fn rest(node: Node) -> Router {
     let instance = put(put_instance).get(get_instance).delete(delete_instance);
     Router::new()
@@ -642,7 +645,7 @@ fn number(params: &Params, name: &str) -> u64 {
     params.get(name).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-fn ticket(params: &Params) -> (String, u64) {
+fn idempotency_key(params: &Params) -> (String, u64) {
     (params.get("client").cloned().unwrap_or_default(), number(params, "seq"))
 }
 
@@ -650,8 +653,8 @@ fn json<T: serde::Serialize>(answer: Answer<T>) -> Response {
     match answer {
         Ok(answer) => Json(answer.into_inner()).into_response(),
         Err(status) => {
-            let info = status.get_details_error_info().expect("every refusal here carries one");
-            let said = |key: &str| info.metadata.get(key).cloned().unwrap_or_default();
+            let info = status.get_details_error_info().expect("every error from the fake has details");
+            let metadata = |key: &str| info.metadata.get(key).cloned().unwrap_or_default();
             let http = match status.code() {
                 tonic::Code::NotFound => StatusCode::NOT_FOUND,
                 tonic::Code::FailedPrecondition => StatusCode::CONFLICT,
@@ -659,9 +662,9 @@ fn json<T: serde::Serialize>(answer: Answer<T>) -> Response {
             };
             let problem = serde_json::json!({
                 "title": status.message(), "code": info.reason,
-                "retryable": said("retryable") == "true",
-                "had_no_effect": said("had_no_effect") != "false",
-                "leader": {"grpc": said("leader_grpc"), "rest": said("leader_rest")},
+                "retryable": metadata("retryable") == "true",
+                "had_no_effect": metadata("had_no_effect") != "false",
+                "leader": {"grpc": metadata("leader_grpc"), "rest": metadata("leader_rest")},
             });
             (http, problem.to_string()).into_response()
         }
@@ -675,7 +678,7 @@ async fn put_instance(
     Json(mut instance): Json<wire::Instance>,
 ) -> Response {
     instance.id = id;
-    let (client, seq) = ticket(&params);
+    let (client, seq) = idempotency_key(&params);
     let request = wire::RegisterRequest { instance: Some(instance), client, seq, ..Default::default() };
     json(node.register(Request::new(request)).await)
 }
@@ -685,7 +688,7 @@ async fn get_instance(State(node): State<Node>, Path(id): Path<String>) -> Respo
 }
 
 async fn delete_instance(State(node): State<Node>, Path(id): Path<String>, params: Params) -> Response {
-    let (client, seq) = ticket(&params);
+    let (client, seq) = idempotency_key(&params);
     let reg_rev = number(&params, "reg_rev");
     let request = wire::DeregisterRequest { id, client, seq, reg_rev, ..Default::default() };
     json(node.deregister(Request::new(request)).await)
@@ -737,17 +740,17 @@ async fn poll(State(node): State<Node>, params: Params) -> Response {
     }
     let text = |name: &str| params.get(name).cloned().unwrap_or_default();
     if node.is_behind(&text("cluster_id"), number(&params, "min_revision")) {
-        let behind = refused(tonic::Code::Unavailable, "NOT_READY", "the watch needs more");
+        let behind = refused(tonic::Code::Unavailable, "NOT_READY", "the node is behind min_revision");
         return json::<wire::GetResponse>(Err(behind));
     }
-    let news = || node.news(&text("cluster_id"), number(&params, "since"), &text("service"));
+    let next_message = || node.next_message(&text("cluster_id"), number(&params, "since"), &text("service"));
     let wait = text("wait").trim_end_matches('s').parse().map_or(Duration::ZERO, Duration::from_secs);
     let mut revisions = node.catalog.revision.subscribe();
-    let message = match news() {
+    let message = match next_message() {
         Some(message) => message,
         None => {
             let _ = tokio::time::timeout(wait, revisions.changed()).await;
-            news().unwrap_or_else(|| node.progress())
+            next_message().unwrap_or_else(|| node.progress())
         }
     };
     Json(serde_json::json!({ "updates": [message] })).into_response()

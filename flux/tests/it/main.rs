@@ -1,5 +1,5 @@
-//! The SDK against a registry of a few lines, over real connections that can be cut, swallowed, or closed to
-//! HTTP/2 alone. What the real registry does with these calls is tested where both meet.
+//! Tests the SDK against a fake registry, through a proxy that can reset, black-hole or block HTTP/2 connections. The
+//! tests against real nodes are in `registry-node` and `cluster`.
 
 mod cli;
 mod fake;
@@ -12,10 +12,10 @@ mod watch;
 use std::future::Future;
 use std::time::Duration;
 
-/// Far beyond anything a test waits for: only a broken one gets here.
+/// Much longer than any expected wait, so that only a failing test reaches it.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Waits for `future`, and fails with `what` if it does not come.
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain: {what}"))
+/// Awaits `future`, and panics with `what` after [`DEADLINE`].
+async fn within_deadline<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }

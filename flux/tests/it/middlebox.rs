@@ -1,4 +1,4 @@
-//! What stands between a client and a node: passes bytes on, or misbehaves as told.
+//! A TCP proxy that injects faults between a client and a node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,19 +9,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// What to do with connections. A change of mode cuts those there are, except that `Swallow` only mutes them.
+/// How the proxy treats connections. Changing the mode closes existing connections, except that `Blackhole` stalls
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Pass,
-    /// Closes connections as they come.
+    /// Closes each connection after accepting it.
     Refuse,
-    /// Accepts everything and says nothing.
-    Swallow,
-    /// Closes connections that speak HTTP/2.
+    /// Accepts connections and never responds.
+    Blackhole,
+    /// Closes HTTP/2 connections.
     ResetHttp2,
-    /// Accepts HTTP/2 and says nothing.
-    SwallowHttp2,
-    /// Passes on what the node says, a kilobyte a second.
+    /// Accepts HTTP/2 connections and never responds.
+    BlackholeHttp2,
+    /// Forwards responses at 1 KiB per second.
     Trickle,
 }
 
@@ -32,10 +33,10 @@ pub struct Middlebox {
 }
 
 impl Middlebox {
-    /// Stands before `node`.
+    /// Starts a proxy in front of `node`.
     pub async fn before(node: SocketAddr, mode: Mode) -> Middlebox {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+        let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
         let mode = watch::Sender::new(mode);
         let modes = mode.clone();
         let connections = Arc::new(AtomicUsize::new(0));
@@ -49,7 +50,7 @@ impl Middlebox {
         Middlebox { url, mode, connections }
     }
 
-    /// How many have come so far.
+    /// Returns the number of connections accepted so far.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
@@ -65,19 +66,19 @@ async fn serve(mut client: TcpStream, node: SocketAddr, mut modes: watch::Receiv
     match mode {
         Mode::Refuse => return,
         Mode::ResetHttp2 if http2 => return,
-        Mode::SwallowHttp2 if http2 => return hold(&mut modes).await,
-        Mode::Swallow => return hold(&mut modes).await,
+        Mode::BlackholeHttp2 if http2 => return hold(&mut modes).await,
+        Mode::Blackhole => return hold(&mut modes).await,
         _ => {}
     }
     let Ok(mut node) = TcpStream::connect(node).await else { return };
     if mode == Mode::Trickle {
-        let _ = trickle(client, node).await; // whoever goes first ends it
+        let _ = trickle(client, node).await; // either side may close the connection
         return;
     }
     tokio::select! {
         _ = copy_bidirectional(&mut client, &mut node) => {}
         _ = modes.changed() => {
-            if *modes.borrow() == Mode::Swallow {
+            if *modes.borrow() == Mode::Blackhole {
                 hold(&mut modes).await;
             }
         }
@@ -85,21 +86,22 @@ async fn serve(mut client: TcpStream, node: SocketAddr, mut modes: watch::Receiv
 }
 
 async fn trickle(client: TcpStream, node: TcpStream) -> std::io::Result<()> {
-    let ((mut asks, mut hears), (mut says, mut is_asked)) = (client.into_split(), node.into_split());
-    let asking = tokio::spawn(async move { tokio::io::copy(&mut asks, &mut is_asked).await });
+    let ((mut from_client, mut to_client), (mut from_node, mut to_node)) =
+        (client.into_split(), node.into_split());
+    let upload = tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_node).await });
     let mut few = [0; 512];
     loop {
-        let count = says.read(&mut few).await?;
+        let count = from_node.read(&mut few).await?;
         if count == 0 {
-            asking.abort();
+            upload.abort();
             return Ok(());
         }
-        hears.write_all(&few[..count]).await?;
+        to_client.write_all(&few[..count]).await?;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 
-/// Keeps the connection open and mute until the mode changes.
+/// Keeps the connection open and idle until the mode changes.
 async fn hold(modes: &mut watch::Receiver<Mode>) {
     let _ = modes.changed().await;
 }

@@ -1,4 +1,4 @@
-//! Staying registered, and leaving.
+//! Tests of lease renewal, re-registration and shutdown.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::fake::{Catalog, Node};
 use crate::middlebox::{Middlebox, Mode};
-use crate::soon;
+use crate::within_deadline;
 
 fn instance() -> Instance {
     Instance::new("pay", "h", 80).ttl(Duration::from_secs(3))
@@ -20,7 +20,7 @@ fn drain() -> ShutdownOptions {
 }
 
 #[tokio::test]
-async fn a_lost_lease_is_registered_again_as_a_new_incarnation() {
+async fn lost_lease_is_reregistered_with_a_new_token() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::connect([node.url()]).expect("a client");
@@ -29,17 +29,20 @@ async fn a_lost_lease_is_registered_again_as_a_new_incarnation() {
     registration.set_status(Status::Maintenance).await.expect("set");
     catalog.expire("pay-h-80");
     let mut state = registration.state();
-    soon("a new incarnation", state.wait_for(|s| *s == RegistrationState::Registered { reg_rev: 4 }))
-        .await
-        .expect("it lives");
+    within_deadline(
+        "a new registration",
+        state.wait_for(|s| *s == RegistrationState::Registered { reg_rev: 4 }),
+    )
+    .await
+    .expect("the task is running");
     assert_eq!(registration.reg_rev(), 4);
-    assert_eq!(registration.instance().status, Status::Maintenance, "what was set stays");
+    assert_eq!(registration.instance().status, Status::Maintenance, "the status survives re-registration");
     registration.shutdown(drain()).await.expect("deregistered");
 }
 
-/// One that was paused for longer than its lease finds a successor under its id.
+/// A process that was paused for longer than its TTL finds that another process has registered its id.
 #[tokio::test]
-async fn a_late_process_leaves_the_id_to_its_successor() {
+async fn stale_process_does_not_replace_its_successor() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::connect([node.url()]).expect("a client");
@@ -47,14 +50,14 @@ async fn a_late_process_leaves_the_id_to_its_successor() {
     let successor = Instance::new("pay", "elsewhere", 80).id("pay-h-80");
     let successor = client.put(&successor, WriteOptions::default()).await.expect("registered").value;
     let mut state = late.state();
-    let told = |state: &RegistrationState| matches!(state, RegistrationState::Lost { reason } if reason.contains("another process has the id pay-h-80, at http://elsewhere:80"));
-    soon("to be told who has it", state.wait_for(told)).await.expect("it lives");
-    soon("the end", late.shutdown(drain())).await.expect("nothing is left to take out");
+    let told = |state: &RegistrationState| matches!(state, RegistrationState::Lost { reason } if reason.contains("the id pay-h-80 is registered by another process at http://elsewhere:80"));
+    within_deadline("the conflict to be reported", state.wait_for(told)).await.expect("the task is running");
+    within_deadline("the shutdown", late.shutdown(drain())).await.expect("there is nothing to deregister");
     assert_eq!(client.get("pay-h-80").await.expect("still there").value, successor);
 }
 
 #[tokio::test]
-async fn registering_waits_for_a_registry_that_is_not_there_yet() {
+async fn register_waits_for_the_registry() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Refuse).await;
@@ -72,13 +75,14 @@ async fn registering_waits_for_a_registry_that_is_not_there_yet() {
     .await
     .expect_err("it is still trying");
     front.set(Mode::Pass);
-    let registration = soon("the registration", registering).await.expect("no panic").expect("registered");
+    let registration =
+        within_deadline("the registration", registering).await.expect("no panic").expect("registered");
     assert_eq!(catalog.ids(), ["pay-h-80"]);
     registration.abandon();
 }
 
 #[tokio::test]
-async fn what_is_invalid_fails_at_once() {
+async fn invalid_instance_fails_immediately() {
     let client = Client::connect(["http://127.0.0.1:1"]).expect("a client");
     let wrong = [
         ("id", instance().id("")),
@@ -92,20 +96,22 @@ async fn what_is_invalid_fails_at_once() {
     }
 }
 
-/// A registry whose disk is full refuses writes and takes heartbeats.
+/// A registry with a full disk rejects writes but accepts heartbeats.
 #[tokio::test]
-async fn beats_go_on_while_a_status_is_refused() {
+async fn heartbeats_continue_while_a_status_change_is_rejected() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let patient = Client::builder([node.url()]).call_timeout(Duration::MAX).build().expect("a client");
     let registration = patient.register(instance()).await.expect("registered");
-    node.set(|knobs| knobs.beats_before_marks = 2);
-    soon("two beats", registration.set_status(Status::Maintenance)).await.expect("set after them");
+    node.set(|settings| settings.heartbeats_before_status_change = 2);
+    within_deadline("two heartbeats", registration.set_status(Status::Maintenance))
+        .await
+        .expect("the status is set");
     registration.abandon();
 }
 
 #[tokio::test]
-async fn shutting_down_announces_waits_and_deregisters_once() {
+async fn shutdown_drains_and_deregisters_once() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::connect([node.url()]).expect("a client");
@@ -114,7 +120,7 @@ async fn shutting_down_announces_waits_and_deregisters_once() {
     let (first, second) = tokio::join!(registration.shutdown(drain()), registration.shutdown(drain()));
     assert!(begun.elapsed() >= flux::DRAIN_MIN, "took {:?}", begun.elapsed());
     first.and(second).expect("deregistered");
-    registration.shutdown(drain()).await.expect("a third time is nothing");
+    registration.shutdown(drain()).await.expect("shutdown is idempotent");
     assert_eq!(catalog.log(), ["register pay-h-80", "draining pay-h-80", "delete pay-h-80"]);
     assert_eq!(*registration.state().borrow(), RegistrationState::Stopped);
     let late = registration.set_status(Status::Up).await.expect_err("shut down");
@@ -122,57 +128,58 @@ async fn shutting_down_announces_waits_and_deregisters_once() {
 }
 
 #[tokio::test]
-async fn every_write_has_a_number_of_its_own_over_both_protocols() {
+async fn each_write_has_its_own_sequence_number() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
         let client = Client::builder([node.url()]).transport(transport).build().expect("a client");
         let registration = client.register(instance()).await.expect("registered");
         registration.shutdown(drain()).await.expect("deregistered");
-        let (clients, numbers): (Vec<_>, Vec<_>) = catalog.tickets().into_iter().unzip();
+        let (clients, numbers): (Vec<_>, Vec<_>) = catalog.idempotency_keys().into_iter().unzip();
         assert_eq!(numbers, [1, 2, 3], "{transport}: register, draining, deregister");
         assert!(!clients[0].is_empty() && clients.iter().all(|client| *client == clients[0]), "{clients:?}");
     }
 }
 
 #[tokio::test]
-async fn a_number_that_came_too_late_is_replaced() {
+async fn stale_sequence_number_is_replaced() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
-        // More than are replaced at once.
-        node.set(|knobs| knobs.stale_writes = 4);
+        // More rejections than one write retries, so that the registration loop must retry too.
+        node.set(|settings| settings.stale_writes = 4);
         let client = Client::builder([node.url()]).transport(transport).build().expect("a client");
-        let registration = soon("registered", client.register(instance())).await.expect("registered");
-        let numbers: Vec<u64> = catalog.tickets().into_iter().map(|(_, number)| number).collect();
+        let registration =
+            within_deadline("registered", client.register(instance())).await.expect("registered");
+        let numbers: Vec<u64> = catalog.idempotency_keys().into_iter().map(|(_, number)| number).collect();
         assert_eq!(numbers, [1, 2, 3, 4, 5], "{transport}");
         registration.abandon();
     }
 }
 
-/// What became of the first is unknown, whatever is said of the next.
+/// The first attempt's outcome is unknown, whatever the result of the second.
 #[tokio::test]
-async fn a_refusal_after_a_number_that_came_too_late_leaves_the_outcome_open() {
+async fn rejection_after_stale_sequence_leaves_the_outcome_unknown() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::connect([node.url()]).expect("a client");
     let long = instance().ttl(Duration::from_secs(600));
     let registration = client.register(long).await.expect("registered");
     catalog.expire("pay-h-80");
-    node.set(|knobs| knobs.stale_writes = 1);
+    node.set(|settings| settings.stale_writes = 1);
     let error = registration.set_status(Status::Maintenance).await.expect_err("it is gone");
     assert_eq!((error.code(), error.had_no_effect()), (Code::NotFound, false), "{error}");
     registration.abandon();
 }
 
-/// One that has lost its lease, and registers again without being answered.
+/// Returns a registration that has lost its lease, and whose re-registration was applied but not answered.
 async fn unanswered(catalog: &Catalog, node: &Node) -> Registration {
     let client =
         Client::builder([node.url()]).call_timeout(Duration::from_secs(1)).build().expect("a client");
     let registration = client.register(instance()).await.expect("registered");
-    node.set(|knobs| knobs.mute_registrations = true);
+    node.set(|settings| settings.drop_register_responses = true);
     catalog.expire("pay-h-80");
-    soon("an attempt that is not answered", async {
+    within_deadline("an attempt that is not answered", async {
         while catalog.ids().is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -182,64 +189,66 @@ async fn unanswered(catalog: &Catalog, node: &Node) -> Registration {
 }
 
 #[tokio::test]
-async fn shutting_down_takes_out_what_an_unanswered_registration_made() {
+async fn shutdown_removes_an_unanswered_registration() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let registration = unanswered(&catalog, &node).await;
-    soon("the end", registration.shutdown(drain())).await.expect("deregistered");
+    within_deadline("the shutdown", registration.shutdown(drain())).await.expect("deregistered");
     assert_eq!(catalog.ids(), [""; 0]);
     let log = catalog.log();
     assert!(log.ends_with(&["draining pay-h-80".into(), "delete pay-h-80".into()]), "{log:?}");
 }
 
-/// A drain may take longer than a lease.
+/// The drain time may exceed the TTL.
 #[tokio::test]
-async fn what_an_unanswered_registration_made_is_renewed_while_it_drains() {
+async fn unanswered_registration_is_renewed_while_draining() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let registration = unanswered(&catalog, &node).await;
     let patient = Client::builder([node.url()]).call_timeout(Duration::MAX).build().expect("a client");
-    // Whoever marks it is refused until it has beaten.
-    node.set(|knobs| knobs.beats_before_marks = 1);
+    // Status changes are rejected until a heartbeat arrives.
+    node.set(|settings| settings.heartbeats_before_status_change = 1);
     tokio::select! {
         left = registration.shutdown(ShutdownOptions { drain: Duration::from_secs(60) }) => {
             panic!("it drains for a minute: {left:?}")
         }
-        marked = soon("a beat", patient.set_status("pay-h-80", Status::Maintenance, None)) => {
-            marked.expect("marked after it");
+        marked = within_deadline("a heartbeat", patient.set_status("pay-h-80", Status::Maintenance, None)) => {
+            marked.expect("the status is set after the heartbeat");
         }
     }
 }
 
 #[tokio::test]
-async fn shutting_down_does_not_wait_for_a_status() {
+async fn shutdown_cancels_a_pending_status_change() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let patient = Client::builder([node.url()]).call_timeout(Duration::MAX).build().expect("a client");
     let registration = patient.register(instance()).await.expect("registered");
-    node.set(|knobs| knobs.beats_before_marks = usize::MAX);
-    let (marked, left) = soon("the end", async {
+    node.set(|settings| settings.heartbeats_before_status_change = usize::MAX);
+    let (marked, left) = within_deadline("the shutdown", async {
         tokio::join!(registration.set_status(Status::Maintenance), registration.shutdown(drain()))
     })
     .await;
     left.expect("deregistered");
-    assert!(!marked.expect_err("it is given up").had_no_effect(), "nobody knows what became of it");
+    assert!(!marked.expect_err("the status change is cancelled").had_no_effect(), "the outcome is unknown");
 }
 
 #[tokio::test]
-async fn shutting_down_is_bounded_when_the_registry_is_away() {
+async fn shutdown_is_bounded_when_the_registry_is_unreachable() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Pass).await;
     let client = Client::connect([front.url.clone()]).expect("a client");
     let registration = client.register(instance()).await.expect("registered");
-    front.set(Mode::Swallow);
-    let error = soon("the end", registration.shutdown(drain())).await.expect_err("nobody confirmed it");
+    front.set(Mode::Blackhole);
+    let error = within_deadline("the shutdown", registration.shutdown(drain()))
+        .await
+        .expect_err("the deregistration is not confirmed");
     assert!(error.is_retryable());
 }
 
 #[tokio::test]
-async fn a_registry_that_comes_back_finds_the_beats_going_on() {
+async fn heartbeats_resume_when_the_registry_returns() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Pass).await;
@@ -249,12 +258,15 @@ async fn a_registry_that_comes_back_finds_the_beats_going_on() {
     front.set(Mode::Refuse);
     let mut state = registration.state();
     let lost = |state: &RegistrationState| matches!(state, RegistrationState::Lost { .. });
-    soon("the lease to lapse", state.wait_for(lost)).await.expect("it lives");
+    within_deadline("the lease to lapse", state.wait_for(lost)).await.expect("the task is running");
     front.set(Mode::Pass);
-    // The registry kept the lease, so the incarnation is the same.
-    soon("the beats", state.wait_for(|s| *s == RegistrationState::Registered { reg_rev: 1 }))
-        .await
-        .expect("it lives");
+    // The registry kept the lease, so the fencing token is unchanged.
+    within_deadline(
+        "heartbeats to resume",
+        state.wait_for(|s| *s == RegistrationState::Registered { reg_rev: 1 }),
+    )
+    .await
+    .expect("the task is running");
     assert_eq!(catalog.log(), ["register pay-h-80"]);
     registration.abandon();
 }

@@ -1,4 +1,4 @@
-//! Calls: which node, which protocol, and what is said of an unknown outcome.
+//! Tests of node selection, protocol fallback and the reporting of unknown outcomes.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use crate::fake::{Catalog, Node};
 use crate::middlebox::{Middlebox, Mode};
-use crate::soon;
+use crate::within_deadline;
 
 fn member(node: &Node) -> wire::Member {
-    wire::Member { id: node.knobs().id, grpc: node.url(), rest: node.url(), ..Default::default() }
+    wire::Member { id: node.settings().id, grpc: node.url(), rest: node.url(), ..Default::default() }
 }
 
 #[tokio::test]
-async fn every_call_says_the_same_over_both_protocols() {
+async fn calls_behave_the_same_over_grpc_and_rest() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
@@ -35,68 +35,68 @@ async fn every_call_says_the_same_over_both_protocols() {
         assert_eq!(draining.status, flux::Status::Draining);
         let gone = client.deregister(&put.id, Some(put.reg_rev)).await.expect("deregistered");
         assert_eq!((gone.value, gone.cluster_id.as_str(), gone.revision), (true, "c1", 3));
-        let missing = client.get("nobody").await.expect_err("not there");
+        let missing = client.get("unknown").await.expect_err("not there");
         assert_eq!((missing.code(), missing.is_retryable()), (Code::NotFound, false), "{transport}");
     }
 }
 
-/// All nodes that a client was told of may be replaced, one by one, while it is connected.
+/// Every configured node may be replaced while a client is connected.
 #[tokio::test]
-async fn members_that_come_later_are_known_when_they_are_needed() {
+async fn member_list_is_refreshed_periodically() {
     let catalog = Catalog::new("c1");
     let (old, new) = (Node::start(&catalog).await, Node::start(&catalog).await);
     let client = Client::connect([old.url()]).expect("a client");
     client.list(None).await.expect("listed");
     let _lasting = client.pipeline();
     tokio::task::yield_now().await;
-    old.set(|knobs| knobs.members = vec![member(&new)]);
-    let answered = old.knobs().answered;
+    old.set(|settings| settings.members = vec![member(&new)]);
+    let answered = old.settings().answered;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(60)).await;
     tokio::time::resume();
-    soon("to be asked who the members are", async {
-        while old.knobs().answered == answered {
+    within_deadline("a member list refresh", async {
+        while old.settings().answered == answered {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })
     .await;
-    old.set(|knobs| knobs.unavailable = true);
-    soon("an answer", client.list(None)).await.expect("listed");
+    old.set(|settings| settings.unavailable = true);
+    within_deadline("a response", client.list(None)).await.expect("listed");
 }
 
 #[tokio::test]
-async fn a_node_that_names_the_leader_is_followed_at_once() {
+async fn leader_hint_is_followed_immediately() {
     let catalog = Catalog::new("c1");
     let (follower, leader) = (Node::start(&catalog).await, Node::start(&catalog).await);
-    leader.set(|knobs| knobs.id = 2);
-    follower.set(|knobs| (knobs.leader, knobs.unavailable) = (Some(member(&leader)), true));
-    // The leader is not configured: only the hint leads there.
+    leader.set(|settings| settings.id = 2);
+    follower.set(|settings| (settings.leader, settings.unavailable) = (Some(member(&leader)), true));
+    // The leader is not configured, so the client can find it only through the hint.
     let client = Client::connect([follower.url()]).expect("a client");
-    assert_eq!(soon("an answer", client.list(None)).await.expect("listed").node_id, 2);
-    // It could answer now, and is not asked.
-    follower.set(|knobs| knobs.unavailable = false);
-    let answered = || (follower.knobs().answered, leader.knobs().answered);
+    assert_eq!(within_deadline("a response", client.list(None)).await.expect("listed").node_id, 2);
+    // The follower is available again, but the client keeps using the leader.
+    follower.set(|settings| settings.unavailable = false);
+    let answered = || (follower.settings().answered, leader.settings().answered);
     let (by_follower, by_leader) = answered();
     client.list(None).await.expect("listed");
     assert_eq!(answered(), (by_follower, by_leader + 1));
 }
 
 #[tokio::test]
-async fn members_are_learned_and_take_over() {
+async fn fails_over_to_discovered_members() {
     let catalog = Catalog::new("c1");
     let (first, second) = (Node::start(&catalog).await, Node::start(&catalog).await);
     let front = Middlebox::before(first.address, Mode::Pass).await;
-    first.set(|knobs| knobs.members = vec![member(&second)]);
-    second.set(|knobs| knobs.id = 2);
+    first.set(|settings| settings.members = vec![member(&second)]);
+    second.set(|settings| settings.id = 2);
     let client = Client::connect([front.url.clone()]).expect("a client");
     assert_eq!(client.list(None).await.expect("listed").node_id, 1);
     front.set(Mode::Refuse);
-    assert_eq!(soon("an answer", client.list(None)).await.expect("listed").node_id, 2);
+    assert_eq!(within_deadline("a response", client.list(None)).await.expect("listed").node_id, 2);
 }
 
 #[tokio::test]
-async fn rest_takes_over_where_http2_does_not_get_through_and_grpc_comes_back() {
-    join_all([Mode::ResetHttp2, Mode::SwallowHttp2].map(|mode| async move {
+async fn falls_back_to_rest_and_returns_to_grpc() {
+    join_all([Mode::ResetHttp2, Mode::BlackholeHttp2].map(|mode| async move {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
         let front = Middlebox::before(node.address, mode).await;
@@ -118,12 +118,12 @@ async fn rest_takes_over_where_http2_does_not_get_through_and_grpc_comes_back() 
             })
         };
         let instance = Instance::new("pay", "h", 80);
-        soon("rest", client.put(&instance, WriteOptions::default())).await.expect("registered");
+        within_deadline("rest", client.put(&instance, WriteOptions::default())).await.expect("registered");
         assert_eq!(catalog.log(), ["register pay-h-80"], "{mode:?}: once");
         assert_eq!((calls("http"), calls("grpc")), (1.0, 0.0), "{mode:?}");
 
         front.set(Mode::Pass);
-        soon("grpc", async {
+        within_deadline("grpc", async {
             while calls("grpc") == 0.0 {
                 client.list(None).await.expect("either protocol serves");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -131,80 +131,83 @@ async fn rest_takes_over_where_http2_does_not_get_through_and_grpc_comes_back() 
         })
         .await;
 
-        // And blocked again, in the middle: nothing fails that may be repeated.
+        // Block HTTP/2 again. Idempotent calls must not fail.
         front.set(mode);
-        soon("rest again", client.list(None)).await.expect("listed");
+        within_deadline("rest again", client.list(None)).await.expect("listed");
     }))
     .await;
 }
 
-/// As one does that speaks HTTP/2 itself, and HTTP/1.1 to the node.
+/// Models a gateway that accepts HTTP/2 but forwards HTTP/1.1 to the node.
 #[tokio::test]
-async fn rest_takes_over_where_a_gateway_answers_for_grpc() {
+async fn falls_back_to_rest_when_a_gateway_rejects_grpc() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
-    node.set(|knobs| knobs.bad_gateway = true);
+    node.set(|settings| settings.bad_gateway = true);
     let client = Client::connect([node.url()]).expect("a client");
-    soon("rest", client.put(&Instance::new("pay", "h", 80), WriteOptions::default()))
+    within_deadline("rest", client.put(&Instance::new("pay", "h", 80), WriteOptions::default()))
         .await
         .expect("registered");
     assert_eq!(catalog.log(), ["register pay-h-80"]);
 }
 
-/// It takes a second to give gRPC up.
+/// The gRPC probe takes a second to time out, which is longer than the call timeout.
 #[tokio::test]
-async fn rest_takes_over_also_for_calls_that_end_sooner() {
+async fn falls_back_to_rest_with_a_short_call_timeout() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
-    let front = Middlebox::before(node.address, Mode::SwallowHttp2).await;
+    let front = Middlebox::before(node.address, Mode::BlackholeHttp2).await;
     let client = Client::builder([front.url.clone()])
         .call_timeout(Duration::from_millis(500))
         .build()
         .expect("a client");
-    soon("rest", async { while client.list(None).await.is_err() {} }).await;
+    within_deadline("rest", async { while client.list(None).await.is_err() {} }).await;
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_said_and_never_repeated() {
+async fn write_with_unknown_outcome_is_not_retried() {
     let catalog = Catalog::new("c1");
     let nodes = [Node::start(&catalog).await, Node::start(&catalog).await];
-    nodes.iter().for_each(|node| node.set(|knobs| knobs.mute_registrations = true));
+    nodes.iter().for_each(|node| node.set(|settings| settings.drop_register_responses = true));
     let client = Client::builder(nodes.iter().map(Node::url))
         .call_timeout(Duration::from_secs(3))
         .build()
         .expect("a client");
-    let error = client.put(&Instance::new("pay", "h", 80), WriteOptions::default()).await.expect_err("mute");
+    let error = client
+        .put(&Instance::new("pay", "h", 80), WriteOptions::default())
+        .await
+        .expect_err("the node does not respond");
     assert_eq!((error.code(), error.had_no_effect()), (Code::Timeout, false));
     assert_eq!(catalog.log(), ["register pay-h-80"], "sent once");
 }
 
-/// Whoever is asked second holds nothing back any more, which is no answer for the first.
+/// A retry would report 0 released leases, which would misreport the first attempt.
 #[tokio::test]
-async fn leases_are_released_once() {
+async fn release_leases_is_not_retried() {
     let catalog = Catalog::new("c1");
     let nodes = [Node::start(&catalog).await, Node::start(&catalog).await];
-    nodes[0].set(|knobs| knobs.mute_releases = true);
+    nodes[0].set(|settings| settings.drop_release_responses = true);
     let client = Client::builder(nodes.iter().map(Node::url))
         .call_timeout(Duration::from_secs(3))
         .build()
         .expect("a client");
-    let error = client.release_leases().await.expect_err("nobody knows how many");
+    let error = client.release_leases().await.expect_err("the node does not respond");
     assert_eq!((error.code(), error.had_no_effect()), (Code::Timeout, false));
 }
 
 #[tokio::test]
-async fn the_past_begins_at_revision_1() {
+async fn list_at_rejects_revision_0() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     catalog.put("pay-1");
     let client = Client::connect([node.url()]).expect("a client");
-    let error = client.list_at(None, 0).await.expect_err("it is not the present");
+    let error = client.list_at(None, 0).await.expect_err("revision 0 is invalid");
     assert_eq!(error.code(), Code::InvalidArgument);
 }
 
-/// Whoever wants no limit names the longest there is.
+/// Callers use `Duration::MAX` to disable the timeout.
 #[tokio::test]
-async fn a_call_may_take_for_ever() {
+async fn maximum_call_timeout_does_not_overflow() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::builder([node.url()]).call_timeout(Duration::MAX).build().expect("a client");
@@ -212,21 +215,21 @@ async fn a_call_may_take_for_ever() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_in_time_with_every_node_and_no_effect() {
+async fn unreachable_cluster_fails_in_time_and_lists_every_node() {
     let closed = "127.0.0.1:1";
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
-    let swallowed = Middlebox::before(node.address, Mode::Swallow).await;
+    let swallowed = Middlebox::before(node.address, Mode::Blackhole).await;
     let client = Client::builder([format!("http://{closed}"), swallowed.url.clone()])
         .call_timeout(Duration::from_secs(2))
         .build()
         .expect("a client");
     let instance = Instance::new("pay", "h", 80);
-    // A machine that stands still for a moment makes one call late, but not all of them.
+    // A brief stall on this machine can delay one call, but not all of them.
     let mut late = Vec::new();
     let error = loop {
         let begun = Instant::now();
-        let error = client.put(&instance, WriteOptions::default()).await.expect_err("nobody");
+        let error = client.put(&instance, WriteOptions::default()).await.expect_err("no node is reachable");
         if begun.elapsed() < Duration::from_millis(2500) {
             break error;
         }
@@ -241,17 +244,17 @@ async fn nobody_there_is_said_in_time_with_every_node_and_no_effect() {
 }
 
 #[tokio::test]
-async fn one_node_that_went_mute_costs_one_call_its_share_and_the_next_nothing() {
+async fn unresponsive_node_delays_only_one_call() {
     let catalog = Catalog::new("c1");
     let (mute, other) = (Node::start(&catalog).await, Node::start(&catalog).await);
-    other.set(|knobs| knobs.id = 2);
+    other.set(|settings| settings.id = 2);
     let front = Middlebox::before(mute.address, Mode::Pass).await;
     let client = Client::connect([front.url.clone(), other.url()]).expect("a client");
     assert_eq!(client.list(None).await.expect("listed").node_id, 1);
-    front.set(Mode::Swallow);
+    front.set(Mode::Blackhole);
     assert_eq!(client.list(None).await.expect("within the limit").node_id, 2);
-    // The way to the mute node is in doubt: whoever asks it again connects anew.
+    // The connection to the unresponsive node was dropped, so trying that node again would open a new one.
     let connections = front.connections();
     assert_eq!(client.list(None).await.expect("listed").node_id, 2);
-    assert_eq!(front.connections(), connections, "asked the mute node first");
+    assert_eq!(front.connections(), connections, "the unresponsive node was tried first");
 }

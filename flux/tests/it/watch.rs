@@ -1,4 +1,4 @@
-//! Following changes over connections that break.
+//! Tests of watches over failing connections.
 
 use std::time::{Duration, Instant};
 
@@ -8,25 +8,25 @@ use proto::registry::v1 as wire;
 
 use crate::fake::{Catalog, Node};
 use crate::middlebox::{Middlebox, Mode};
-use crate::soon;
+use crate::within_deadline;
 
-/// A watch with everything it has told.
-struct Holder {
+/// A watch and a record of the updates that it has delivered.
+struct Consumer {
     watch: Watch,
     view: View,
     resets: usize,
-    /// Of every event, in the order told.
+    /// The revision of each event, in delivery order.
     revisions: Vec<u64>,
 }
 
-impl Holder {
-    fn new(watch: Watch) -> Holder {
-        Holder { watch, view: View::default(), resets: 0, revisions: Vec::new() }
+impl Consumer {
+    fn new(watch: Watch) -> Consumer {
+        Consumer { watch, view: View::default(), resets: 0, revisions: Vec::new() }
     }
 
-    /// Takes updates in until `done`.
+    /// Applies updates until `done` returns true.
     async fn until(&mut self, what: &str, mut done: impl FnMut(&View) -> bool) {
-        soon(what, async {
+        within_deadline(what, async {
             while !done(&self.view) {
                 let update = self.watch.next().await;
                 match &update {
@@ -42,14 +42,14 @@ impl Holder {
         .await;
     }
 
-    async fn until_holding(&mut self, catalog: &Catalog) {
+    async fn until_caught_up(&mut self, catalog: &Catalog) {
         let (revision, ids) = (catalog.revision(), catalog.ids());
         let holds = |view: &View| view.revision() >= revision && view.instances().keys().eq(&ids);
         self.until("the watch to catch up", holds).await;
     }
 
     /// Waits for a transport without missing updates.
-    async fn until_over(&mut self, transport: Transport) {
+    async fn until_transport(&mut self, transport: Transport) {
         let status = self.watch.status();
         let over = |_: &View| {
             let status = status.borrow();
@@ -60,30 +60,30 @@ impl Holder {
 }
 
 #[tokio::test]
-async fn a_cut_stream_resumes_without_a_gap_or_a_reset() {
+async fn broken_stream_resumes_without_a_gap_or_reset() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
         let front = Middlebox::before(node.address, Mode::Pass).await;
         let client = Client::builder([front.url.clone()]).transport(transport).build().expect("a client");
         catalog.put("pay-1");
-        let mut holder = Holder::new(client.watch(Some("pay")));
-        holder.until_holding(&catalog).await;
+        let mut consumer = Consumer::new(client.watch(Some("pay")));
+        consumer.until_caught_up(&catalog).await;
         for round in 0..3 {
             front.set(Mode::Refuse);
             catalog.put(&format!("pay-{round}-a"));
             catalog.expire(&format!("pay-{round}-a"));
             catalog.put(&format!("pay-{round}-b"));
             front.set(Mode::Pass);
-            holder.until_holding(&catalog).await;
+            consumer.until_caught_up(&catalog).await;
         }
-        assert_eq!(holder.resets, 1, "{transport}");
-        assert_eq!(holder.revisions, (2..=10).collect::<Vec<_>>(), "{transport}");
+        assert_eq!(consumer.resets, 1, "{transport}");
+        assert_eq!(consumer.revisions, (2..=10).collect::<Vec<_>>(), "{transport}");
     }
 }
 
 #[tokio::test]
-async fn a_stream_gone_silent_is_left_for_another_node() {
+async fn idle_stream_fails_over_to_another_node() {
     let catalog = Catalog::new("c1");
     let nodes = [Node::start(&catalog).await, Node::start(&catalog).await];
     let fronts = [
@@ -92,19 +92,19 @@ async fn a_stream_gone_silent_is_left_for_another_node() {
     ];
     let client = Client::connect(fronts.iter().map(|front| front.url.clone())).expect("a client");
     catalog.put("pay-1");
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&catalog).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&catalog).await;
     fronts[1].set(Mode::Pass);
-    fronts[0].set(Mode::Swallow);
+    fronts[0].set(Mode::Blackhole);
     catalog.put("pay-2");
-    holder.until_holding(&catalog).await;
-    assert_eq!((holder.resets, &holder.revisions[..]), (1, &[2][..]));
-    assert_eq!(holder.watch.status().borrow().endpoint, fronts[1].url);
+    consumer.until_caught_up(&catalog).await;
+    assert_eq!((consumer.resets, &consumer.revisions[..]), (1, &[2][..]));
+    assert_eq!(consumer.watch.status().borrow().endpoint, fronts[1].url);
 }
 
-/// A large catalog may take longer than the silence after which a node is left.
+/// Transferring a large catalog may take longer than the idle timeout.
 #[tokio::test]
-async fn an_answer_that_comes_slowly_is_waited_for() {
+async fn slow_response_does_not_time_out() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Pass).await;
@@ -112,83 +112,88 @@ async fn an_answer_that_comes_slowly_is_waited_for() {
     for nth in 0..70 {
         catalog.put(&format!("pay-{nth}"));
     }
-    soon("a list", client.list(None)).await.expect("the way is known");
+    within_deadline("a list", client.list(None)).await.expect("the protocol is detected");
     front.set(Mode::Trickle);
     let begun = Instant::now();
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&catalog).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&catalog).await;
     assert!(
         begun.elapsed() > Duration::from_secs(3),
-        "it came too soon to show anything: {:?}",
+        "the response was too fast to exercise the idle timeout: {:?}",
         begun.elapsed()
     );
 }
 
 #[tokio::test]
-async fn a_node_that_is_behind_is_never_believed() {
+async fn lagging_node_is_ignored() {
     let catalog = Catalog::new("c1");
     let (fresh, behind) = (Node::start(&catalog).await, Node::start(&catalog).await);
     let front = Middlebox::before(fresh.address, Mode::Pass).await;
     let back = Middlebox::before(behind.address, Mode::Refuse).await;
     let client = Client::connect([front.url.clone(), back.url.clone()]).expect("a client");
     catalog.put_five();
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&catalog).await;
-    behind.set(|knobs| knobs.stuck_at = Some(3));
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&catalog).await;
+    behind.set(|settings| settings.stuck_at = Some(3));
     back.set(Mode::Pass);
     front.set(Mode::Refuse);
-    soon("silence", async {
-        while let Ok(update) = tokio::time::timeout(Duration::from_millis(1500), holder.watch.next()).await {
-            // What had arrived before the cut.
-            assert_eq!(update, Update::Progress { revision: 5 }, "a node behind was believed");
+    within_deadline("silence", async {
+        while let Ok(update) = tokio::time::timeout(Duration::from_millis(1500), consumer.watch.next()).await
+        {
+            // Updates that were buffered before the disconnect.
+            assert_eq!(
+                update,
+                Update::Progress { revision: 5 },
+                "an update from a lagging node was delivered"
+            );
         }
     })
     .await;
-    behind.set(|knobs| knobs.stuck_at = None);
+    behind.set(|settings| settings.stuck_at = None);
     catalog.put("pay-6");
-    holder.until_holding(&catalog).await;
-    assert_eq!((holder.resets, &holder.revisions[..]), (1, &[6][..]));
+    consumer.until_caught_up(&catalog).await;
+    assert_eq!((consumer.resets, &consumer.revisions[..]), (1, &[6][..]));
 }
 
-/// What a client has been answered is there: a watch of it does not begin before that, at whichever node.
+/// On any node, a watch starts no earlier than the newest revision that its client has seen.
 #[tokio::test]
-async fn a_watch_begins_with_what_the_client_knows() {
+async fn watch_starts_at_the_clients_last_seen_revision() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let (fresh, behind) = (Node::start(&catalog).await, Node::start(&catalog).await);
-        behind.set(|knobs| knobs.stuck_at = Some(3));
+        behind.set(|settings| settings.stuck_at = Some(3));
         catalog.put_five();
         let client =
             Client::builder([fresh.url(), behind.url()]).transport(transport).build().expect("a client");
         let known = client.list(None).await.expect("the first node answers").revision;
         assert_eq!(known, 5);
-        // Each begins at a node by chance.
+        // Each watch starts on a random node.
         for _ in 0..12 {
             let mut watch = client.watch(None);
-            let first = soon("a first update", watch.next()).await;
+            let first = within_deadline("a first update", watch.next()).await;
             assert!(matches!(first, Update::Reset { revision: 5, .. }), "{transport}: {first:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_leader_is_left_for_one_that_has_it() {
+async fn fails_over_from_a_node_without_a_leader() {
     let catalog = Catalog::new("c1");
     let (cut_off, fresh) = (Node::start(&catalog).await, Node::start(&catalog).await);
     let front = Middlebox::before(fresh.address, Mode::Refuse).await;
     let client = Client::connect([cut_off.url(), front.url.clone()]).expect("a client");
     catalog.put("pay-1");
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&catalog).await;
-    cut_off.set(|knobs| (knobs.stuck_at, knobs.age_ms) = (Some(1), 10_000));
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&catalog).await;
+    cut_off.set(|settings| (settings.stuck_at, settings.age_ms) = (Some(1), 10_000));
     front.set(Mode::Pass);
     catalog.put("pay-2");
-    holder.until_holding(&catalog).await;
-    assert_eq!(holder.resets, 1);
+    consumer.until_caught_up(&catalog).await;
+    assert_eq!(consumer.resets, 1);
 }
 
 #[tokio::test]
-async fn another_cluster_with_lower_revisions_replaces_what_is_held() {
+async fn another_cluster_with_lower_revisions_resets_the_view() {
     let (old, new) = (Catalog::new("c1"), Catalog::new("c2"));
     let (before, after) = (Node::start(&old).await, Node::start(&new).await);
     let front = Middlebox::before(before.address, Mode::Pass).await;
@@ -196,117 +201,122 @@ async fn another_cluster_with_lower_revisions_replaces_what_is_held() {
     old.put_five();
     new.put("pay-new");
     let client = Client::connect([front.url.clone(), back.url.clone()]).expect("a client");
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&old).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&old).await;
     back.set(Mode::Pass);
     front.set(Mode::Refuse);
-    holder.until("the new cluster", |view| view.instances().keys().eq(["pay-new"])).await;
-    assert_eq!((holder.view.revision(), holder.resets), (1, 2));
+    consumer.until("the new cluster", |view| view.instances().keys().eq(["pay-new"])).await;
+    assert_eq!((consumer.view.revision(), consumer.resets), (1, 2));
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_over_rest_and_returns_to_grpc() {
-    join_all([Mode::ResetHttp2, Mode::SwallowHttp2].map(|mode| async move {
+async fn watch_falls_back_to_rest_and_returns_to_grpc() {
+    join_all([Mode::ResetHttp2, Mode::BlackholeHttp2].map(|mode| async move {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
         let front = Middlebox::before(node.address, Mode::Pass).await;
         let client = Client::connect([front.url.clone()]).expect("a client");
         catalog.put("pay-1");
-        let mut holder = Holder::new(client.watch(Some("pay")));
-        holder.until_holding(&catalog).await;
-        holder.until_over(Transport::Grpc).await;
+        let mut consumer = Consumer::new(client.watch(Some("pay")));
+        consumer.until_caught_up(&catalog).await;
+        consumer.until_transport(Transport::Grpc).await;
         front.set(mode);
         catalog.put("pay-2");
-        holder.until_holding(&catalog).await;
-        holder.until_over(Transport::Rest).await;
+        consumer.until_caught_up(&catalog).await;
+        consumer.until_transport(Transport::Rest).await;
         catalog.put("pay-3");
-        holder.until_holding(&catalog).await;
+        consumer.until_caught_up(&catalog).await;
         front.set(Mode::Pass);
         catalog.put("pay-4");
-        holder.until_over(Transport::Grpc).await;
-        holder.until_holding(&catalog).await;
-        assert_eq!((holder.resets, &holder.revisions[..]), (1, &[2, 3, 4][..]), "{mode:?}");
+        consumer.until_transport(Transport::Grpc).await;
+        consumer.until_caught_up(&catalog).await;
+        assert_eq!((consumer.resets, &consumer.revisions[..]), (1, &[2, 3, 4][..]), "{mode:?}");
     }))
     .await;
 }
 
-/// After a call that failed the next finds out that gRPC gets through again, before the probe does.
+/// After a failed call, the next call detects that gRPC works again before the background probe does.
 #[tokio::test]
-async fn a_watch_follows_the_calls_back_to_grpc() {
+async fn watch_returns_to_grpc_after_a_call_detects_it() {
     let catalog = Catalog::new("c1");
     let (seed, node) = (Node::start(&catalog).await, Node::start(&catalog).await);
-    // What stands before gRPC alone does not cut the watch off when it changes.
+    // The proxy fronts only gRPC, so changing its mode does not interrupt the REST watch.
     let front = Middlebox::before(node.address, Mode::ResetHttp2).await;
     let leader = wire::Member { id: 2, grpc: front.url.clone(), rest: node.url(), ..Default::default() };
-    seed.set(|knobs| knobs.leader = Some(leader));
+    seed.set(|settings| settings.leader = Some(leader));
     let client =
         Client::builder([seed.url()]).call_timeout(Duration::from_millis(600)).build().expect("a client");
-    let listed = async || soon("a list", async { while client.list(None).await.is_err() {} }).await;
+    let listed =
+        async || within_deadline("a list", async { while client.list(None).await.is_err() {} }).await;
     listed().await;
-    seed.set(|knobs| knobs.unavailable = true);
+    seed.set(|settings| settings.unavailable = true);
     catalog.put("pay-1");
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_over(Transport::Rest).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_transport(Transport::Rest).await;
     front.set(Mode::Pass);
-    node.set(|knobs| knobs.mute_registrations = true);
+    node.set(|settings| settings.drop_register_responses = true);
     let mute = client.put(&Instance::new("pay", "h", 80), WriteOptions::default()).await;
-    mute.expect_err("the way there is in doubt");
+    mute.expect_err("the call times out and clears the cached protocol");
     listed().await;
-    holder.until_over(Transport::Grpc).await;
+    consumer.until_transport(Transport::Grpc).await;
 }
 
 #[tokio::test]
-async fn a_node_that_is_tried_in_vain_is_named() {
+async fn status_names_the_unreachable_endpoint() {
     let closed = "http://127.0.0.1:1";
     let watch = Client::connect([closed]).expect("a client").watch(None);
     let mut status = watch.status();
-    soon("its name", status.wait_for(|status| status.endpoint == closed)).await.expect("the watch lives");
+    within_deadline("the endpoint in the status", status.wait_for(|status| status.endpoint == closed))
+        .await
+        .expect("the watch is running");
 }
 
 #[tokio::test]
-async fn while_nobody_answers_nothing_is_told() {
+async fn no_updates_while_the_registry_is_unavailable() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Pass).await;
     let client = Client::connect([front.url.clone()]).expect("a client");
     catalog.put("pay-1");
-    let mut holder = Holder::new(client.watch(None));
-    holder.until_holding(&catalog).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    consumer.until_caught_up(&catalog).await;
     front.set(Mode::Refuse);
-    let mut status = holder.watch.status();
-    soon("the end", status.wait_for(|status| !status.connected)).await.expect("the watch lives");
-    while let Ok(update) = tokio::time::timeout(Duration::from_millis(700), holder.watch.next()).await {
-        // What had arrived before the cut.
+    let mut status = consumer.watch.status();
+    within_deadline("the disconnect", status.wait_for(|status| !status.connected))
+        .await
+        .expect("the watch is running");
+    while let Ok(update) = tokio::time::timeout(Duration::from_millis(700), consumer.watch.next()).await {
+        // Updates that were buffered before the disconnect.
         assert!(matches!(update, Update::Progress { .. }), "{update:?}");
     }
-    // Unavailable nodes say nothing either: 503 is not an empty list.
-    node.set(|knobs| (knobs.unavailable, knobs.leader) = (true, Some(wire::Member::default())));
+    // An unavailable node produces no update either. A 503 must not be treated as an empty list.
+    node.set(|settings| (settings.unavailable, settings.leader) = (true, Some(wire::Member::default())));
     front.set(Mode::Pass);
-    let quiet = tokio::time::timeout(Duration::from_millis(700), holder.watch.next()).await;
+    let quiet = tokio::time::timeout(Duration::from_millis(700), consumer.watch.next()).await;
     assert!(quiet.is_err(), "{quiet:?}");
-    node.set(|knobs| knobs.unavailable = false);
+    node.set(|settings| settings.unavailable = false);
     catalog.put("pay-2");
-    holder.until_holding(&catalog).await;
-    assert_eq!(holder.resets, 1);
+    consumer.until_caught_up(&catalog).await;
+    assert_eq!(consumer.resets, 1);
 }
 
 #[tokio::test]
-async fn an_empty_registry_is_not_polled_in_a_spin() {
+async fn empty_registry_is_not_polled_in_a_busy_loop() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;
     let client = Client::builder([node.url()]).transport(Transport::Rest).build().expect("a client");
-    let mut holder = Holder::new(client.watch(None));
-    let first = soon("the first answer", holder.watch.next()).await;
+    let mut consumer = Consumer::new(client.watch(None));
+    let first = within_deadline("the first answer", consumer.watch.next()).await;
     assert_eq!(first, Update::Reset { revision: 0, instances: vec![] });
-    let before = node.knobs().answered;
+    let before = node.settings().answered;
     let second = tokio::time::timeout(Duration::from_secs(1), async {
         loop {
-            assert_eq!(holder.watch.next().await, first, "nothing changed");
+            assert_eq!(consumer.watch.next().await, first, "nothing changed");
         }
     });
-    second.await.expect_err("it goes on for ever");
-    let polls = node.knobs().answered - before;
+    second.await.expect_err("the watch never ends");
+    let polls = node.settings().answered - before;
     assert!(polls <= 5, "polled {polls} times in a second");
     catalog.put("pay-1");
-    holder.until_holding(&catalog).await;
+    consumer.until_caught_up(&catalog).await;
 }

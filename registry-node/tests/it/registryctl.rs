@@ -1,4 +1,4 @@
-//! The command line against real nodes: what it changes, what it says, and how it exits.
+//! Runs `registryctl` against real nodes and checks its effects, output and exit codes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -14,42 +14,45 @@ use super::leases;
 use super::node::{Cluster, Node, PATIENCE, turn};
 use super::wire::{call, try_call};
 
-/// What one run of the command line gave.
+/// The result of one `registryctl` run.
 #[derive(Debug)]
-struct Ran {
+struct Output {
     code: u8,
     out: String,
     err: String,
 }
 
-impl Ran {
+impl Output {
     fn json(&self) -> Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
+        serde_json::from_str(&self.out).unwrap_or_else(|_| panic!("stdout is not JSON: {self:?}"))
     }
 
-    /// Checks the exit code, and that the message contains `said`.
+    /// Asserts the exit code, and that stderr contains `message`.
     #[track_caller]
-    fn expect(self, code: u8, said: &str) -> Ran {
-        assert!(self.code == code && self.err.contains(said), "not {code} and {said:?}: {self:?}");
+    fn expect(self, code: u8, message: &str) -> Output {
+        assert!(
+            self.code == code && self.err.contains(message),
+            "expected exit code {code} and {message:?}: {self:?}"
+        );
         self
     }
 }
 
 /// Runs registryctl against these endpoints.
-async fn ctl(endpoints: &str, args: &[&str]) -> Ran {
+async fn ctl(endpoints: &str, args: &[&str]) -> Output {
     ctl_until(endpoints, args, CancellationToken::new()).await
 }
 
-async fn ctl_until(endpoints: &str, args: &[&str], stop: CancellationToken) -> Ran {
+async fn ctl_until(endpoints: &str, args: &[&str], stop: CancellationToken) -> Output {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let line = [&["registryctl", "--endpoints", endpoints], args].concat();
     let code = flux::cli::run(line, &mut out, &mut err, stop).await;
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    Ran { code, out: text(out), err: text(err) }
+    Output { code, out: text(out), err: text(err) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_instance_is_registered_marked_and_taken_out() {
+async fn instance_is_registered_updated_and_deregistered() {
     let cluster = Cluster::start(1, &[]).await;
     let node = cluster.nodes[0].rest.as_str();
     let instance = async |id: &str| call("GET", &format!("{node}/v1/instances/{id}"), "").await;
@@ -84,7 +87,7 @@ async fn an_instance_is_registered_marked_and_taken_out() {
         "-o",
         "json",
     ];
-    let registered = ctl(node, &full).await.expect(0, "a is gone in 1h unless").json();
+    let registered = ctl(node, &full).await.expect(0, "a expires in 1h unless").json();
     let record = &registered["instance"];
     assert_eq!(record["host"], "10.0.0.7");
     assert_eq!(
@@ -104,9 +107,9 @@ async fn an_instance_is_registered_marked_and_taken_out() {
         .await
         .expect(6, "--if-absent");
     ctl(node, &["register", "web", "--id", "b"]).await.expect(2, "give --host and --port, or --url");
-    ctl(node, &["register", "web", "--url", "nonsense"]).await.expect(2, "is no URL");
+    ctl(node, &["register", "web", "--url", "nonsense"]).await.expect(2, "is not a valid URL");
     ctl(node, &["register", "web", "--host", "h", "--port", "1", "--ttl", "1s"]).await.expect(2, "ttl_ms");
-    ctl(node, &["register", "web", "--meta", "=x"]).await.expect(2, "is not KEY=VALUE");
+    ctl(node, &["register", "web", "--meta", "=x"]).await.expect(2, "expected KEY=VALUE");
 
     for (args, status) in [
         (vec!["drain", "a", "--why", "deploy 42"], "draining"),
@@ -118,9 +121,9 @@ async fn an_instance_is_registered_marked_and_taken_out() {
         assert_eq!(marked["instance"]["status"], status);
         assert_eq!(marked["instance"]["reg_rev"], record["reg_rev"]);
     }
-    ctl(node, &["drain", "nobody"]).await.expect(3, "\"nobody\" is not registered");
-    ctl(node, &["up", "a", "--reg-rev", "77"]).await.expect(6, "leave --reg-rev out");
-    ctl(node, &["deregister", "a", "--reg-rev", "77"]).await.expect(6, "leave --reg-rev out");
+    ctl(node, &["drain", "unknown"]).await.expect(3, "\"unknown\" is not registered");
+    ctl(node, &["up", "a", "--reg-rev", "77"]).await.expect(6, "omit --reg-rev");
+    ctl(node, &["deregister", "a", "--reg-rev", "77"]).await.expect(6, "omit --reg-rev");
     let gone = ctl(node, &["deregister", "a", "--why", "done", "-o", "json"]).await.expect(0, "").json();
     assert_eq!(gone["found"], true);
     assert_eq!(instance("a").await.status, 404);
@@ -128,7 +131,7 @@ async fn an_instance_is_registered_marked_and_taken_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_registration_is_kept_until_it_is_interrupted() {
+async fn register_keep_runs_until_interrupted() {
     let cluster = Cluster::start(1, &[]).await;
     let node = cluster.nodes[0].rest.clone();
     let url = format!("{node}/v1/instances/k");
@@ -144,7 +147,7 @@ async fn a_registration_is_kept_until_it_is_interrupted() {
             assert!(Instant::now() < deadline, "never registered");
             sleep(Duration::from_millis(20)).await;
         };
-        // Taken away behind its back: it comes again.
+        // Deregister the instance externally. The command must register it again.
         assert_eq!(call("DELETE", &url, "").await.status, 200);
         loop {
             let known = call("GET", &url, "").await;
@@ -156,16 +159,19 @@ async fn a_registration_is_kept_until_it_is_interrupted() {
         }
         stop.cancel();
     };
-    let (ran, ()) = tokio::join!(ctl_until(&node, &args, stop.clone()), meanwhile);
-    let ran = ran.expect(0, "k is deregistered");
-    assert!(ran.err.contains("k is not acknowledged") && ran.err.contains("draining for 500ms"), "{ran:?}");
-    assert!(ran.out.contains("k   web      up      http://h:1"), "{ran:?}");
+    let (output, ()) = tokio::join!(ctl_until(&node, &args, stop.clone()), meanwhile);
+    let output = output.expect(0, "k is deregistered");
+    assert!(
+        output.err.contains("k is not acknowledged") && output.err.contains("draining for 500ms"),
+        "{output:?}"
+    );
+    assert!(output.out.contains("k   web      up      http://h:1"), "{output:?}");
     assert_eq!(call("GET", &url, "").await.status, 404);
 }
 
-/// Leases so many that they are held back go when an operator says so, whichever node is asked.
+/// `leases release` expires the leases that mass-expiry protection is delaying, even when sent to a follower.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leases_that_are_held_back_are_released() {
+async fn delayed_leases_are_released() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let (leader, follower) =
@@ -176,13 +182,13 @@ async fn leases_that_are_held_back_are_released() {
     leases::await_brake(&cluster.nodes).await;
     let (braked, mut released) = (Instant::now(), 0);
     while leases::listed(&leader).await > 0 {
-        // Again for those that run out a little later.
-        let ran = ctl(&follower, &["leases", "release", "-o", "json"]).await.expect(0, "");
-        released += ran.json()["released"].as_u64().expect("a number");
-        assert!(braked.elapsed() < leases::TTL * 3 / 4, "some are still held back");
+        // Repeat for leases that lapse slightly later.
+        let output = ctl(&follower, &["leases", "release", "-o", "json"]).await.expect(0, "");
+        released += output.json()["released"].as_u64().expect("a number");
+        assert!(braked.elapsed() < leases::TTL * 3 / 4, "some expiries are still delayed");
         sleep(Duration::from_millis(50)).await;
     }
-    assert!(released > 0, "what was held back is told");
+    assert!(released > 0, "the number of released leases is reported");
     let log: String = cluster.nodes.iter().map(Node::log).collect();
     assert!(log.contains("none expires for a while") && log.contains("an operator releases"), "{log}");
     let table = ctl(&leader, &["leases", "release"]).await.expect(0, "");
@@ -190,11 +196,11 @@ async fn leases_that_are_held_back_are_released() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_past_is_told_as_far_as_it_is_remembered() {
+async fn history_and_past_revisions_are_served_until_compacted() {
     let mut cluster = Cluster::start(1, &[]).await;
     let node = cluster.nodes[0].rest.clone();
     let at = ["--host", "h", "--port", "1", "--ttl", "1h"];
-    let clock_ms = || SystemTime::UNIX_EPOCH.elapsed().expect("it is later").as_millis() as u64;
+    let clock_ms = || SystemTime::UNIX_EPOCH.elapsed().expect("the clock is after 1970").as_millis() as u64;
     let begun_ms = clock_ms();
     ctl(&node, &[&["register", "web", "--id", "a", "--why", "first"], &at[..]].concat()).await.expect(0, "");
     ctl(&node, &[&["register", "api", "--id", "b"], &at[..]].concat()).await.expect(0, "");
@@ -202,12 +208,12 @@ async fn the_past_is_told_as_far_as_it_is_remembered() {
     ctl(&node, &[&["register", "api", "--id", "a", "--zone", "z2"], &at[..]].concat()).await.expect(0, "");
     ctl(&node, &["deregister", "b"]).await.expect(0, "");
 
-    let told = ctl(&node, &["history", "a", "-o", "json"]).await.expect(0, "").json();
-    // The node is on this machine, and has its clock.
-    let stamps = told["changes"].as_array().expect("changes").iter().filter_map(|it| it["at_ms"].as_u64());
+    let history = ctl(&node, &["history", "a", "-o", "json"]).await.expect(0, "").json();
+    // The node runs on this machine, so it uses the same clock.
+    let stamps = history["changes"].as_array().expect("changes").iter().filter_map(|it| it["at_ms"].as_u64());
     let stamps: Vec<u64> = [begun_ms].into_iter().chain(stamps).chain([clock_ms()]).collect();
     assert!(stamps.len() == 2 + 4 && stamps.is_sorted(), "{stamps:?}");
-    let told: Vec<(u64, String, String, String)> = told["changes"]
+    let history: Vec<(u64, String, String, String)> = history["changes"]
         .as_array()
         .expect("changes")
         .iter()
@@ -230,16 +236,16 @@ async fn the_past_is_told_as_far_as_it_is_remembered() {
     let want = want.map(|(revision, kind, why, changed)| {
         (revision, kind.to_owned(), why.to_owned(), changed.to_owned())
     });
-    assert_eq!(told, want);
-    let told = ctl(&node, &["history", "a"]).await.expect(0, "").out;
-    assert!(told.contains("status up -> draining") && told.contains("registryctl"), "{told}");
-    ctl(&node, &["history", "a", "--limit", "2"]).await.expect(0, "older changes are left out");
-    ctl(&node, &["history", "nobody"]).await.expect(3, "nothing is known of it since revision 0");
+    assert_eq!(history, want);
+    let history = ctl(&node, &["history", "a"]).await.expect(0, "").out;
+    assert!(history.contains("status up -> draining") && history.contains("registryctl"), "{history}");
+    ctl(&node, &["history", "a", "--limit", "2"]).await.expect(0, "older changes are omitted");
+    ctl(&node, &["history", "unknown"]).await.expect(3, "has no history since revision 0");
 
     let ids = async |args: &[&str]| {
         let listed = ctl(&node, &[&["instances", "-o", "json"], args].concat()).await.expect(0, "").json();
         let same = ctl(&node, &[&["list", "-o", "json"], args].concat()).await.expect(0, "").json();
-        assert_eq!(same["instances"], listed["instances"], "list is another word for it");
+        assert_eq!(same["instances"], listed["instances"], "list is an alias of instances");
         let ids = listed["instances"].as_array().expect("instances").iter();
         let ids = ids
             .map(|i| format!("{}:{}:{}", i["id"], i["service"], i["status"]).replace('"', ""))
@@ -255,7 +261,7 @@ async fn the_past_is_told_as_far_as_it_is_remembered() {
     let by_rest = call("GET", &format!("{node}/v1/services/api?at=2"), "").await.json();
     assert_eq!((&by_rest["instances"][0]["id"], &by_rest["header"]["revision"]), (&"b".into(), &"2".into()));
 
-    // After a restart from a snapshot the ring begins there: what was before is refused, not made up.
+    // After a restart, the event history starts at the snapshot. Earlier revisions must be rejected.
     assert_eq!(call("POST", &format!("{node}/v1/snapshot"), "").await.status, 200);
     cluster.nodes[0].kill();
     cluster.nodes[0].spawn();
@@ -264,12 +270,12 @@ async fn the_past_is_told_as_far_as_it_is_remembered() {
     let gone = call("GET", &format!("{node}/v1/instances?at=3"), "").await;
     assert_eq!((gone.status, &gone.json()["code"]), (410, &"COMPACTED".into()));
     assert_eq!(ids(&["--at", "5"]).await, (5, "a:api:up".into()));
-    ctl(&node, &["history", "a"]).await.expect(0, "at revision 4, is older than what this node remembers");
-    ctl(&node, &["history", "b"]).await.expect(3, "nothing is known of it since revision 5");
+    ctl(&node, &["history", "a"]).await.expect(0, "at revision 4, predates this node's history");
+    ctl(&node, &["history", "b"]).await.expect(3, "has no history since revision 5");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_is_taken_looked_at_and_restored_elsewhere() {
+async fn backup_is_saved_inspected_and_restored() {
     const COUNT: usize = 1_500;
     let _turn = turn().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -285,10 +291,10 @@ async fn a_backup_is_taken_looked_at_and_restored_elsewhere() {
         assert_eq!((&saved["count"], &saved["revision"]), (&(COUNT + 1).into(), &(COUNT + 1).into()));
         ctl(&node, &["snapshot", "save", &file]).await.expect(6, "--force");
         ctl(&node, &["snapshot", "save", &file, "--force"]).await.expect(0, "");
-        // curl gets the same file.
+        // The REST API returns the same backup.
         let by_rest = call("GET", &format!("{node}/v1/snapshot"), "").await;
         let rest = dir.path().join("rest.snapshot").display().to_string();
-        std::fs::write(&rest, &by_rest.body).expect("it can be written");
+        std::fs::write(&rest, &by_rest.body).expect("the file is writable");
         let of = async |file: &str| {
             ctl("http://127.0.0.1:1", &["snapshot", "inspect", file, "-o", "json"]).await.expect(0, "").json()
         };
@@ -297,16 +303,20 @@ async fn a_backup_is_taken_looked_at_and_restored_elsewhere() {
         let shown = ctl("http://127.0.0.1:1", &["snapshot", "inspect", &file]).await.expect(0, "").out;
         assert!(shown.contains("SERVICE") && shown.contains("web"), "{shown}");
         ctl(&node, &["snapshot", "take"]).await.expect(0, "");
-        assert_eq!(std::fs::read_dir(dir.path()).expect("it is there").count(), 2, "nothing partial is left");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).expect("the path exists").count(),
+            2,
+            "no temporary file remains"
+        );
         (by_ctl["cluster_id"].clone(), by_ctl["instances"].clone())
     };
 
-    // Damage is named, before anything is done.
-    let whole = std::fs::read(&file).expect("it is there");
+    // Corruption is reported before any node is contacted.
+    let whole = std::fs::read(&file).expect("the path exists");
     let mut bad = whole.clone();
     bad[whole.len() / 2] ^= 1;
     let damaged = dir.path().join("damaged").display().to_string();
-    std::fs::write(&damaged, bad).expect("it can be written");
+    std::fs::write(&damaged, bad).expect("the file is writable");
     ctl("http://127.0.0.1:1", &["snapshot", "inspect", &damaged]).await.expect(6, "damaged at byte");
     ctl("http://127.0.0.1:1", &["snapshot", "restore", &damaged]).await.expect(6, "damaged at byte");
     ctl("http://127.0.0.1:1", &["snapshot", "inspect", "/nowhere"]).await.expect(3, "snapshot save FILE");
@@ -336,7 +346,7 @@ async fn a_backup_is_taken_looked_at_and_restored_elsewhere() {
     assert_eq!(changed["why"], "the first");
     assert!(changed["by"].as_str().unwrap_or_default().starts_with("registryctl"), "{changed}");
 
-    // A cluster that holds instances is not run over.
+    // A non-empty catalog is not overwritten by default.
     ctl(&node, &["snapshot", "restore", &file]).await.expect(6, "--keep");
     ctl(&node, &["snapshot", "restore", &file, "--replace"]).await.expect(2, "--yes");
     ctl(&node, &["up", "kept", "--why", "it lives here"]).await.expect(0, "");
@@ -358,7 +368,7 @@ async fn a_backup_is_taken_looked_at_and_restored_elsewhere() {
     assert_eq!(call("POST", &format!("{node}/v1/snapshot/restore"), "{}").await.status, 409);
 }
 
-/// Registers so many instances, many at once.
+/// Registers `count` instances concurrently.
 async fn fill(node: &str, count: usize) {
     let client = Client::connect([node]).expect("an endpoint");
     let put = |number| {
@@ -372,14 +382,14 @@ async fn fill(node: &str, count: usize) {
     let mut puts = tokio::task::JoinSet::new();
     for number in 0..count {
         if puts.len() == 64 {
-            puts.join_next().await.expect("64 are there").expect("no panic");
+            puts.join_next().await.expect("the set is not empty").expect("no panic");
         }
         puts.spawn(put(number));
     }
     puts.join_all().await;
 }
 
-/// Registers one instance after another until stopped; all that is acknowledged is kept.
+/// Registers instances continuously until stopped, and records the acknowledged ids.
 struct Load {
     acknowledged: Arc<Mutex<Vec<String>>>,
     stop: CancellationToken,
@@ -410,11 +420,11 @@ impl Load {
         Load { acknowledged, stop, writers }
     }
 
-    /// Waits until so many more writes have been acknowledged.
-    async fn goes_on(&self, more: usize) {
+    /// Waits for `more` further writes to be acknowledged.
+    async fn wait_for_writes(&self, more: usize) {
         let (deadline, begun) = (Instant::now() + PATIENCE, self.acknowledged.lock().await.len());
         while self.acknowledged.lock().await.len() < begun + more {
-            assert!(Instant::now() < deadline, "the load does not go on");
+            assert!(Instant::now() < deadline, "writes have stalled");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -428,77 +438,81 @@ impl Load {
     }
 }
 
-/// The leader is replaced under load, then a dead follower; each in one command, one of them begun before and gone
-/// on with. No acknowledged write is lost, and the new nodes have them all.
+/// Replaces the leader under load, resuming after a manual join, and then replaces a dead follower. The new nodes must
+/// have every acknowledged write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_are_replaced_under_load_and_nothing_is_lost() {
+async fn replacing_nodes_under_load_loses_no_writes() {
     let _turn = turn().await;
     let mut cluster = Cluster::start(3, &[]).await;
     let endpoints = cluster.nodes.iter().map(|node| node.rest.clone()).collect::<Vec<_>>().join(",");
     let load = Load::start(&endpoints, 4);
-    load.goes_on(50).await;
+    load.wait_for_writes(50).await;
 
     let leader = (cluster.leader().await + 1).to_string();
     let fourth = cluster.join(4);
     let fourth = cluster.nodes[fourth].rest.clone();
     ctl(&endpoints, &["cluster", "replace", &leader, "http://127.0.0.1:1", "--timeout-s", "1"])
         .await
-        .expect(4, "does not say who it is");
+        .expect(4, "cannot identify the new node");
     cluster_join(&endpoints, &fourth).await;
     let replaced = ctl(&endpoints, &["cluster", "replace", &leader, &fourth]).await.expect(0, "3/3 node");
     assert!(
         replaced.out.contains("node-4") && !replaced.out.contains(&format!("node-{leader} ")),
         "{replaced:?}"
     );
-    load.goes_on(50).await;
+    load.wait_for_writes(50).await;
     let again = ctl(&endpoints, &["cluster", "replace", &leader, &fourth]).await.expect(0, "");
-    // The one that went may not have heard of it yet; removing twice is removing once.
-    let told = ["nothing is left to do", &format!("3/3 node {leader} is out")];
-    assert!(told.iter().any(|told| again.err.contains(told)), "{again:?}");
-    ctl(&endpoints, &["cluster", "replace", "nobody", "http://127.0.0.1:1", "--timeout-s", "1"])
+    // The removed node may respond with its old member list. Removing it again is harmless.
+    let expected = ["nothing is left to do", &format!("3/3 node {leader} was removed")];
+    assert!(expected.iter().any(|message| again.err.contains(message)), "{again:?}");
+    ctl(&endpoints, &["cluster", "replace", "unknown", "http://127.0.0.1:1", "--timeout-s", "1"])
         .await
-        .expect(4, "does not say");
+        .expect(4, "cannot identify the new node");
 
-    // Of the two of the first three that are left, one that follows dies.
+    // Kill a follower among the two remaining original nodes.
     let left: Vec<usize> = (0..3).filter(|index| (index + 1).to_string() != leader).collect();
     cluster.nodes[leader.parse::<usize>().expect("an id") - 1].kill();
     let now = cluster.leader().await;
-    let dead = *left.iter().find(|index| **index != now).expect("two are left, one at most leads");
+    let dead = *left
+        .iter()
+        .find(|index| **index != now)
+        .expect("at most one of the two remaining nodes is the leader");
     cluster.nodes[dead].kill();
     let dead = (dead + 1).to_string();
     let through = left.iter().map(|index| cluster.nodes[*index].rest.clone()).chain([fourth.clone()]);
     let endpoints = through.collect::<Vec<_>>().join(",");
-    ctl(&endpoints, &["cluster", "remove", &now_id(&endpoints).await]).await.expect(6, "no majority");
+    ctl(&endpoints, &["cluster", "remove", &leader_id(&endpoints).await]).await.expect(6, "no majority");
     let fifth = cluster.join_through(now, 5);
     let fifth = cluster.nodes[fifth].rest.clone();
-    until_it_answers(&fifth).await;
+    wait_until_responding(&fifth).await;
     ctl(&endpoints, &["cluster", "replace", &dead, &fifth, "-o", "json"]).await.expect(0, "2/3 node 5");
-    load.goes_on(50).await;
+    load.wait_for_writes(50).await;
 
-    // The same by hand: a sixth joins, is given a vote, and leaves for good.
+    // Run the individual steps: a sixth node joins, is promoted and is removed.
     let gone = [leader, dead];
     let before: Vec<u64> = (1..=5).filter(|id: &u64| !gone.contains(&id.to_string())).collect();
-    until_voters(&endpoints, &before).await;
+    wait_for_voters(&endpoints, &before).await;
     let sixth = cluster.join_through(now, 6);
     let sixth = cluster.nodes[sixth].rest.clone();
     cluster_join(&endpoints, &sixth).await;
-    until_voters(&endpoints, &before).await; // a learner has none
+    wait_for_voters(&endpoints, &before).await; // a learner is not a voter
     ctl(&endpoints, &["cluster", "promote", "6"]).await.expect(0, "");
-    until_voters(&endpoints, &[&before[..], &[6]].concat()).await;
-    load.goes_on(50).await;
+    wait_for_voters(&endpoints, &[&before[..], &[6]].concat()).await;
+    load.wait_for_writes(50).await;
     ctl(&endpoints, &["cluster", "remove", "6"]).await.expect(0, "");
-    until_voters(&endpoints, &before).await;
-    load.goes_on(50).await;
+    wait_for_voters(&endpoints, &before).await;
+    load.wait_for_writes(50).await;
     let acknowledged = load.end().await;
 
     ctl(&endpoints, &["cluster", "status"]).await.expect(0, "");
     let handed = ctl(&endpoints, &["cluster", "transfer", "5", "-o", "json"]).await.expect(0, "").json();
     let leads = |member: &&Value| member["role"] == "leader";
-    let leader = handed["members"].as_array().expect("members").iter().find(leads).expect("one leads");
+    let leader =
+        handed["members"].as_array().expect("members").iter().find(leads).expect("there is a leader");
     assert_eq!(leader["id"], 5);
     for node in [fourth, fifth] {
         let client = Client::connect([node.as_str()]).expect("an endpoint");
-        let kept = client.list(Some("load")).await.expect("it serves").value;
+        let kept = client.list(Some("load")).await.expect("the list succeeds").value;
         let kept: std::collections::BTreeSet<&str> =
             kept.iter().map(|instance| instance.id.as_str()).collect();
         let lost: Vec<&String> = acknowledged.iter().filter(|id| !kept.contains(id.as_str())).collect();
@@ -506,7 +520,7 @@ async fn nodes_are_replaced_under_load_and_nothing_is_lost() {
     }
 }
 
-/// Joins the node as soon as it says who it is.
+/// Runs `cluster join`, retrying until the new node responds.
 async fn cluster_join(endpoints: &str, url: &str) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -519,8 +533,8 @@ async fn cluster_join(endpoints: &str, url: &str) {
     }
 }
 
-/// Waits until a node that is no member yet says who it is.
-async fn until_it_answers(url: &str) {
+/// Waits until a node that is not yet a member serves its status.
+async fn wait_until_responding(url: &str) {
     let deadline = Instant::now() + PATIENCE;
     while try_call("GET", &format!("{url}/v1/status"), "").await.is_err() {
         assert!(Instant::now() < deadline, "{url} never answers");
@@ -528,13 +542,13 @@ async fn until_it_answers(url: &str) {
     }
 }
 
-/// The members, by `cluster status`; nothing while it fails: between two leaders it does.
+/// Returns the members from `cluster status`, or `None` if it fails, as it does during an election.
 async fn members(endpoints: &str) -> Option<Vec<Value>> {
     let status = ctl(endpoints, &["cluster", "status", "-o", "json"]).await;
     (status.code == 0).then(|| status.json()["members"].as_array().expect("members").clone())
 }
 
-/// Who has a vote, in order; nothing between two leaders.
+/// Returns the sorted voter ids, or `None` during an election.
 async fn voters(endpoints: &str) -> Option<Vec<u64>> {
     let members = members(endpoints).await?;
     let voters = members.iter().filter(|member| member["role"] != "learner");
@@ -543,28 +557,28 @@ async fn voters(endpoints: &str) -> Option<Vec<u64>> {
     Some(voters)
 }
 
-/// Waits until whoever answers knows that these have a vote.
-async fn until_voters(endpoints: &str, wanted: &[u64]) {
+/// Waits until `cluster status` reports exactly these voters.
+async fn wait_for_voters(endpoints: &str, wanted: &[u64]) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let voters = voters(endpoints).await;
         if voters.as_deref() == Some(wanted) {
             return;
         }
-        assert!(Instant::now() < deadline, "{voters:?} have a vote, not {wanted:?}");
+        assert!(Instant::now() < deadline, "the voters are {voters:?}, expected {wanted:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// The id of the leader; between two it waits for the next.
-async fn now_id(endpoints: &str) -> String {
+/// Returns the leader's id, waiting for an election if necessary.
+async fn leader_id(endpoints: &str) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let members = members(endpoints).await;
         if let Some(leader) = members.iter().flatten().find(|member| member["role"] == "leader") {
             return leader["id"].to_string();
         }
-        assert!(Instant::now() < deadline, "nobody leads: {members:?}");
+        assert!(Instant::now() < deadline, "no leader: {members:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }

@@ -1,13 +1,13 @@
-//! What changes a whole process, in one of its own.
+//! Tests that change process-wide state, and so need their own process.
 
 use std::io::{Read, pipe};
 use std::sync::Mutex;
 
 use flux_runtime::Lines;
 
-/// Whoever looks for panics in logs looks for the first two words.
+/// Tools that scan logs for panics match " panicked at ".
 #[test]
-fn a_panic_is_told_in_the_log() {
+fn panic_is_logged() {
     let (mut reader, writer) = pipe().unwrap();
     tracing_subscriber::fmt().with_writer(Mutex::new(Lines::new(writer))).with_ansi(false).init();
     flux_runtime::log_panics();

@@ -4,8 +4,8 @@ use expect_test::{Expect, expect};
 
 use super::*;
 
-/// Runs a script of answers, each with how long it took to come, against a lease of 9 s. After each line:
-/// whether the lease is held, and what comes next in how many milliseconds, rounded up to 50.
+/// Runs a script of responses and their latencies against a 9 s lease. After each line, prints whether the lease is
+/// held, the next step, and its delay rounded up to 50 ms.
 fn check(script: &str, want: Expect) {
     let mut rng = fastrand::Rng::with_seed(7);
     let mut now = Instant::now();
@@ -25,13 +25,13 @@ fn check(script: &str, want: Expect) {
         let (at, step) = lease.due();
         let wait = at.saturating_duration_since(now).as_millis().div_ceil(50) * 50;
         let held = if lease.is_held(now) { "held" } else { "not held" };
-        writeln!(out, "{line:<22} {held:<8} {step:?} in {wait} ms").expect("strings take everything");
+        writeln!(out, "{line:<22} {held:<8} {step:?} in {wait} ms").expect("writing to a String cannot fail");
     }
     want.assert_eq(&out);
 }
 
 #[test]
-fn beats_at_a_third_and_retries_soon() {
+fn heartbeats_every_third_of_the_ttl_with_fast_retries() {
     check(
         "
         renewed after 10
@@ -53,7 +53,7 @@ fn beats_at_a_third_and_retries_soon() {
 }
 
 #[test]
-fn a_lost_lease_is_registered_again_for_ever() {
+fn lost_lease_is_reregistered_with_backoff() {
     check(
         "
         lost after 10

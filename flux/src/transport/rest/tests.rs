@@ -1,10 +1,10 @@
 use super::*;
 
-/// Only the registry knows whether anything happened, whatever a gateway's JSON looks like.
+/// Only the registry can report that a call had no effect, even if a gateway's JSON looks similar.
 #[test]
-fn a_gateway_cannot_say_that_nothing_happened() {
+fn gateway_error_leaves_the_outcome_unknown() {
     let read = |body: &str| {
-        let failure = refusal(StatusCode::SERVICE_UNAVAILABLE, body.as_bytes());
+        let failure = parse_error(StatusCode::SERVICE_UNAVAILABLE, body.as_bytes());
         (failure.reached, failure.error.is_retryable(), failure.error.had_no_effect())
     };
     let own = r#"{"title": "not ready", "code": "NOT_READY", "retryable": true, "had_no_effect": true}"#;

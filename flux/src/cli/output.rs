@@ -1,5 +1,5 @@
-//! How answers look: aligned columns for people, JSON for programs. Pure: values in, text out. The JSON is API:
-//! it is described in the README, and only ever grows.
+//! Formats responses as tables or JSON. The JSON is a stable interface, described in `docs/registryctl.md`: fields may
+//! be added, but never removed or renamed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 #[cfg(test)]
 mod tests;
 
-/// The way of printing.
+/// The selected output format.
 pub(super) struct Output {
     pub(super) json: bool,
 }
 
-/// A member, and what it says of itself with its catalog's revision.
+/// A member, with the status and catalog revision that it reported.
 pub(super) struct MemberStatus {
     pub(super) member: Member,
     pub(super) status: Result<(NodeStatus, u64), Error>,
@@ -42,7 +42,7 @@ impl Output {
         table(&INSTANCE_HEADER, answer.value.iter().map(instance_row).collect())
     }
 
-    /// One record.
+    /// Formats one instance.
     pub(super) fn instance(&self, answer: &Answer<Instance>) -> String {
         if self.json {
             return line(&json!({"revision": answer.revision, "instance": answer.value}));
@@ -50,7 +50,7 @@ impl Output {
         table(&INSTANCE_HEADER, vec![instance_row(&answer.value)])
     }
 
-    /// A record that is kept registered from now on.
+    /// Formats the instance registered by `register --keep`.
     pub(super) fn kept(&self, instance: &Instance) -> String {
         if self.json {
             return line(&json!({"revision": instance.mod_rev, "instance": instance}));
@@ -80,7 +80,7 @@ impl Output {
         let row = |change: &Change| {
             let what = match change.previous {
                 Some(_) => {
-                    differences(change).into_iter().map(|(_, said)| said).collect::<Vec<_>>().join(", ")
+                    differences(change).into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", ")
                 }
                 None => format!(
                     "{} {} {}",
@@ -93,7 +93,7 @@ impl Output {
             vec![
                 revision,
                 time(change.at_ms),
-                happened(change).to_owned(),
+                change_label(change).to_owned(),
                 what,
                 change.by.clone(),
                 change.why.clone(),
@@ -102,7 +102,7 @@ impl Output {
         table(&["REVISION", "TIME", "CHANGE", "WHAT", "BY", "WHY"], history.changes.iter().map(row).collect())
     }
 
-    /// A backup; with its records only where they are wanted.
+    /// Formats a backup summary, and its records if they are given.
     pub(super) fn backup(&self, file: &str, summary: &Summary, records: Option<&[Instance]>) -> String {
         let Summary { head, records: count, bytes } = summary;
         if self.json {
@@ -153,7 +153,7 @@ impl Output {
         table(&["REVISION", "RESTORED", "KEPT", "REMOVED"], vec![row.to_vec()])
     }
 
-    /// A node's own snapshot.
+    /// Formats the result of `snapshot take`.
     pub(super) fn taken(&self, answer: &Answer<u64>) -> String {
         if self.json {
             return line(
@@ -163,7 +163,7 @@ impl Output {
         table(&["NODE", "SNAPSHOT INDEX"], vec![vec![answer.node_id.to_string(), answer.value.to_string()]])
     }
 
-    /// Leases that were held back and no longer are.
+    /// Formats the result of `leases release`.
     pub(super) fn released(&self, answer: &Answer<u64>) -> String {
         if self.json {
             return line(
@@ -173,7 +173,7 @@ impl Output {
         table(&["LEADER", "RELEASED"], vec![vec![answer.node_id.to_string(), answer.value.to_string()]])
     }
 
-    /// The members as the cluster knows them, without asking each.
+    /// Formats the member list, without per-node status.
     pub(super) fn members(&self, answer: &Answer<Vec<Member>>) -> String {
         if self.json {
             return line(&json!({"cluster_id": answer.cluster_id, "members": answer.value}));
@@ -184,7 +184,7 @@ impl Output {
         table(&["NAME", "ID", "ROLE", "REST", "PEER"], answer.value.iter().map(row).collect())
     }
 
-    /// `first` prints the header above a table.
+    /// Formats a watch update. If `first` is true, a table includes its heading.
     pub(super) fn update(&self, update: &Update, first: bool) -> String {
         match update {
             Update::Progress { .. } => String::new(),
@@ -235,15 +235,15 @@ fn change_row(revision: u64, what: &str, instance: &Instance) -> Vec<String> {
     vec![revision.to_string(), what.to_owned(), instance.id.clone(), status, instance.url.clone()]
 }
 
-/// Changes come one by one, so their columns cannot be measured together: they have fixed least widths.
+/// Formats watch rows. They are printed as they arrive, so the columns have fixed minimum widths.
 fn changes(rows: Vec<Vec<String>>, first: bool) -> String {
     const WIDTHS: [usize; 5] = [10, 7, 40, 12, 0];
     let header = ["REVISION", "CHANGE", "ID", "STATUS", "URL"].map(str::to_owned).to_vec();
     first.then_some(header).into_iter().chain(rows).map(|row| aligned(&row, &WIDTHS)).collect()
 }
 
-/// A change in a word.
-fn happened(change: &Change) -> &'static str {
+/// Returns the value of the history table's CHANGE column.
+fn change_label(change: &Change) -> &'static str {
     match (change.kind, &change.previous) {
         (EventKind::Put, None) => "registered",
         (EventKind::Put, Some(_)) if change.instance.reg_rev == change.instance.mod_rev => "registered again",
@@ -253,7 +253,7 @@ fn happened(change: &Change) -> &'static str {
     }
 }
 
-/// What differs from the record before: the names of the fields, and from what to what.
+/// Returns the name of each changed field, with a description of its old and new values.
 fn differences(change: &Change) -> Vec<(String, String)> {
     let fields = |instance: &Instance| match json!(instance) {
         Value::Object(fields) => fields,
@@ -283,12 +283,12 @@ fn change_json(change: &Change) -> Value {
     })
 }
 
-/// A time in UTC, to the second.
+/// Formats a Unix time in milliseconds as RFC 3339 in UTC, to the second.
 fn time(at_ms: u64) -> String {
     let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_millis(at_ms));
-    // What RFC 3339 cannot say is no time at all.
-    let sayable = at.filter(|_| at_ms < 253_402_300_800_000);
-    sayable.map_or("-".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
+    // RFC 3339 cannot represent years after 9999.
+    let representable = at.filter(|_| at_ms < 253_402_300_800_000);
+    representable.map_or("-".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
 fn kind(kind: EventKind) -> &'static str {
@@ -309,7 +309,7 @@ fn member_row(m: &MemberStatus) -> Vec<String> {
     match &m.status {
         Ok((status, revision)) => {
             let ready = if status.ready { "ready" } else { status.not_ready_reason.as_str() };
-            // What is alarming is mostly why it is not ready.
+            // An alarm is often also the not-ready reason. Print it only once.
             let alarm =
                 Some(&status.alarm).filter(|alarm| !alarm.is_empty() && **alarm != status.not_ready_reason);
             let alarm = alarm.map(|alarm| format!("alarm: {alarm}"));
@@ -323,7 +323,7 @@ fn member_row(m: &MemberStatus) -> Vec<String> {
         }
         Err(_) => {
             row.extend(["down", "", "", ""].map(str::to_owned));
-            row.extend([m.member.rest.clone(), "does not answer".to_owned()]);
+            row.extend([m.member.rest.clone(), "unreachable".to_owned()]);
         }
     }
     row
@@ -352,7 +352,7 @@ fn line(value: &Value) -> String {
     format!("{value}\n")
 }
 
-/// Columns as wide as their widest cell, two spaces apart; an empty cell is a dash.
+/// Formats a table whose columns fit their widest cell and are two spaces apart. Empty cells are shown as a dash.
 fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut widths: Vec<usize> = header.iter().map(|cell| cell.len()).collect();
     for row in &rows {
@@ -368,7 +368,7 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
     let mut out = String::new();
     for (cell, width) in row.iter().zip(widths) {
         let cell = if cell.is_empty() { "-" } else { cell };
-        write!(out, "{cell:<width$}  ").expect("strings take everything");
+        write!(out, "{cell:<width$}  ").expect("writing to a String cannot fail");
     }
     format!("{}\n", out.trim_end())
 }

@@ -1,4 +1,4 @@
-//! What the registry answers, but for instances: the SDK's own types, and their translation from the wire.
+//! Response types other than [`Instance`], and their conversion from protobuf messages.
 
 use std::time::Duration;
 
@@ -8,29 +8,30 @@ use serde::Serialize;
 use crate::error::Code;
 use crate::{Error, EventKind, Instance};
 
-/// A value and what it is as of.
+/// A response value together with its response header.
+#[doc(alias = "Response", alias = "ResponseHeader")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
-    /// The catalog's revision that the answer is about.
+    /// The catalog revision that the response reflects.
     pub revision: u64,
-    /// The cluster that answered. Revisions of different clusters cannot be compared.
+    /// The id of the responding cluster. Revisions of different clusters are not comparable.
     pub cluster_id: String,
-    /// The node that answered.
+    /// The id of the responding node.
     pub node_id: u64,
-    /// How long ago that node last heard of a leader: a stale read may be this old.
+    /// The time since that node's last contact with a leader. A stale read may be this far out of date.
     pub age: Duration,
-    /// The answer itself.
+    /// The result of the call.
     pub value: T,
 }
 
 impl<T> Answer<T> {
-    /// `value`, as of what the `header` beside it says.
+    /// Combines `value` with the fields of `header`.
     pub(crate) fn new(header: wire::ResponseHeader, value: T) -> Answer<T> {
         let wire::ResponseHeader { revision, cluster_id, node_id, age_ms, .. } = header;
         Answer { revision, cluster_id, node_id, age: Duration::from_millis(age_ms), value }
     }
 
-    /// The same answer about something else.
+    /// Transforms the value and keeps the header fields.
     pub fn map<U>(self, f: impl FnOnce(T) -> U) -> Answer<U> {
         Answer {
             revision: self.revision,
@@ -41,27 +42,27 @@ impl<T> Answer<T> {
         }
     }
 
-    /// The record in the answer, which a success always carries.
+    /// Extracts the instance record, which every successful response must contain.
     pub(crate) fn instance(
         self,
         record: impl FnOnce(T) -> Option<wire::Instance>,
     ) -> Result<Answer<Instance>, Error> {
         let answer = self.map(record);
         if answer.value.is_none() {
-            return Err(Error::new(Code::Internal, "the answer carries no instance"));
+            return Err(Error::new(Code::Internal, "invalid response: the instance is missing"));
         }
         Ok(answer.map(|record| record.unwrap_or_default().into()))
     }
 }
 
-/// A service and how many run it.
+/// A service and its instance counts, as returned by [`Client::services`](crate::Client::services).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServiceSummary {
-    /// The service.
+    /// The service name.
     pub name: String,
-    /// All its instances.
+    /// The number of registered instances, in any status.
     pub instances: u32,
-    /// Those that take requests.
+    /// The number of instances whose status is [`Up`](crate::Status::Up).
     pub up: u32,
 }
 
@@ -71,16 +72,17 @@ impl From<wire::ServiceSummary> for ServiceSummary {
     }
 }
 
-/// What a node remembers of one instance.
+/// The recent changes to one instance, as returned by [`Client::history`](crate::Client::history).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
-    /// As it is registered now, if it is.
+    /// The current record, or `None` if the id is not registered.
     pub instance: Option<Instance>,
-    /// Its newest changes, oldest first.
+    /// The most recent changes, oldest first.
     pub changes: Vec<Change>,
-    /// Whether older ones are remembered and were left out.
+    /// Whether the node has older changes that the limit excluded.
+    #[doc(alias = "has_more")]
     pub more: bool,
-    /// Nothing is remembered up to and including this revision.
+    /// The node has discarded the events up to and including this revision.
     pub compact_revision: u64,
 }
 
@@ -95,26 +97,28 @@ impl From<wire::HistoryResponse> for History {
     }
 }
 
-/// One change of one instance.
+/// One entry in the [`History`] of an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The change's place in the order of all changes.
+    /// The revision at which the change was applied.
     pub revision: u64,
-    /// What happened.
+    /// The type of change.
     pub kind: EventKind,
-    /// For a put the record; for a removal the record as it was.
+    /// The new record for a put, or the removed record for a removal.
     pub instance: Instance,
-    /// For a put the record before, if the id was registered.
+    /// The record that a put replaced. `None` for a new registration and for a removal.
     pub previous: Option<Instance>,
-    /// Who did it.
+    /// The actor that made the change.
+    #[doc(alias = "actor")]
     pub by: String,
-    /// Why.
+    /// The reason that the actor gave. May be empty.
+    #[doc(alias = "reason")]
     pub why: String,
-    /// When, in Unix milliseconds by the clock of the node that took the request.
+    /// Unix time in milliseconds, from the clock of the node that received the request.
     pub at_ms: u64,
 }
 
-/// A change, unless it lacks what makes it one.
+/// Returns `None` if the message lacks its event or instance.
 fn change(change: wire::Change) -> Option<Change> {
     let event = change.event?;
     let cause = event.cause.clone().unwrap_or_default();
@@ -129,20 +133,20 @@ fn change(change: wire::Change) -> Option<Change> {
     })
 }
 
-/// A node of the registry.
+/// A node of the registry cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Member {
-    /// Never used twice in a cluster.
+    /// The node id. A cluster never reuses an id.
     pub id: u64,
-    /// For people.
+    /// The node's display name.
     pub name: String,
-    /// URL for other nodes.
+    /// The URL for Raft traffic from other nodes.
     pub peer: String,
-    /// URL for clients.
+    /// The URL for gRPC clients.
     pub grpc: String,
-    /// URL for clients.
+    /// The URL for REST clients.
     pub rest: String,
-    /// As the answering node knows it.
+    /// The node's role, according to the responding node.
     pub role: Role,
 }
 
@@ -153,24 +157,24 @@ impl From<wire::Member> for Member {
     }
 }
 
-/// What a node is in its cluster.
+/// The Raft role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Decides.
+    /// Orders writes and replicates them to the other nodes.
     Leader,
-    /// Votes and follows.
+    /// Replicates the leader's log and votes in elections.
     Follower,
-    /// Follows, has no vote.
+    /// Replicates the leader's log but does not vote.
     Learner,
-    /// Asks for votes.
+    /// Is requesting votes to become leader.
     Candidate,
-    /// Not said.
+    /// The response did not specify a role that this version recognises.
     Unknown,
 }
 
 impl Role {
-    /// The name in tables and JSON.
+    /// Returns the lowercase name used in `registryctl` tables and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Role::Leader => "leader",
@@ -194,44 +198,44 @@ impl From<wire::member::Role> for Role {
     }
 }
 
-/// What a node knows of itself.
+/// A node's own state, as returned by [`Client::status`](crate::Client::status).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
-    /// Its name.
+    /// The node's display name.
     pub name: String,
-    /// As others are to know it, whether or not they do; none of a node that is older than this program.
+    /// The node's advertised identity and addresses, even if it is not a member yet. Older nodes omit it.
     pub node: Option<Member>,
-    /// Of its program.
+    /// The node's software version.
     pub version: String,
-    /// What it is now.
+    /// The node's current role.
     pub role: Role,
-    /// The term it is in.
+    /// The node's current Raft term.
     pub term: u64,
-    /// The leader it knows; 0 if none.
+    /// The id of the node's current leader, or 0 if it has none.
     pub leader_id: u64,
-    /// Applied to the catalog.
+    /// The index of the last log entry applied to the catalog.
     pub applied_index: u64,
-    /// Known to be on a majority.
+    /// The index of the last log entry known to be stored on a majority.
     pub committed_index: u64,
-    /// The end of its log.
+    /// The index of the last entry in the node's log.
     pub last_log_index: u64,
-    /// Its snapshot covers up to here.
+    /// The index of the last log entry that the node's snapshot covers.
     pub snapshot_index: u64,
-    /// Its log begins after this.
+    /// The index of the last purged log entry. The log starts after it.
     pub purged_index: u64,
-    /// Registered in all.
+    /// The number of registered instances.
     pub instances: u64,
-    /// Following its changes.
+    /// The number of watches that the node is serving.
     pub watchers: u64,
-    /// Serves linearizable reads now.
+    /// Whether the node can currently serve linearizable reads.
     pub ready: bool,
-    /// Why not, for people.
+    /// A human-readable reason if `ready` is false.
     pub not_ready_reason: String,
-    /// Hash of the catalog at the answer's revision.
+    /// The catalog hash at [`Answer::revision`].
     pub catalog_hash: String,
-    /// What an operator must look at; empty if there is nothing.
+    /// Describes a condition that needs operator attention. Empty if there is none.
     pub alarm: String,
-    /// Why its disk is too slow for the election time-outs; empty if it is not.
+    /// A description if the disk is too slow for the election timeouts, and empty otherwise.
     pub disk_slow: String,
 }
 

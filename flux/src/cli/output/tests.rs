@@ -20,7 +20,7 @@ fn instances() -> Vec<Instance> {
 }
 
 #[test]
-fn instances_line_up() {
+fn instances_are_aligned() {
     expect![[r#"
         ID                  SERVICE  STATUS    URL                    WEIGHT  ZONE  VERSION
         pay-10.0.0.1-8082   pay      up        http://10.0.0.1:8082   100     z1    -
@@ -33,7 +33,7 @@ fn instances_line_up() {
 }
 
 #[test]
-fn services_line_up_also_when_there_are_none() {
+fn services_are_aligned_even_when_empty() {
     let services = vec![ServiceSummary { name: "pay".into(), instances: 12, up: 3 }];
     expect![[r#"
         SERVICE  INSTANCES  UP
@@ -51,7 +51,7 @@ fn services_line_up_also_when_there_are_none() {
 }
 
 #[test]
-fn changes_are_one_line_each() {
+fn watch_prints_one_line_per_change() {
     let instances: Vec<_> = instances().into_iter().map(Arc::new).collect();
     let reset = Update::Reset { revision: 7, instances: instances.clone() };
     let gone = Event { revision: 8, kind: EventKind::Expire, instance: instances[0].clone() };
@@ -78,7 +78,7 @@ fn changes_are_one_line_each() {
 }
 
 #[test]
-fn a_cluster_shows_who_is_down() {
+fn cluster_status_shows_unreachable_nodes() {
     let member = |id: u64, role| Member {
         id,
         name: format!("node-{id}"),
@@ -119,11 +119,11 @@ fn a_cluster_shows_who_is_down() {
     expect![[r#"
         NAME    ID  ROLE    TERM  REVISION  APPLIED  REST                   STATE
         node-1  1   leader  3     7         120      http://127.0.0.1:8181  ready
-        node-2  2   down    -     -         -        http://127.0.0.1:8281  does not answer
+        node-2  2   down    -     -         -        http://127.0.0.1:8281  unreachable
         node-3  3   leader  3     7         120      http://127.0.0.1:8381  ready; alarm: nodes disagree; slow disk: 130 ms
     "#]]
     .assert_eq(&TABLE.cluster("c1", &members));
     expect![[r#"
-        {"cluster_id":"c1","members":[{"grpc":"http://127.0.0.1:9191","id":1,"name":"node-1","peer":"http://127.0.0.1:7191","rest":"http://127.0.0.1:8181","revision":7,"role":"leader","status":{"alarm":"","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}},{"error":"\"nonsense:x\" is not an endpoint: the port is not one","grpc":"http://127.0.0.1:9291","id":2,"name":"node-2","peer":"http://127.0.0.1:7291","rest":"http://127.0.0.1:8281","role":"down"},{"grpc":"http://127.0.0.1:9391","id":3,"name":"node-3","peer":"http://127.0.0.1:7391","rest":"http://127.0.0.1:8381","revision":7,"role":"leader","status":{"alarm":"nodes disagree","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"130 ms","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}}]}
+        {"cluster_id":"c1","members":[{"grpc":"http://127.0.0.1:9191","id":1,"name":"node-1","peer":"http://127.0.0.1:7191","rest":"http://127.0.0.1:8181","revision":7,"role":"leader","status":{"alarm":"","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}},{"error":"\"nonsense:x\" is not a valid endpoint: invalid port","grpc":"http://127.0.0.1:9291","id":2,"name":"node-2","peer":"http://127.0.0.1:7291","rest":"http://127.0.0.1:8281","role":"down"},{"grpc":"http://127.0.0.1:9391","id":3,"name":"node-3","peer":"http://127.0.0.1:7391","rest":"http://127.0.0.1:8381","revision":7,"role":"leader","status":{"alarm":"nodes disagree","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"130 ms","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}}]}
     "#]].assert_eq(&JSON.cluster("c1", &members));
 }

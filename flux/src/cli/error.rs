@@ -1,0 +1,89 @@
+//! Command errors, with their messages, hints and exit codes.
+
+use crate::{Code, Error};
+
+/// The failure of a command. `what` describes the failure and `hint` suggests a remedy.
+pub(super) enum CliError {
+    /// A registry call failed. An empty `hint` selects the default hint for the error code.
+    Call { what: String, error: Error, hint: String },
+    /// The arguments are invalid.
+    Usage { what: String, hint: String },
+    /// The requested object does not exist.
+    NotFound { what: String, hint: String },
+    /// The operation is unsafe in the current state.
+    Refused { what: String, hint: String },
+    /// The operation timed out.
+    TimedOut { what: String, hint: String },
+    /// Nodes are reachable, but none is the leader.
+    NoLeader,
+    /// A signal interrupted the command.
+    Interrupted,
+    /// Standard output was closed, as by `| head`. This counts as success.
+    OutputClosed,
+    /// Any other failure, such as a local I/O error.
+    Other(String),
+}
+
+impl CliError {
+    /// Creates a call error with the default hint for its code.
+    pub(super) fn call(what: impl Into<String>, error: Error) -> CliError {
+        CliError::Call { what: what.into(), error, hint: String::new() }
+    }
+
+    /// Returns the exit code, the message and the hint.
+    pub(super) fn explain(self, endpoints: &[String]) -> (u8, String, String) {
+        match self {
+            CliError::Call { what, error, hint } => {
+                let (code, usual) = explain(error.code(), endpoints);
+                let doubt = if error.had_no_effect() {
+                    ""
+                } else {
+                    " (the change may have been applied; check before retrying)"
+                };
+                (code, format!("{what}: {error}{doubt}"), if hint.is_empty() { usual } else { hint })
+            }
+            CliError::Usage { what, hint } => (2, what, hint),
+            CliError::NotFound { what, hint } => (3, what, hint),
+            CliError::TimedOut { what, hint } => (4, what, hint),
+            CliError::Refused { what, hint } => (6, what, hint),
+            CliError::NoLeader => {
+                let hint = "retry in two seconds, in case an election is in progress. If the error persists, a majority of the nodes is down; start them";
+                (4, "the cluster has no leader and cannot accept writes".to_owned(), hint.to_owned())
+            }
+            CliError::Interrupted => {
+                let hint = "a change in progress may have been applied; the command can be run again";
+                (130, "interrupted".to_owned(), hint.to_owned())
+            }
+            CliError::OutputClosed => (0, String::new(), String::new()),
+            CliError::Other(what) => (1, what, String::new()),
+        }
+    }
+}
+
+fn explain(code: Code, endpoints: &[String]) -> (u8, String) {
+    let unavailable = || {
+        format!(
+            "check that the registry is running at {}, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose",
+            endpoints.join(", ")
+        )
+    };
+    match code {
+        Code::InvalidArgument => (2, "try `registryctl --help`".to_owned()),
+        Code::NotFound => (3, "list the registered instances with `registryctl instances`".to_owned()),
+        Code::Unavailable | Code::Timeout => (4, unavailable()),
+        Code::Precondition | Code::Superseded | Code::LeaseLost => {
+            (6, "the instance has changed; check its current state with `registryctl instances`".to_owned())
+        }
+        Code::Compacted => (
+            3,
+            "each node keeps a limited history in memory; another node may have older revisions".to_owned(),
+        ),
+        Code::Unimplemented => {
+            (1, "the registry does not support this command; upgrade its nodes".to_owned())
+        }
+        Code::ResourceExhausted => {
+            (1, "the registry has reached a limit; retry later, or free the resource named above".to_owned())
+        }
+        Code::StaleSequence | Code::Internal => (1, "see the node logs for details".to_owned()),
+    }
+}

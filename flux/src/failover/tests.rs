@@ -1,0 +1,49 @@
+use std::net::TcpListener;
+
+use super::*;
+
+#[test]
+fn connect_timeout_does_not_replace_an_earlier_error() {
+    let node = |endpoint: &str| Node::parse(endpoint).expect("an endpoint");
+    let mut attempts = AttemptLog::default();
+    attempts.record(node("a:1"), Error::new(Code::Unavailable, "starting"));
+    attempts.next_round();
+    attempts.record(node("a:1"), Error::new(Code::ResourceExhausted, "full"));
+    attempts.next_round();
+    attempts.record(node("a:1"), connect_timed_out());
+    attempts.record(node("b:1"), connect_timed_out());
+    let error = attempts.give_up::<wire::ListRequest>(Duration::from_secs(1));
+    let errors = "http://a:1: full; http://b:1: timed out while connecting";
+    assert_eq!(error.to_string(), format!("no node could serve the request within 1s: {errors}"));
+}
+
+/// Starts nodes that accept connections but never respond, so that tests can run on a paused clock.
+fn unresponsive<const N: usize>(limit: Duration) -> ([TcpListener; N], Dispatcher) {
+    let unresponsive = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let node = |unresponsive: &TcpListener| {
+        Node::parse(&unresponsive.local_addr().expect("the listener is bound").to_string())
+            .expect("an endpoint")
+    };
+    let nodes = unresponsive.iter().map(node).collect();
+    (unresponsive, Dispatcher::new(nodes, Transport::Auto, "t".into(), limit, Metrics::new()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_call_fails_over_from_an_unresponsive_node() {
+    let (unresponsive, dispatcher) = unresponsive::<2>(Duration::from_secs(1));
+    let error =
+        dispatcher.call(wire::ListRequest::default()).await.expect_err("no node responds").to_string();
+    for unresponsive in unresponsive {
+        let at = unresponsive.local_addr().expect("the listener is bound").to_string();
+        assert!(error.contains(&at), "{at} was not tried: {error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_attempts_share_one_timeout() {
+    let limit = Duration::from_millis(600);
+    let (_mute, dispatcher) = unresponsive::<3>(limit);
+    let begun = Instant::now();
+    assert!(dispatcher.backup().await.is_err(), "no node responds");
+    assert!(begun.elapsed() < 2 * limit, "took {:?}", begun.elapsed());
+}
