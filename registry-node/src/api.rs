@@ -3,22 +3,22 @@
 //! `convert` is the one place where the domain meets the wire: messages both ways, and one table from an error to
 //! its gRPC status, HTTP status and hints. `grpc`, `rest` and `legacy` only read a request, call one use case and
 //! write the answer; `pipeline` does so for many calls of one stream, and `watch` sends changes. `health` and
-//! `scrape` answer probes and scrapes. `observe` stands around every request, `serve` carries connections, `crowd`
-//! tells those that are too many, and `stall` lets go of clients that read no more.
+//! `scrape` answer probes and scrapes. `observe` stands around every request, `serve` carries connections, `overload`
+//! tells those that are too many, and `slow_consumer` lets go of clients that read no more.
 
 mod convert;
-mod crowd;
 mod grpc;
 mod health;
 mod legacy;
 mod observe;
+mod overload;
 mod pipeline;
 mod reply;
 mod request;
 mod rest;
 mod scrape;
 mod serve;
-mod stall;
+mod slow_consumer;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -31,7 +31,7 @@ use axum::{
     middleware,
     response::Response,
 };
-pub use crowd::TOLD_AT_ONCE;
+pub use overload::REJECTIONS_MAX;
 use registry_catalog::Record;
 use registry_core::{
     config::Limits,
@@ -53,7 +53,7 @@ struct Parts {
     limits: Arc<Limits>,
     metrics: Arc<Metrics>,
     heads: watch::Heads,
-    refusals: crowd::Refusals,
+    refusals: overload::Refusals,
 }
 
 impl Deref for Api {
@@ -73,14 +73,14 @@ impl Api {
     ) -> Result<T, Error> {
         match list.value.len() {
             0..=AT_ONCE_MAX => Ok(encode(list)),
-            _ => self.registry.aside(move || encode(list)).await,
+            _ => self.registry.run_blocking(move || encode(list)).await,
         }
     }
 }
 
 /// Everything the client ports serve: REST and gRPC, told apart by path.
 pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
-    let refusals = crowd::Refusals::new(metrics.clone());
+    let refusals = overload::Refusals::new(metrics.clone());
     let api = Api(Arc::new(Parts { registry, limits, metrics, heads: watch::Heads::default(), refusals }));
     Router::new()
         .merge(rest::routes())
@@ -95,7 +95,7 @@ pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) ->
 
 async fn no_such_path(uri: Uri, headers: HeaderMap) -> Response {
     let why = format!("{} is not served here", uri.path());
-    observe::refuse(observe::is_grpc(&headers), tonic::Code::Unimplemented, Problem::no_such_path(why))
+    observe::refuse(request::is_grpc(&headers), tonic::Code::Unimplemented, Problem::no_such_path(why))
 }
 
 async fn no_such_method(method: Method, uri: Uri) -> Problem {

@@ -11,8 +11,8 @@ mod tests;
 
 use std::{path::Path, process::ExitCode};
 
-use registry_core::consensus::Reading;
-use registry_storage::{Survey, SurveyError, survey};
+use registry_core::consensus::StoreReport;
+use registry_storage::{InspectError, Inspection, inspect_dir};
 
 use crate::cli::{InspectArgs, Output, RecoverArgs};
 
@@ -29,8 +29,8 @@ pub fn inspect(args: &InspectArgs) -> ExitCode {
         Err(code) => return code,
     };
     let printed = match (args.log, args.catalog, args.output) {
-        (true, _, _) => show::log(&found.reading),
-        (_, true, _) => show::catalog(&found.reading),
+        (true, _, _) => show::log(&found.report),
+        (_, true, _) => show::catalog(&found.report),
         (_, _, Output::Json) => show::json(&args.dir, &found),
         (_, _, Output::Text) => show::text(&args.dir, &found),
     };
@@ -41,12 +41,12 @@ pub fn inspect(args: &InspectArgs) -> ExitCode {
             return ExitCode::from(EX_IOERR);
         }
     }
-    if found.reading.flaws.is_empty() {
+    if found.report.corruptions.is_empty() {
         return ExitCode::SUCCESS;
     }
     if args.log || args.catalog {
-        for flaw in &found.reading.flaws {
-            eprintln!("registry-node: damaged: {}: {}", flaw.place, flaw.what);
+        for corruption in &found.report.corruptions {
+            eprintln!("registry-node: damaged: {}: {}", corruption.location, corruption.what);
         }
     }
     ExitCode::from(EX_CONFIG)
@@ -60,26 +60,30 @@ pub fn recover(args: &RecoverArgs) -> ExitCode {
 }
 
 /// What a directory holds.
-struct Found {
+struct DirectoryReport {
     files: Vec<(std::path::PathBuf, u64)>,
     format: Option<u32>,
-    reading: Reading,
+    report: StoreReport,
 }
 
-fn found(dir: &Path) -> Result<Found, ExitCode> {
-    match survey(dir) {
-        Ok(mut survey) => {
-            let files = std::mem::take(&mut survey.files);
-            let format = survey.format;
-            Ok(Found { files, format, reading: Reading::of(Survey { format, ..survey }) })
+fn found(dir: &Path) -> Result<DirectoryReport, ExitCode> {
+    match inspect_dir(dir) {
+        Ok(mut inspection) => {
+            let files = std::mem::take(&mut inspection.files);
+            let format = inspection.format;
+            Ok(DirectoryReport {
+                files,
+                format,
+                report: StoreReport::of(Inspection { format, ..inspection }),
+            })
         }
         Err(error) => {
             let source =
                 std::error::Error::source(&error).map_or(String::new(), |source| format!(": {source}"));
             eprintln!("registry-node: {error}{source}");
             Err(ExitCode::from(match error {
-                SurveyError::Io { .. } => EX_IOERR,
-                SurveyError::Held { .. } | SurveyError::None { .. } => EX_USAGE,
+                InspectError::Io { .. } => EX_IOERR,
+                InspectError::Held { .. } | InspectError::None { .. } => EX_USAGE,
             }))
         }
     }

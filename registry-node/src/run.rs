@@ -11,18 +11,14 @@ use anyhow::Context;
 use flux_runtime::Lines;
 use registry_core::{
     config::{Config, Limits},
-    consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, sound},
-    lease::Keeper,
+    consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, verify},
+    lease::LeaseKeeper,
     metrics::Metrics,
     registry::Registry,
-    watch::Hub,
+    watch::WatchableStore,
 };
 use registry_storage::{self as storage, Recovered, Space, Store};
-use tokio::{
-    net::TcpListener,
-    runtime,
-    signal::unix::{SignalKind, signal},
-};
+use tokio::{net::TcpListener, runtime};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, level_filters::LevelFilter, warn};
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
@@ -42,7 +38,7 @@ const EX_CONFIG: u8 = 78;
 const FILES_RESERVED: usize = 256;
 
 /// How often the room on the disk is looked after; a ballast that is needed again is back within it.
-const TEND_EVERY: Duration = Duration::from_secs(1);
+const FREE_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long open calls may take to finish once the node stops.
 const GRACE: Duration = Duration::from_secs(5);
@@ -130,19 +126,19 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let metrics = Arc::new(Metrics::new());
     let space = Space::of(&config.dir, config.disk_free_min, config.ballast)
         .map_err(|source| storage::Error::Io { dir: config.dir.clone(), source })?;
-    let (store, recovered) = Store::open(&config.dir, &sound, metrics.clone(), end_the_process)?;
+    let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), end_the_process)?;
     let store = store.within(space.clone());
-    tracker.spawn(tend(space, stop.clone()));
+    tracker.spawn(check_free_space(space, stop.clone()));
     let server = peer_server(&config, &store, &recovered)?;
     let peers_stop = CancellationToken::new();
     server.serve(peer, &tracker, peers_stop.clone())?;
 
-    let hub = Hub::new(config.limits.watchers_max);
+    let watchable = WatchableStore::new(config.limits.watchers_max);
     let parts = Parts {
         config: &config,
         store,
         recovered,
-        hub: hub.clone(),
+        watchable: watchable.clone(),
         dial: over_tcp(),
         server: &server,
         tracker: &tracker,
@@ -151,7 +147,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
         started = Consensus::start(parts) => started?,
         () = stop.cancelled() => return Ok(()),
     };
-    let (keeper, queue) = Keeper::new(consensus.clone(), hub.clone(), metrics.clone());
+    let (keeper, queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     tracker.spawn(keeper.clone().run(queue, peers_stop.clone(), tracker.clone()));
     let forwarded = keeper.clone();
     server.open_leases(Box::new(move |beats| {
@@ -160,7 +156,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
     }));
 
     let limits = Arc::new(within_descriptors(config.limits.clone()));
-    let registry = Registry::new(consensus.clone(), hub, keeper, limits.clone());
+    let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
     // Only now: a client that cannot connect asks another node at once.
     let (rest, grpc) = (listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?);
     let router = api::router(registry, metrics.clone(), limits.clone());
@@ -190,7 +186,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
 fn within_descriptors(limits: Limits) -> Limits {
     let files = flux_runtime::raise_open_files();
     // Two client ports, each with those that are told that they are too many.
-    let each = (files.saturating_sub(FILES_RESERVED) / 2).saturating_sub(api::TOLD_AT_ONCE);
+    let each = (files.saturating_sub(FILES_RESERVED) / 2).saturating_sub(api::REJECTIONS_MAX);
     if each < limits.connections_max {
         warn!(
             files,
@@ -202,11 +198,11 @@ fn within_descriptors(limits: Limits) -> Limits {
 }
 
 /// Watches over the room on the disk until the node stops.
-async fn tend(space: Space, stop: CancellationToken) {
+async fn check_free_space(space: Space, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let space = space.clone();
-        let _ = tokio::task::spawn_blocking(move || space.tend()).await; // a slow disk must hold up nobody else
-        let _ = tokio::time::timeout(TEND_EVERY, stop.cancelled()).await;
+        let _ = tokio::task::spawn_blocking(move || space.check_free_space()).await; // a slow disk must hold up nobody else
+        let _ = tokio::time::timeout(FREE_SPACE_CHECK_INTERVAL, stop.cancelled()).await;
     }
 }
 
@@ -225,15 +221,11 @@ fn end_the_process(error: &io::Error) {
 }
 
 async fn stop_on_signal(stop: CancellationToken) {
-    let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-    else {
+    let Ok(mut signals) = flux_runtime::shutdown_signals() else {
         return error!("signals cannot be handled: only kill ends this process");
     };
-    for first in [true, false] {
-        tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
-        if first {
-            stop.cancel();
-        }
-    }
+    signals.next().await;
+    stop.cancel();
+    signals.next().await;
     std::process::exit(130);
 }

@@ -56,12 +56,12 @@ fn the_wall_clock_is_for_people() {
     });
     let allowed = [
         // Provenance: who, why, and when.
-        "core/src/consensus.rs: let at_ms = crate::scope::wall_ms();",
+        "core/src/consensus.rs: let at_ms = crate::sim_context::wall_ms();",
         // When a backup was taken.
         "src/api/convert.rs: taken_at_ms: SystemTime::UNIX_EPOCH.elapsed()",
     ];
     let own = |reader: &String| {
-        ["storage/src/disk.rs:", "core/src/scope.rs:"].iter().any(|file| reader.starts_with(file))
+        ["storage/src/disk.rs:", "core/src/sim_context.rs:"].iter().any(|file| reader.starts_with(file))
     };
     readers.retain(|reader| !own(reader) && !allowed.iter().any(|allowed| reader.starts_with(allowed)));
     assert!(readers.is_empty(), "{readers:#?}");
@@ -70,8 +70,8 @@ fn the_wall_clock_is_for_people() {
 /// Every invariant is listed in README.md with a place that exists.
 #[test]
 fn every_invariant_names_where_it_is_checked() {
-    let room = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let readme = fs::read_to_string(room.join("README.md")).expect("readable");
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let readme = fs::read_to_string(package.join("README.md")).expect("readable");
     let ids = [("S", 9), ("D", 5), ("E", 7), ("W", 12)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))
@@ -82,7 +82,7 @@ fn every_invariant_names_where_it_is_checked() {
         let paths: Vec<&str> = place.split('`').skip(1).step_by(2).collect();
         assert!(!paths.is_empty(), "{id} names no place");
         for path in paths {
-            let there = room.join(path).exists() || room.join("..").join(path).exists();
+            let there = package.join(path).exists() || package.join("..").join(path).exists();
             assert!(there, "{id} names {path}, which does not exist");
         }
     }

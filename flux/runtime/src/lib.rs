@@ -10,6 +10,9 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd;
 use tracing::{error, field};
 
+pub use self::signals::{ShutdownSignals, shutdown_signals};
+
+mod signals;
 #[cfg(test)]
 mod tests;
 

@@ -89,13 +89,13 @@ struct Lease {
     reg_rev: u64,
     ttl: Duration,
     deadline: Instant,
-    place: Place,
+    state: LeaseState,
 }
 
 /// Where a lease stands; the instant is its key there.
 #[derive(Clone, Copy, Debug)]
-enum Place {
-    Filed(Instant),
+enum LeaseState {
+    Scheduled(Instant),
     Overdue(Instant),
     Expiring,
 }
@@ -136,12 +136,12 @@ impl Lessor {
         if reg_rev.is_some_and(|reg_rev| reg_rev != lease.reg_rev) {
             return Renewal::Lost;
         }
-        match lease.place {
-            Place::Expiring => return Renewal::Expiring,
-            Place::Filed(_) => lease.deadline = lease.deadline.max(now + lease.ttl),
-            Place::Overdue(key) => {
+        match lease.state {
+            LeaseState::Expiring => return Renewal::Expiring,
+            LeaseState::Scheduled(_) => lease.deadline = lease.deadline.max(now + lease.ttl),
+            LeaseState::Overdue(key) => {
                 lease.deadline = now + lease.ttl;
-                lease.place = Place::Filed(lease.deadline);
+                lease.state = LeaseState::Scheduled(lease.deadline);
                 self.filed.insert((lease.deadline, id.clone()));
                 self.overdue.remove(&(key, id.clone()));
             }
@@ -161,7 +161,7 @@ impl Lessor {
         self.leases.extend(instances.into_iter().map(|(id, reg_rev, ttl)| {
             let late = if failpoints::is(Bug::NoGrace) { Duration::ZERO } else { ttl + ttl / 3 + grace };
             let deadline = now + late;
-            (id, Lease { reg_rev, ttl, deadline, place: Place::Filed(deadline) })
+            (id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) })
         }));
         // At once: one by one would take a large registry's new leader half a second.
         self.filed = self.leases.iter().map(|(id, lease)| (lease.deadline, id.clone())).collect();
@@ -175,14 +175,14 @@ impl Lessor {
         grace: Duration,
     ) {
         let expiring = |(id, lease): (&InstanceId, &Lease)| {
-            matches!(lease.place, Place::Expiring).then(|| (id.clone(), lease.reg_rev))
+            matches!(lease.state, LeaseState::Expiring).then(|| (id.clone(), lease.reg_rev))
         };
         let expiring: Vec<_> = self.leases.iter().filter_map(expiring).collect();
         self.arm_all(instances, now, grace);
         for (id, reg_rev) in expiring {
             if let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.reg_rev == reg_rev) {
                 self.filed.remove(&(lease.deadline, id));
-                lease.place = Place::Expiring;
+                lease.state = LeaseState::Expiring;
             }
         }
     }
@@ -198,7 +198,7 @@ impl Lessor {
             && let Some((_, id)) = self.overdue.pop_first()
         {
             let lease = self.leases.get_mut(&id).expect("overdue names only leases");
-            lease.place = Place::Expiring;
+            lease.state = LeaseState::Expiring;
             victims.push((id, lease.reg_rev));
         }
         self.note_taken(now, victims.len());
@@ -210,9 +210,9 @@ impl Lessor {
     pub fn expiry_failed(&mut self, victims: &[(InstanceId, u64)], now: Instant) {
         for (id, reg_rev) in victims {
             let Some(lease) = self.leases.get_mut(id) else { continue };
-            if lease.reg_rev == *reg_rev && matches!(lease.place, Place::Expiring) {
+            if lease.reg_rev == *reg_rev && matches!(lease.state, LeaseState::Expiring) {
                 lease.deadline = now + lease.ttl;
-                lease.place = Place::Filed(lease.deadline);
+                lease.state = LeaseState::Scheduled(lease.deadline);
                 self.filed.insert((lease.deadline, id.clone()));
             }
         }
@@ -226,10 +226,10 @@ impl Lessor {
         }
         for (id, lease) in &mut self.leases {
             lease.deadline += by;
-            if let Place::Overdue(key) = lease.place {
+            if let LeaseState::Overdue(key) = lease.state {
                 self.overdue.remove(&(key, id.clone()));
                 self.filed.insert((lease.deadline, id.clone()));
-                lease.place = Place::Filed(lease.deadline);
+                lease.state = LeaseState::Scheduled(lease.deadline);
             }
         }
     }
@@ -279,15 +279,15 @@ impl Lessor {
 
     fn arm(&mut self, id: InstanceId, reg_rev: u64, ttl: Duration, deadline: Instant) {
         self.filed.insert((deadline, id.clone()));
-        self.leases.insert(id, Lease { reg_rev, ttl, deadline, place: Place::Filed(deadline) });
+        self.leases.insert(id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) });
     }
 
     fn remove(&mut self, id: &InstanceId) {
         let Some(lease) = self.leases.remove(id) else { return };
-        match lease.place {
-            Place::Filed(key) => self.filed.remove(&(key, id.clone())),
-            Place::Overdue(key) => self.overdue.remove(&(key, id.clone())),
-            Place::Expiring => true,
+        match lease.state {
+            LeaseState::Scheduled(key) => self.filed.remove(&(key, id.clone())),
+            LeaseState::Overdue(key) => self.overdue.remove(&(key, id.clone())),
+            LeaseState::Expiring => true,
         };
     }
 
@@ -298,10 +298,10 @@ impl Lessor {
         {
             let lease = self.leases.get_mut(&id).expect("filed names only leases");
             if lease.deadline <= now {
-                lease.place = Place::Overdue(lease.deadline);
+                lease.state = LeaseState::Overdue(lease.deadline);
                 self.overdue.insert((lease.deadline, id));
             } else {
-                lease.place = Place::Filed(lease.deadline);
+                lease.state = LeaseState::Scheduled(lease.deadline);
                 self.filed.insert((lease.deadline, id));
             }
         }

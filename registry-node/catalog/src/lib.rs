@@ -37,9 +37,9 @@ use retired::Retired;
 use sessions::{Done, Sessions};
 pub use snapshot::{RestoreError, Restoring};
 pub use types::{
-    Applied, Command, Event, EventKind, InstanceId, Invalid, NAME_BYTES_MAX, Origin, Outcome, Proposal,
-    Provenance, Record, Refusal, ServiceName, ServiceSummary, Spec, SpecLimits, Status, WEIGHT_DEFAULT,
-    WEIGHT_MAX, check_address, check_label, check_name,
+    Applied, Command, Effect, Event, EventKind, InstanceId, Invalid, NAME_BYTES_MAX, Origin, Outcome,
+    Proposal, Provenance, Record, Refusal, ServiceName, ServiceSummary, Spec, SpecLimits, Status,
+    WEIGHT_DEFAULT, WEIGHT_MAX, check_address, check_label, check_name,
 };
 
 /// The registered instances at one revision. A clone shares its records.
@@ -47,9 +47,9 @@ pub use types::{
 pub struct Catalog {
     revision: u64,
     feature_level: u32,
-    records: BTreeMap<InstanceId, Kept>,
+    records: BTreeMap<InstanceId, HashedRecord>,
     /// Each service that has an instance; the same instances as in `records`.
-    services: BTreeMap<ServiceName, Members>,
+    services: BTreeMap<ServiceName, ServiceInstances>,
     sessions: Sessions,
     retired: Retired,
     /// Wrapping sum of [`hash::record_hash`] over `records`: order does not matter, removal subtracts.
@@ -58,14 +58,14 @@ pub struct Catalog {
 
 /// A record and its hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Kept {
+struct HashedRecord {
     record: Arc<Record>,
     hash: u64,
 }
 
 /// The instances of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Members {
+struct ServiceInstances {
     ids: BTreeSet<InstanceId>,
     /// How many of them are up. Kept up with each change: whoever asks would have to look at every record.
     up: usize,
@@ -298,7 +298,8 @@ impl Catalog {
     /// Puts a record in, in place of one of the same id, which is returned. `spec` is the hash of its spec, if it is known.
     fn put(&mut self, record: Arc<Record>, spec: Option<SpecHash>) -> Option<Arc<Record>> {
         let hash = hash::record_hash(&record, spec);
-        let replaced = self.records.insert(record.spec.id.clone(), Kept { record: record.clone(), hash });
+        let replaced =
+            self.records.insert(record.spec.id.clone(), HashedRecord { record: record.clone(), hash });
         let gone = replaced.as_ref().map_or(0, |kept| kept.hash);
         self.records_hash = self.records_hash.wrapping_add(hash).wrapping_sub(gone);
         let previous = replaced.map(|kept| kept.record);
@@ -315,7 +316,7 @@ impl Catalog {
     }
 
     fn take(&mut self, id: &InstanceId) -> Option<Arc<Record>> {
-        let Kept { record, hash } = self.records.remove(id)?;
+        let HashedRecord { record, hash } = self.records.remove(id)?;
         self.records_hash = self.records_hash.wrapping_sub(hash);
         self.leave(&record);
         Some(record)

@@ -159,8 +159,8 @@ struct Chunks {
 impl Chunks {
     fn push(&mut self, item: &ItemV1<'_>) {
         let item = envelope::encode(item);
-        let room = CHUNK_BYTES - envelope::HEADER_BYTES;
-        if !self.open.is_empty() && self.open.len() + item.len() + LENGTH_BYTES > room {
+        let capacity = CHUNK_BYTES - envelope::HEADER_BYTES;
+        if !self.open.is_empty() && self.open.len() + item.len() + LENGTH_BYTES > capacity {
             self.close();
         }
         self.open.extend_from_slice(&(item.len() as u32).to_le_bytes());

@@ -299,6 +299,15 @@ pub enum EventKind {
     Expire,
 }
 
+/// What a proposal did, and the catalog's revision after it.
+#[derive(Debug, Clone)]
+pub struct Effect {
+    /// The catalog's revision after the proposal.
+    pub revision: u64,
+    /// What it did.
+    pub outcome: Outcome,
+}
+
 /// What applying one proposal gave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {

@@ -1,20 +1,23 @@
 //! Consensus: replicates proposals, says who leads, orders reads, changes members. openraft stays in here.
 //!
-//! Every node takes every call: [`Consensus::propose`] and [`Consensus::read_barrier`] go to the leader, here or
+//! Every node takes every call: [`Consensus::propose`] and [`Consensus::wait_for_read_index`] go to the leader, here or
 //! over the peers' port, and keep trying until their deadline as long as it is certain that nothing happened.
 
-mod audit;
+mod append_stream;
 mod bootstrap;
 mod codec;
-mod disk_pace;
-mod disk_room;
+mod corruption_check;
+mod disk_monitor;
+mod disk_space;
+mod error;
 mod feature_level;
 mod forwarder;
-mod lane;
+mod hash_checkpoints;
 mod log_store;
-mod machine_status;
+mod low_disk_transfer;
 mod membership;
 mod message;
+mod metadata;
 mod network;
 mod offline;
 mod peer_port;
@@ -23,8 +26,11 @@ mod peers;
 mod proposer;
 mod quarantine;
 mod reads;
+mod repair;
 mod runtime;
+mod snapshot_trigger;
 mod state_machine;
+mod status;
 #[cfg(any(test, feature = "test-support"))]
 #[doc(hidden)]
 pub mod test_support;
@@ -35,7 +41,7 @@ mod types;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -43,20 +49,34 @@ use std::{
 
 use failpoints::Bug;
 use openraft::{Config, Raft, RaftMetrics, ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver};
-use registry_catalog::{InstanceId, Proposal, Provenance};
+use registry_catalog::{Effect, InstanceId, Proposal, Provenance};
 use registry_storage::{Recovered, Store};
 use tokio::{
-    sync::{
-        mpsc::{self, error::TrySendError},
-        oneshot,
-    },
+    sync::{mpsc, oneshot},
     time::Instant,
 };
 use tokio_util::task::TaskTracker;
 
+pub use self::{
+    bootstrap::{Error as BootstrapError, identity_in},
+    codec::Identity,
+    error::Error,
+    offline::{
+        Content, EntryId, LastVote, LogEntry, NewCluster, Peer, SnapshotOutline, StoreReport,
+        force_new_cluster,
+    },
+    peer_server::{PeerServer, PeerService, Renew},
+    peers::{Dial, NoConnection, Wire, WireError, over_tcp},
+    proposer::{Outcome, Reply},
+    status::{Header, Member, NodeStatus, Role},
+    types::{Address, EncodedProposal, LeaderState},
+};
 use self::{
-    audit::Marks,
+    corruption_check::{Alarm, CorruptionCheck},
+    disk_monitor::DiskMonitor,
+    error::stopped,
     forwarder::Forwarder,
+    hash_checkpoints::HashCheckpoints,
     log_store::LogStore,
     membership::MEMBERSHIP_TIMEOUT,
     network::{Network, quorum_silence},
@@ -64,24 +84,15 @@ use self::{
     proposer::Proposer,
     quarantine::Quarantine,
     reads::Reads,
-    state_machine::Machine,
+    repair::Repair,
+    state_machine::StateMachine,
     types::{LogId, Types},
-};
-pub use self::{
-    bootstrap::{Error as BootstrapError, identity_in},
-    codec::Identity,
-    machine_status::{Header, Member, NodeStatus, Role},
-    offline::{Beginning, Content, LastVote, LogEntry, Mark, Peer, Reading, SnapshotOutline, begin_again},
-    peer_server::{PeerServer, PeerService, Renew},
-    peers::{Dial, NoConnection, Wire, WireError, over_tcp},
-    proposer::{Outcome, Reply},
-    types::{Address, Sealed},
 };
 use crate::{
     config::{self, Timers},
-    latest,
-    scope::scoped,
-    watch::{Effect, Hub},
+    ordered_watch,
+    sim_context::scoped,
+    watch::WatchableStore,
 };
 
 /// Between two attempts when nothing tells that the cluster has changed.
@@ -89,69 +100,12 @@ const RETRY: Duration = Duration::from_millis(50);
 /// How long consensus may take to stop: what it has acknowledged is on disk already.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why consensus could not do what was asked.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum Error {
-    /// This node cannot answer correctly now; nothing happened.
-    #[error("this node is not ready: {why}")]
-    NotReady {
-        /// What it waits for.
-        why: String,
-    },
-    /// No leader in time; nothing happened.
-    #[error("the cluster has no leader")]
-    NoLeader,
-    /// No answer in time; it may have happened.
-    #[error("the outcome is unknown: {why}")]
-    Unknown {
-        /// What went missing.
-        why: String,
-    },
-    /// A queue is full; nothing happened.
-    #[error("too many {what}")]
-    Overloaded {
-        /// Of what.
-        what: String,
-    },
-    /// The disk of the leader, of the node that was asked, or of too many voters is nearly full; nothing happened.
-    #[error("{why}")]
-    DiskFull {
-        /// Where, how full, and what to do.
-        why: String,
-    },
-    /// It cannot be done as things are; nothing happened.
-    #[error("refused: {why}")]
-    Refused {
-        /// What stands in the way.
-        why: String,
-    },
-}
-
-/// Who leads, as far as this node knows.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Lead {
-    /// This node.
-    Here {
-        /// Its term.
-        term: u64,
-    },
-    /// Another member.
-    Elsewhere {
-        /// Its id.
-        id: u64,
-        /// Where it is.
-        address: Address,
-    },
-    /// Nobody known.
-    Nowhere,
-}
-
 /// A node's part in its cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Consensus(Arc<Inner>);
 
 struct Inner {
-    raft: Raft<Types, Machine>,
+    raft: Raft<Types, StateMachine>,
     store: Store,
     quarantine: Quarantine,
     id: u64,
@@ -161,19 +115,19 @@ struct Inner {
     feature_level: u32,
     cluster_id: Arc<str>,
     timers: Timers,
-    hub: Hub,
-    lead: latest::Receiver<Lead>,
-    applied: latest::Receiver<Option<LogId>>,
+    watchable: WatchableStore,
+    lead: ordered_watch::Receiver<LeaderState>,
+    applied: ordered_watch::Receiver<Option<LogId>>,
     proposer: Proposer,
     forwarder: Forwarder,
     peers: Peers,
     reads: Reads,
     /// What this node's catalog hashed to, to compare.
-    marks: Marks,
+    checkpoints: HashCheckpoints,
     /// Why no snapshot was taken, each time that one was due and had no room.
-    no_room: latest::Receiver<String>,
+    snapshot_disk_full: ordered_watch::Receiver<String>,
     /// What an operator must look at.
-    alarm: Mutex<Option<String>>,
+    alarm: Alarm,
     /// Why this node takes no part any more.
     halted: OnceLock<String>,
     started: Instant,
@@ -192,7 +146,7 @@ pub struct Parts<'a> {
     /// What was found in it.
     pub recovered: Recovered,
     /// Where the catalog lives.
-    pub hub: Hub,
+    pub watchable: WatchableStore,
     /// How the other nodes are reached.
     pub dial: Dial,
     /// The peers' port, already open.
@@ -226,28 +180,30 @@ pub enum StartError {
 impl Consensus {
     /// Finds or founds the cluster, then runs. Returns before a leader is known.
     pub async fn start(parts: Parts<'_>) -> Result<Self, StartError> {
-        let Parts { config, store, recovered, hub, dial, server, tracker } = parts;
+        let Parts { config, store, recovered, watchable, dial, server, tracker } = parts;
         let damaged = |what: String| StartError::Damaged { dir: config.dir.clone(), what };
-        let place = bootstrap::find_place(config, &recovered, server, &dial).await?;
+        let bootstrapped = bootstrap::bootstrap(config, &recovered, server, &dial).await?;
         let log = LogStore::open(store.clone(), &recovered).await.map_err(damaged)?;
-        let mut machine = Machine::open(hub.clone(), store.clone(), recovered.snapshot).map_err(damaged)?;
+        let mut machine =
+            StateMachine::open(watchable.clone(), store.clone(), recovered.snapshot).map_err(damaged)?;
         if failpoints::is(Bug::AppliedIndexApart) {
-            machine.take_for_applied(log.committed());
+            machine.skip_entries_through(log.committed());
         }
-        let (applied, marks, no_room) = (machine.applied(), machine.marks(), machine.no_room());
-        let peers = Peers::new(config, place.cluster_id.clone(), dial);
+        let (applied, checkpoints, snapshot_disk_full) =
+            (machine.applied(), machine.checkpoints(), machine.snapshot_disk_full());
+        let peers = Peers::new(config, bootstrapped.cluster_id.clone(), dial);
         let network = Network::new(config, peers.clone());
         let settings = Config { enable_elect: recovered.quarantine.is_none(), ..settings(config)? };
         let raft = Raft::new(config.id, Arc::new(settings), network.clone(), log, machine).await;
         let raft = raft.map_err(cannot_start)?;
         network.leads_with(raft.clone());
-        if let Some(members) = place.found_with
+        if let Some(members) = bootstrapped.found_with
             && !raft.is_initialized().await.map_err(cannot_start)?
         {
             raft.initialize(members).await.map_err(cannot_start)?;
         }
-        let (lead, following) = latest::channel(Lead::Nowhere);
-        tracker.spawn(scoped(follow_lead(raft.clone(), config.id, lead)));
+        let (lead, following) = ordered_watch::channel(LeaderState::Nowhere);
+        tracker.spawn(scoped(track_leader(raft.clone(), config.id, lead)));
         let (reads, questions) = Reads::new();
         let consensus = Self(Arc::new(Inner {
             proposer: Proposer::start(raft.clone(), store.space().clone(), network, tracker),
@@ -258,16 +214,16 @@ impl Consensus {
             id: config.id,
             own: Address::of(config),
             feature_level: config.feature_level,
-            cluster_id: place.cluster_id,
+            cluster_id: bootstrapped.cluster_id,
             timers: config.timers,
-            hub,
+            watchable,
             lead: following,
             applied,
             peers,
             reads,
-            marks,
-            no_room,
-            alarm: Mutex::default(),
+            checkpoints,
+            snapshot_disk_full,
+            alarm: Alarm::default(),
             halted: OnceLock::new(),
             started: Instant::now(),
             heard_ms: AtomicU64::new(0),
@@ -277,13 +233,17 @@ impl Consensus {
         consensus.halt_if_outdated().await;
         consensus.answer_reads(questions);
         tracker.spawn(scoped(consensus.clone().catch_up()));
-        tracker.spawn(scoped(consensus.clone().note_company()));
+        tracker.spawn(scoped(repair::track_other_voters(
+            consensus.0.raft.clone(),
+            consensus.0.store.clone(),
+            config.id,
+        )));
         tracker.spawn(scoped(consensus.clone().complete_changes()));
         if let Some(quarantine) = recovered.quarantine {
-            tracker.spawn(scoped(consensus.clone().come_back(quarantine)));
+            tracker.spawn(scoped(Repair::new(consensus.clone(), &quarantine).leave_quarantine()));
         }
-        tracker.spawn(scoped(consensus.clone().audit()));
-        tracker.spawn(scoped(consensus.clone().watch_the_disk()));
+        tracker.spawn(scoped(CorruptionCheck::new(consensus.clone()).run()));
+        tracker.spawn(scoped(DiskMonitor::new(consensus.clone()).run()));
         server.open(consensus.clone());
         Ok(consensus)
     }
@@ -300,9 +260,9 @@ impl Consensus {
     }
 
     /// Who leads.
-    pub fn lead(&self) -> Lead {
+    pub fn leader_state(&self) -> LeaderState {
         match self.0.halted.get() {
-            Some(_) => Lead::Nowhere,
+            Some(_) => LeaderState::Nowhere,
             None => self.0.lead.borrow().clone(),
         }
     }
@@ -310,26 +270,26 @@ impl Consensus {
     /// Stops taking part until the process is started again: no vote, no lead, no answer but why. A leader hands over
     /// first; while it does, Raft itself takes no write here and confirms no read.
     async fn halt(&self, why: String) {
-        let lead = self.lead(); // nobody's once this node has halted
+        let lead = self.leader_state(); // nobody's once this node has halted
         if self.0.halted.set(why.clone()).is_err() {
             return;
         }
         tracing::error!(node = self.0.id, "this node takes no part any more: {why}");
-        if let Lead::Here { term } = lead {
+        if let LeaderState::Here { term } = lead {
             let _ = self.transfer_in(term, None).await; // where nobody can take over, the others elect
         }
         self.stop().await;
     }
 
     /// Fails if this node takes no part any more.
-    pub fn takes_part(&self) -> Result<(), Error> {
+    pub fn check_not_halted(&self) -> Result<(), Error> {
         self.0.halted.get().map_or(Ok(()), |why| Err(Error::NotReady { why: why.clone() }))
     }
 
     /// Fails in quarantine as well: whoever asks is better off elsewhere, and has to hear so at once.
-    pub fn serves(&self) -> Result<(), Error> {
+    pub fn check_serving(&self) -> Result<(), Error> {
         self.0.quarantine.check()?;
-        self.takes_part()
+        self.check_not_halted()
     }
 
     /// Returns when the lead has changed, or after a moment, at the latest at the deadline.
@@ -343,7 +303,7 @@ impl Consensus {
     /// longest election time-out: then no other node can lead.
     pub fn confirmed_term(&self) -> Option<u64> {
         let inner = &self.0;
-        let Lead::Here { term } = self.lead() else { return None };
+        let LeaderState::Here { term } = self.leader_state() else { return None };
         self.0.quarantine.check().ok()?;
         let applied_own = (*inner.applied.borrow())
             .is_some_and(|id| id.leader_id.term == term && id.leader_id.node_id == inner.id);
@@ -352,48 +312,50 @@ impl Consensus {
 
     /// Whether a call that began at `since` waits for a leader in vain: this node leads, and its quorum is silent for so long
     /// that the others may have elected another, whom it would have heard of by now. Whoever asks is better off elsewhere.
-    pub fn is_in_vain(&self, since: Instant) -> bool {
+    pub fn is_isolated_leader(&self, since: Instant) -> bool {
         let Timers { heartbeat, election_max, .. } = self.0.timers;
         since.elapsed() >= 3 * heartbeat
-            && matches!(*self.0.lead.borrow(), Lead::Here { .. })
+            && matches!(*self.0.lead.borrow(), LeaderState::Here { .. })
             && self.quorum_age().is_some_and(|age| age >= 2 * election_max)
     }
 
     /// Replicates a proposal wherever the leader is, and returns what it did. Tries until `deadline` while it is
     /// certain that nothing has happened, unless it is in vain here.
-    pub async fn propose(&self, sealed: Sealed, deadline: Instant) -> Result<Effect, Error> {
-        let (since, bytes) = (Instant::now(), sealed.bytes.clone());
-        let mut next = sealed;
+    pub async fn propose(&self, encoded: EncodedProposal, deadline: Instant) -> Result<Effect, Error> {
+        let (since, bytes) = (Instant::now(), encoded.bytes.clone());
+        let mut next = encoded;
         loop {
             let (reply, outcome) = oneshot::channel();
             self.submit(next, deadline, Reply::One(reply));
             // An entry that was appended may still be committed.
             let late = |_| Err(Error::Unknown { why: "no quorum has confirmed it in time".into() });
             match tokio::time::timeout_at(deadline, answered(outcome)).await.unwrap_or_else(late) {
-                Err(Error::NoLeader) if Instant::now() < deadline && !self.is_in_vain(since) => {
+                Err(Error::NoLeader) if Instant::now() < deadline && !self.is_isolated_leader(since) => {
                     self.await_change(deadline).await;
                 }
                 done => return done,
             }
-            next = Sealed::again(&bytes);
+            next = EncodedProposal::again(&bytes);
         }
     }
 
     /// Hands a proposal on to wherever the leader is, once, and returns at once: what became of it comes by
     /// `reply`. [`Error::NoLeader`] means that it had no effect; a reply that is dropped, that the node stopped.
-    pub fn submit(&self, sealed: Sealed, deadline: Instant, reply: Reply) {
+    pub fn submit(&self, encoded: EncodedProposal, deadline: Instant, reply: Reply) {
         let inner = &self.0;
-        if let Err(error) = self.serves() {
+        if let Err(error) = self.check_serving() {
             return reply.send(Err(error));
         }
         match *inner.lead.borrow() {
             // What it took before keeps every place of the proposer until a quorum is heard again: nothing may wait behind it.
-            Lead::Here { .. } if self.quorum_age().is_some_and(|age| age >= inner.timers.election_max) => {
+            LeaderState::Here { .. }
+                if self.quorum_age().is_some_and(|age| age >= inner.timers.election_max) =>
+            {
                 reply.send(Err(Error::NoLeader));
             }
-            Lead::Here { .. } => inner.proposer.submit(sealed, reply),
-            Lead::Elsewhere { .. } => inner.forwarder.submit(sealed.bytes, deadline, reply),
-            Lead::Nowhere => reply.send(Err(Error::NoLeader)),
+            LeaderState::Here { .. } => inner.proposer.submit(encoded, reply),
+            LeaderState::Elsewhere { .. } => inner.forwarder.submit(encoded.bytes, deadline, reply),
+            LeaderState::Nowhere => reply.send(Err(Error::NoLeader)),
         }
     }
 
@@ -401,20 +363,20 @@ impl Consensus {
     pub async fn propose_here(&self, proposal: Proposal) -> Result<Effect, Error> {
         self.0.quarantine.check()?;
         let (reply, outcome) = oneshot::channel();
-        self.0.proposer.submit(Sealed::new(proposal), Reply::One(reply));
+        self.0.proposer.submit(EncodedProposal::new(proposal), Reply::One(reply));
         answered(outcome).await
     }
 
     /// The same for many at once; one outcome each, in order.
-    async fn propose_all_here(&self, proposals: Vec<Sealed>) -> Vec<Result<Effect, Error>> {
+    async fn propose_all_here(&self, proposals: Vec<EncodedProposal>) -> Vec<Result<Effect, Error>> {
         // Outcomes here would be those of a catalog that is wrong. Whoever sent them is not, and can wait for the next leader.
         if self.0.quarantine.is_on() {
             return vec![Err(Error::NoLeader); proposals.len()];
         }
         let (replies, mut outcomes) = mpsc::unbounded_channel();
         let mut results = vec![Err(stopped()); proposals.len()];
-        for (number, sealed) in (0..).zip(proposals) {
-            self.0.proposer.submit(sealed, Reply::Many(number, replies.clone()));
+        for (number, encoded) in (0..).zip(proposals) {
+            self.0.proposer.submit(encoded, Reply::Many(number, replies.clone()));
         }
         drop(replies);
         while let Some((number, outcome)) = outcomes.recv().await {
@@ -430,10 +392,10 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<Vec<bool>, Error> {
         self.0.quarantine.check()?;
-        match self.lead() {
-            Lead::Elsewhere { id, address } => {
+        match self.leader_state() {
+            LeaderState::Elsewhere { id, address } => {
                 // A leader that hangs would keep them until the deadline, and short leases end before it.
-                self.while_lead_stays(self.0.peers.heartbeat(id, &address, &beats, deadline)).await
+                self.until_leader_changes(self.0.peers.heartbeat(id, &address, &beats, deadline)).await
             }
             _ => Err(Error::NoLeader),
         }
@@ -458,15 +420,15 @@ impl Consensus {
     }
 
     /// Notes that a leader was heard.
-    fn heard_leader(&self) {
+    fn record_leader_contact(&self) {
         self.0.heard_ms.store(self.0.started.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
     /// Takes a snapshot and returns the log index it reaches; [`Error::DiskFull`] if there is no room for one.
     pub async fn snapshot(&self) -> Result<u64, Error> {
-        let Inner { raft, applied, no_room, .. } = &*self.0;
-        let mut no_room = no_room.clone();
-        no_room.mark_unchanged();
+        let Inner { raft, applied, snapshot_disk_full, .. } = &*self.0;
+        let mut snapshot_disk_full = snapshot_disk_full.clone();
+        snapshot_disk_full.mark_unchanged();
         let wanted = (*applied.borrow()).map_or(0, |id| id.index);
         let deadline = Instant::now() + MEMBERSHIP_TIMEOUT;
         loop {
@@ -478,8 +440,8 @@ impl Consensus {
                 biased;
                 taken = metrics.metrics(reaches, "snapshot") => taken,
                 // Only whoever takes it can tell: another one may have taken the last room since.
-                Ok(()) = no_room.changed() => {
-                    return Err(Error::DiskFull { why: no_room.borrow().clone() });
+                Ok(()) = snapshot_disk_full.changed() => {
+                    return Err(Error::DiskFull { why: snapshot_disk_full.borrow().clone() });
                 }
             };
             match taken {
@@ -509,16 +471,16 @@ impl Consensus {
 
 /// Returns when there is a new value, at the latest at `until`: time, too, is a reason to look again. Once
 /// consensus has ended nobody tells any more, and whoever asked again at once would spin.
-async fn changed_or<T>(until: Instant, value: &mut latest::Receiver<T>) {
+async fn changed_or<T>(until: Instant, value: &mut ordered_watch::Receiver<T>) {
     let changed = tokio::time::timeout_at(until, value.changed()).await;
-    if let Ok(Err(latest::Closed)) = changed {
+    if let Ok(Err(ordered_watch::Closed)) = changed {
         tokio::time::sleep_until(until).await;
     }
 }
 
 /// Who wants a proposal and why, stamped with this node's clock: for people, never for decisions.
 pub fn provenance(by: String, why: String) -> Arc<Provenance> {
-    let at_ms = crate::scope::wall_ms();
+    let at_ms = crate::sim_context::wall_ms();
     Arc::new(Provenance { by: by.into(), why: why.into(), at_ms })
 }
 
@@ -527,24 +489,8 @@ async fn answered(outcome: oneshot::Receiver<Outcome>) -> Outcome {
     outcome.await.unwrap_or_else(|_| Err(stopped()))
 }
 
-fn stopped() -> Error {
-    Error::Unknown { why: "the node stopped".into() }
-}
-
-fn stopping() -> Error {
-    Error::NotReady { why: "it is stopping".into() }
-}
-
-/// What a queue has not taken, and why.
-fn turned_away<T>(refused: TrySendError<T>, what: &str) -> (T, Error) {
-    match refused {
-        TrySendError::Full(one) => (one, Error::Overloaded { what: what.into() }),
-        TrySendError::Closed(one) => (one, stopping()),
-    }
-}
-
 /// Mirrors what openraft knows of leadership.
-async fn follow_lead(raft: Raft<Types, Machine>, id: u64, lead: latest::Sender<Lead>) {
+async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_watch::Sender<LeaderState>) {
     let mut metrics = raft.server_metrics();
     loop {
         let now = {
@@ -552,12 +498,11 @@ async fn follow_lead(raft: Raft<Types, Machine>, id: u64, lead: latest::Sender<L
             let address = |id| metrics.membership_config.get_node(&id).cloned();
             match metrics.current_leader {
                 Some(leader) if leader == id && metrics.state == ServerState::Leader => {
-                    Lead::Here { term: metrics.vote.leader_id.term }
+                    LeaderState::Here { term: metrics.vote.leader_id.term }
                 }
-                Some(leader) if leader != id => {
-                    address(leader).map_or(Lead::Nowhere, |address| Lead::Elsewhere { id: leader, address })
-                }
-                _ => Lead::Nowhere,
+                Some(leader) if leader != id => address(leader)
+                    .map_or(LeaderState::Nowhere, |address| LeaderState::Elsewhere { id: leader, address }),
+                _ => LeaderState::Nowhere,
             }
         };
         lead.send_if_modified(|current| {
@@ -576,13 +521,13 @@ async fn follow_lead(raft: Raft<Types, Machine>, id: u64, lead: latest::Sender<L
 
 /// Whether a store holds what consensus has put there: everything can be read, what is committed is there, and what
 /// is purged from the log is in the snapshot. Else applied entries are nowhere.
-pub fn sound(found: &Recovered) -> Result<(), String> {
-    codec::kept("the vote", found.vote.as_deref(), codec::decode_vote)?;
+pub fn verify(found: &Recovered) -> Result<(), String> {
+    codec::decode_stored("the vote", found.vote.as_deref(), codec::decode_vote)?;
     identity_in(found)?;
     let (purged, snapshot) = (found.purged.as_ref(), found.snapshot.as_ref());
-    codec::kept("the purge mark", purged.map(|purged| &*purged.mark), codec::decode_log_id)?;
+    codec::decode_stored("the purge mark", purged.map(|purged| &*purged.log_id), codec::decode_log_id)?;
     let meta = snapshot.map(|snapshot| &*snapshot.meta);
-    codec::kept("the snapshot's description", meta, codec::decode_snapshot_meta)?;
+    codec::decode_stored("the snapshot's description", meta, codec::decode_snapshot_meta)?;
     let reach = snapshot.map_or(0, |snapshot| snapshot.index + 1);
     if let Some(purged) = purged.filter(|purged| reach <= purged.index) {
         return Err(format!(
@@ -590,7 +535,8 @@ pub fn sound(found: &Recovered) -> Result<(), String> {
             purged.index
         ));
     }
-    let committed = codec::kept("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
+    let committed =
+        codec::decode_stored("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
     let end = found.log.end.max(reach);
     match committed {
         Some(committed) if committed.index >= end => Err(format!(

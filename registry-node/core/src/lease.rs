@@ -2,4 +2,4 @@
 
 mod keeper;
 
-pub use self::keeper::{Beat, Keeper};
+pub use self::keeper::{Beat, LeaseKeeper};

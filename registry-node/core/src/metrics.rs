@@ -32,10 +32,10 @@ pub struct Metrics {
     /// 1 while a mass expiry is held back.
     expiry_brake: IntGauge,
     /// From the first byte of a batch to the end of its barrier.
-    barrier_duration: Histogram,
+    fsync_duration: Histogram,
     /// Rounds that read points took, by whom was asked: `quorum` by the leader, `leader` by the others.
     read_rounds: IntCounterVec,
-    /// What was last added up into them, by the same order as [`Facts::read_rounds`].
+    /// What was last added up into them, by the same order as [`NodeGauges::read_rounds`].
     read_rounds_seen: [AtomicU64; 2],
     /// 1 while an operator must look at this node.
     alarm: IntGauge,
@@ -91,7 +91,7 @@ impl Metrics {
         };
         let seconds = |name: &str, help: &str| HistogramOpts::new(name, help).buckets(SECONDS.into());
         let durations = seconds("registry_request_duration_seconds", "Time to answer a call");
-        let barriers =
+        let fsyncs =
             seconds("registry_storage_barrier_duration_seconds", "Time to make a batch of writes durable");
         let age = GaugeVec::new(
             Opts::new(
@@ -126,7 +126,7 @@ impl Metrics {
             ),
             leases: gauge("registry_leases", "Leases kept here; 0 unless this node leads"),
             expiry_brake: gauge("registry_expiry_brake", "1 while a mass expiry is held back"),
-            barrier_duration: add(&exposition, Histogram::with_opts(barriers).expect("a valid name")),
+            fsync_duration: add(&exposition, Histogram::with_opts(fsyncs).expect("a valid name")),
             read_rounds: counters(
                 "registry_read_rounds_total",
                 "Rounds of read points, each shared by the reads that waited for it",
@@ -216,7 +216,7 @@ impl Metrics {
     }
 
     /// Notes what the node is like now, for the scrape that follows.
-    pub fn note(&self, facts: &Facts) {
+    pub fn note(&self, facts: &NodeGauges) {
         self.revision.set(facts.revision as i64);
         self.instances.set(facts.instances as i64);
         self.term.set(facts.term as i64);
@@ -249,7 +249,7 @@ impl Metrics {
 
 impl FsyncObserver for Metrics {
     fn observe_fsync(&self, took: Duration) {
-        self.barrier_duration.observe(took.as_secs_f64());
+        self.fsync_duration.observe(took.as_secs_f64());
     }
 }
 
@@ -258,7 +258,7 @@ pub const ROLES: [&str; 4] = ["leader", "follower", "learner", "candidate"];
 
 /// What a node is like at the moment of a scrape.
 #[derive(Debug)]
-pub struct Facts {
+pub struct NodeGauges {
     /// The catalog's revision.
     pub revision: u64,
     /// Registered instances.
@@ -315,8 +315,8 @@ mod tests {
 
     use super::*;
 
-    fn facts(watch_wake_ups: u64) -> Facts {
-        Facts {
+    fn facts(watch_wake_ups: u64) -> NodeGauges {
+        NodeGauges {
             revision: 0,
             instances: 0,
             term: 0,

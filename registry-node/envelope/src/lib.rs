@@ -39,7 +39,7 @@ impl Kind {
     /// What a node knows of itself.
     pub const META: Kind = Kind(8);
     /// The file beside the database that tells of a lost tail.
-    pub const SIDECAR: Kind = Kind(9);
+    pub const MANIFEST: Kind = Kind(9);
     /// A frame of log entries.
     pub const FRAME: Kind = Kind(10);
     /// What became of a key of the database.

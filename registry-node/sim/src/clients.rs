@@ -14,9 +14,9 @@ use registry_core::registry::{Caller, Consistency, Error, Update};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    check::{Claim, Judge, Of, TTL},
-    cluster::{Cluster, Life},
-    run::Plant,
+    checker::{Checker, Claim, Filter, TTL},
+    cluster::{Cluster, Process},
+    injected_fault::InjectedFault,
     trace::Trace,
 };
 
@@ -33,7 +33,7 @@ pub struct Client {
     pub number: u64,
     pub cluster: Cluster,
     pub trace: Trace,
-    pub dice: fastrand::Rng,
+    pub rng: fastrand::Rng,
     pub stop: Arc<AtomicBool>,
     seq: u64,
     patience: Duration,
@@ -86,14 +86,14 @@ impl Client {
         number: u64,
         cluster: Cluster,
         trace: Trace,
-        dice: fastrand::Rng,
+        rng: fastrand::Rng,
         stop: Arc<AtomicBool>,
     ) -> Self {
-        Self { number, cluster, trace, dice, stop, seq: 0, patience: PATIENCE, seen: 0 }
+        Self { number, cluster, trace, rng, stop, seq: 0, patience: PATIENCE, seen: 0 }
     }
 
-    fn judge(&self) -> Judge {
-        self.cluster.judge().clone()
+    fn checker(&self) -> Checker {
+        self.cluster.checker().clone()
     }
 
     fn stopped(&self) -> bool {
@@ -101,13 +101,13 @@ impl Client {
     }
 
     async fn think(&mut self, most: Duration) {
-        let micros = self.dice.u64(1_000..=most.as_micros() as u64);
+        let micros = self.rng.u64(1_000..=most.as_micros() as u64);
         sleep(Duration::from_micros(micros)).await;
     }
 
-    fn some_node(&mut self) -> Option<Life> {
+    fn some_node(&mut self) -> Option<Process> {
         let lives = self.cluster.lives();
-        (!lives.is_empty()).then(|| lives[self.dice.usize(..lives.len())].clone())
+        (!lives.is_empty()).then(|| lives[self.rng.usize(..lives.len())].clone())
     }
 
     /// Writes and reads until it is told to stop.
@@ -115,7 +115,7 @@ impl Client {
         while !self.stopped() {
             self.think(Duration::from_millis(60)).await;
             let Some(node) = self.some_node() else { continue };
-            match self.dice.u32(..10) {
+            match self.rng.u32(..10) {
                 0..=3 => drop(self.write_something(&node).await),
                 4..=5 => drop(self.list(&node, Consistency::Linearizable).await),
                 6..=7 => self.get(&node).await,
@@ -126,7 +126,7 @@ impl Client {
     }
 
     /// Registers an instance through `node` and leaves it; says when it is there.
-    pub async fn abandon(mut self, node: Life, registered: Arc<AtomicBool>) {
+    pub async fn abandon(mut self, node: Process, registered: Arc<AtomicBool>) {
         let own = id(format!("left-{}", self.number));
         if self.write(&node, Write::Register { id: own, expected: None }).await {
             registered.store(true, Ordering::Relaxed);
@@ -134,11 +134,11 @@ impl Client {
     }
 
     /// One write of any kind; whether it was acknowledged.
-    pub async fn write_something(&mut self, node: &Life) -> bool {
-        let id = id(format!("shared-{}", self.dice.u64(..SHARED)));
-        let registered = self.judge().registered();
+    pub async fn write_something(&mut self, node: &Process) -> bool {
+        let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
+        let registered = self.checker().registered();
         let current = registered.iter().find(|record| record.spec.id == id).map(|record| record.mod_rev);
-        let write = match self.dice.u32(..8) {
+        let write = match self.rng.u32(..8) {
             0..=1 => Write::Register { id, expected: None },
             2 => Write::Register { id, expected: Some(0) },
             6..=7 => Write::Register { id, expected: current },
@@ -151,21 +151,21 @@ impl Client {
 
     /// One write; whether it was acknowledged. Who does not learn its outcome may send it again through another node:
     /// it takes effect once.
-    async fn write(&mut self, node: &Life, write: Write) -> bool {
+    async fn write(&mut self, node: &Process, write: Write) -> bool {
         self.seq += 1;
-        let (judge, seq) = (self.judge(), self.seq);
+        let (checker, seq) = (self.checker(), self.seq);
         let client = format!("client-{}", self.number);
-        let service = if self.dice.bool() { "a" } else { "b" };
+        let service = if self.rng.bool() { "a" } else { "b" };
         let asked = Asked {
             write,
             service,
-            repeats: self.dice.bool(),
+            repeats: self.rng.bool(),
             seq,
             client: client.clone(),
-            floor: judge.floor(),
+            floor: checker.floor(),
             called: self.trace.now(),
         };
-        judge.count(|counts| counts.writes += 1);
+        checker.count(|counts| counts.writes += 1);
         let mut outcome = self.send(node, &asked).await;
         let unknown = outcome.as_ref().is_none_or(|o| o.as_ref().is_err_and(|error| !error.had_no_effect()));
         // Whoever is impatient asks for something new instead.
@@ -174,33 +174,33 @@ impl Client {
             && !self.stopped()
             && let Some(other) = self.some_node()
         {
-            judge.count(|counts| counts.sent_again += 1);
+            checker.count(|counts| counts.sent_again += 1);
             // Whatever stands against the second, the first may still have happened.
             outcome = self.send(&other, &asked).await.filter(Result::is_ok);
         }
         match outcome {
             Some(Ok(told)) => {
-                judge.answered(asked.floor, true, told.claim);
+                checker.answered(asked.floor, true, told.claim);
                 if let Some((id, reg_rev)) = told.granted {
                     // Granted when it was applied, which is later than it was asked for.
-                    judge.granted(&id, reg_rev, asked.called);
+                    checker.granted(&id, reg_rev, asked.called);
                 }
                 self.seen = self.seen.max(told.revision);
                 true
             }
             Some(Err(error)) if error.had_no_effect() => {
-                judge.had_no_effect(&client, seq);
+                checker.had_no_effect(&client, seq);
                 false
             }
             _ => {
-                judge.count(|counts| counts.unknown += 1);
+                checker.count(|counts| counts.unknown += 1);
                 false
             }
         }
     }
 
     /// Sends a write to `node`; none if there was no answer.
-    async fn send(&self, node: &Life, asked: &Asked) -> Option<Result<Told, Error>> {
+    async fn send(&self, node: &Process, asked: &Asked) -> Option<Result<Told, Error>> {
         let Asked { client, seq, floor, repeats, .. } = asked;
         let (registry, seq, after) = (node.registry.clone(), *seq, *floor);
         let origin = Some(Origin { client: client.as_str().into(), seq });
@@ -231,11 +231,11 @@ impl Client {
     }
 
     /// Everything that is registered; whether there was an answer.
-    pub async fn list(&mut self, node: &Life, consistency: Consistency) -> bool {
-        let (judge, floor) = (self.judge(), self.judge().floor());
-        let at_least = if self.dice.bool() { self.seen } else { 0 };
-        let asked = match self.cluster.plant() {
-            Some(Plant::UnconfirmedReads) => Consistency::Stale,
+    pub async fn list(&mut self, node: &Process, consistency: Consistency) -> bool {
+        let (checker, floor) = (self.checker(), self.checker().floor());
+        let at_least = if self.rng.bool() { self.seen } else { 0 };
+        let asked = match self.cluster.fault() {
+            Some(InjectedFault::UnconfirmedReads) => Consistency::Stale,
             _ => consistency,
         };
         let registry = node.registry.clone();
@@ -245,29 +245,29 @@ impl Client {
         let Some(Ok(answer)) = outcome else { return false };
         let revision = answer.header.revision;
         if revision < at_least {
-            judge.violated(format!("S4: revision {revision} was answered, and {at_least} was asked for"));
+            checker.violated(format!("S4: revision {revision} was answered, and {at_least} was asked for"));
         }
-        judge.count(|counts| counts.reads += 1);
-        let claim = Claim::Records { revision, of: Of::All, records: answer.value };
-        judge.answered(floor, consistency == Consistency::Linearizable, claim);
+        checker.count(|counts| counts.reads += 1);
+        let claim = Claim::Records { revision, of: Filter::All, records: answer.value };
+        checker.answered(floor, consistency == Consistency::Linearizable, claim);
         self.seen = self.seen.max(revision);
         true
     }
 
-    async fn get(&mut self, node: &Life) {
-        let (judge, floor) = (self.judge(), self.judge().floor());
-        let id = id(format!("shared-{}", self.dice.u64(..SHARED)));
+    async fn get(&mut self, node: &Process) {
+        let (checker, floor) = (self.checker(), self.checker().floor());
+        let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         let registry = node.registry.clone();
         let call = registry.get(id.clone(), Consistency::Linearizable, 0);
         let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
         self.trace.note(&[10, self.number, node.id], result(&outcome));
         let Some(Ok(answer)) = outcome else { return };
-        judge.count(|counts| counts.reads += 1);
+        checker.count(|counts| counts.reads += 1);
         let records = answer.value.into_iter().collect();
-        judge.answered(
+        checker.answered(
             floor,
             true,
-            Claim::Records { revision: answer.header.revision, of: Of::Instance(id), records },
+            Claim::Records { revision: answer.header.revision, of: Filter::Instance(id), records },
         );
     }
 
@@ -278,11 +278,11 @@ impl Client {
             self.think(Duration::from_millis(200)).await;
             let Some(mut node) = self.some_node() else { continue };
             self.write(&node, Write::Register { id: own.clone(), expected: None }).await;
-            let registered = self.judge().registered();
+            let registered = self.checker().registered();
             let Some(reg_rev) = registered.iter().find(|r| r.spec.id == own).map(|r| r.reg_rev) else {
                 continue;
             };
-            for _ in 0..self.dice.u32(1..8) {
+            for _ in 0..self.rng.u32(1..8) {
                 self.think(TTL / 3).await;
                 if self.stopped() {
                     return;
@@ -296,7 +296,7 @@ impl Client {
                     },
                 }
             }
-            match self.dice.u32(..3) {
+            match self.rng.u32(..3) {
                 // It dies: somebody else has to notice.
                 0 => sleep(TTL * 2).await,
                 1 => drop(
@@ -323,22 +323,22 @@ impl Client {
                 break (own, self.seen);
             }
         };
-        self.judge().keep(&own, true);
+        self.checker().keep(&own, true);
         while !self.stopped() {
             let nodes = self.cluster.lives();
-            if self.cluster.plant() != Some(Plant::SilentClient) {
+            if self.cluster.fault() != Some(InjectedFault::SilentClient) {
                 for node in nodes {
                     let (own, kept) = (own.clone(), kept.clone());
-                    let (judge, trace, number) = (self.judge(), self.trace.clone(), self.number);
+                    let (checker, trace, number) = (self.checker(), self.trace.clone(), self.number);
                     tokio::spawn(async move {
-                        let (floor, called) = (judge.floor(), trace.now());
+                        let (floor, called) = (checker.floor(), trace.now());
                         let call = node.registry.heartbeat(vec![(own.clone(), Some(reg_rev))]);
                         let outcome = timeout(IMPATIENCE, node.call(call)).await.ok().flatten();
                         trace.note(&[16, number, node.id], result(&outcome));
                         if let Some(Ok(answer)) = outcome
                             && answer.value == [true]
                         {
-                            judge.renewed(&own, reg_rev, called, floor);
+                            checker.renewed(&own, reg_rev, called, floor);
                             kept.fetch_add(1, Ordering::Relaxed);
                         }
                     });
@@ -346,32 +346,32 @@ impl Client {
             }
             sleep(TTL / 4).await;
         }
-        self.judge().keep(&own, false);
+        self.checker().keep(&own, false);
     }
 
     /// One heartbeat; none if nobody can say what became of it.
-    async fn beat(&mut self, node: &Life, own: &InstanceId, reg_rev: u64) -> Option<bool> {
-        let (judge, floor, called) = (self.judge(), self.judge().floor(), self.trace.now());
+    async fn beat(&mut self, node: &Process, own: &InstanceId, reg_rev: u64) -> Option<bool> {
+        let (checker, floor, called) = (self.checker(), self.checker().floor(), self.trace.now());
         let registry = node.registry.clone();
         let call = registry.heartbeat(vec![(own.clone(), Some(reg_rev))]);
         let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
         self.trace.note(&[11, self.number, node.id], result(&outcome));
-        let planted = self.cluster.plant() == Some(Plant::EmptyRenewals);
+        let planted = self.cluster.fault() == Some(InjectedFault::EmptyRenewals);
         let renewed = planted || *outcome?.ok()?.value.first()?;
         if renewed {
-            judge.renewed(own, reg_rev, called, floor);
+            checker.renewed(own, reg_rev, called, floor);
         }
         Some(renewed)
     }
 
     /// Follows the changes of a service, or of all, from node to node.
     pub async fn follow(mut self) {
-        let service = [None, Some(name("a")), Some(name("b"))][self.dice.usize(..3)].clone();
+        let service = [None, Some(name("a")), Some(name("b"))][self.rng.usize(..3)].clone();
         let mut cursor = None;
         while !self.stopped() {
             self.think(Duration::from_millis(50)).await;
             let Some(node) = self.some_node() else { continue };
-            let resume = match self.dice.u32(..20) {
+            let resume = match self.rng.u32(..20) {
                 // Now and then as a client that has lost its place.
                 0..=1 => None,
                 2 => {
@@ -380,7 +380,8 @@ impl Client {
                 }
                 _ => cursor,
             };
-            let early = u64::from(self.cluster.plant() == Some(Plant::EarlyResume) && resume > Some(1));
+            let early =
+                u64::from(self.cluster.fault() == Some(InjectedFault::EarlyResume) && resume > Some(1));
             let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
             let from = resume.map(|revision| revision - early);
             // Whoever starts over does not go back behind what it was told of.
@@ -389,20 +390,21 @@ impl Client {
             self.trace.note(&[12, self.number, node.id, resume.unwrap_or(0)], result(&opened));
             let Some(Ok(mut watcher)) = opened else { continue };
             let mut held = resume;
-            for _ in 0..self.dice.u32(1..40) {
+            for _ in 0..self.rng.u32(1..40) {
                 let Some(Ok(update)) = node.call(watcher.next()).await else { break };
                 if self.stopped() {
                     return;
                 }
                 let revision = update.revision();
                 if revision < least {
-                    self.judge().violated(format!("W10: a watch from {least} began at revision {revision}"));
+                    self.checker()
+                        .violated(format!("W10: a watch from {least} began at revision {revision}"));
                 }
                 self.hear(held, update, &service);
                 (held, cursor) = (Some(revision), Some(revision));
                 self.seen = self.seen.max(revision);
                 // One that is slow: what it has not heard may be forgotten meanwhile.
-                if self.dice.u32(..10) == 0 {
+                if self.rng.u32(..10) == 0 {
                     self.think(Duration::from_millis(1_500)).await;
                 }
             }
@@ -410,32 +412,33 @@ impl Client {
     }
 
     /// W9: what has not happened yet cannot be followed.
-    async fn look_ahead(&self, node: &Life) {
+    async fn look_ahead(&self, node: &Process) {
         let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
-        let ahead = self.judge().floor() + 1_000;
+        let ahead = self.checker().floor() + 1_000;
         let opened = node.call(registry.watch(None, &cluster_id, Some(ahead), 0, None)).await;
         self.trace.note(&[15, self.number, node.id], result(&opened));
         if let Some(Ok(_)) = opened {
-            self.judge().violated(format!("W9: a watch continues from revision {ahead}, which has not been"));
+            self.checker()
+                .violated(format!("W9: a watch continues from revision {ahead}, which has not been"));
         }
     }
 
     fn hear(&self, held: Option<u64>, update: Update, service: &Option<ServiceName>) {
-        let judge = self.judge();
+        let checker = self.checker();
         self.trace.note(&[13, self.number, held.unwrap_or(0), update.revision()], "hears");
         if Some(update.revision()) < held {
-            return judge
+            return checker
                 .violated(format!("W1: a watcher at revision {held:?} heard of {}", update.revision()));
         }
-        judge.count(|counts| counts.watched += 1);
+        checker.count(|counts| counts.watched += 1);
         let events = |after: Option<u64>, upto, batches| {
             after.map(|after| Claim::Events { after, upto, service: service.clone(), batches })
         };
         let claim = match update {
             Update::Reset { snapshot, .. } => {
-                judge.count(|counts| counts.resets += u64::from(held.is_some()));
+                checker.count(|counts| counts.resets += u64::from(held.is_some()));
                 let records = (0..snapshot.parts()).flat_map(|part| snapshot.part(part).to_vec()).collect();
-                let of = service.clone().map_or(Of::All, Of::Service);
+                let of = service.clone().map_or(Filter::All, Filter::Service);
                 Some(Claim::Records { revision: snapshot.revision, of, records })
             }
             Update::Events { revision, batches } => {
@@ -446,16 +449,16 @@ impl Client {
             Update::Progress { revision } => events(held, revision, Vec::new()),
         };
         match claim {
-            Some(claim) => judge.answered(0, false, claim),
-            None => judge.violated("W9: a watcher that held nothing did not begin with a reset".into()),
+            Some(claim) => checker.answered(0, false, claim),
+            None => checker.violated("W9: a watcher that held nothing did not begin with a reset".into()),
         }
     }
 
     /// Proof of life: a write and a read through a node; whether both succeed. It does not wait for what was lost
     /// before all was well.
-    pub async fn try_all(&mut self, node: &Life) -> bool {
+    pub async fn try_all(&mut self, node: &Process) -> bool {
         self.patience = IMPATIENCE;
-        let id = id(format!("shared-{}", self.dice.u64(..SHARED)));
+        let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         self.write(node, Write::Register { id, expected: None }).await
             && self.list(node, Consistency::Linearizable).await
     }

@@ -9,22 +9,22 @@ use std::{
 
 use registry_core::{
     config::{Advertise, Config, Limits, Origin},
-    consensus::{BootstrapError, Consensus, Member, Parts, PeerServer, StartError, identity_in, sound},
-    lease::Keeper,
+    consensus::{BootstrapError, Consensus, Member, Parts, PeerServer, StartError, identity_in, verify},
+    lease::LeaseKeeper,
     metrics::Metrics,
     registry::Registry,
-    scope::{Scope, scoped},
-    watch::{History, Hub},
+    sim_context::{SimContext, scoped},
+    watch::{History, WatchableStore},
 };
 use registry_storage::Store;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    check::{Judge, Observed, TTL},
-    disk::Platter,
+    checker::{Checker, Observed, TTL},
+    disk::SimDisk,
+    injected_fault::InjectedFault,
     net::Net,
-    run::Plant,
     trace::Trace,
 };
 
@@ -33,7 +33,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// What differs between runs.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct ClusterParams {
     /// Voters to begin with.
     pub voters: u64,
     /// Log entries between snapshots.
@@ -47,7 +47,7 @@ pub struct Shape {
     /// What the nodes' wall clocks show, which jump with every look.
     pub clocks: u64,
     /// What was broken on purpose.
-    pub plant: Option<Plant>,
+    pub fault: Option<InjectedFault>,
 }
 
 /// The nodes. Cheap to clone.
@@ -55,26 +55,26 @@ pub struct Shape {
 pub struct Cluster(Arc<Inner>);
 
 struct Inner {
-    shape: Shape,
+    params: ClusterParams,
     net: Net,
     trace: Trace,
-    judge: Judge,
+    checker: Checker,
     nodes: Mutex<State>,
 }
 
 struct State {
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     /// Whatever the wall clocks show.
     clocks: fastrand::Rng,
     nodes: BTreeMap<u64, Node>,
 }
 
 struct Node {
-    disk: Platter,
+    disk: SimDisk,
     origin: Origin,
-    life: Option<Life>,
+    life: Option<Process>,
     /// Started, and perhaps not there yet.
-    scope: Option<(Scope, CancellationToken)>,
+    scope: Option<(SimContext, CancellationToken)>,
     paused: bool,
     /// It refused to start: its disk is damaged, and it may.
     refused: bool,
@@ -86,15 +86,15 @@ struct Node {
 
 /// A node's process.
 #[derive(Clone)]
-pub struct Life {
+pub struct Process {
     pub id: u64,
     pub registry: Registry,
     pub consensus: Consensus,
-    scope: Scope,
+    scope: SimContext,
     gone: CancellationToken,
 }
 
-impl Life {
+impl Process {
     /// A call to this process from outside: none if the process ends before the answer.
     pub async fn call<T>(&self, call: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -106,28 +106,28 @@ impl Life {
 }
 
 impl Cluster {
-    /// Nodes 1 to `shape.voters`, none started.
-    pub fn new(shape: Shape, dice: fastrand::Rng, net: Net, trace: Trace) -> Self {
-        let members: BTreeMap<u64, String> = (1..=shape.voters).map(|id| (id, address(id))).collect();
-        let node = |id| (id, Node::new(Origin::Bootstrap(members.clone()), shape.plant));
+    /// Nodes 1 to `params.voters`, none started.
+    pub fn new(params: ClusterParams, rng: fastrand::Rng, net: Net, trace: Trace) -> Self {
+        let members: BTreeMap<u64, String> = (1..=params.voters).map(|id| (id, address(id))).collect();
+        let node = |id| (id, Node::new(Origin::Bootstrap(members.clone()), params.fault));
         let nodes: BTreeMap<u64, Node> = members.keys().map(|id| node(*id)).collect();
         let disks = nodes.iter().map(|(id, node)| (*id, node.disk.clone())).collect();
-        let judge = Judge::new(trace.clone(), disks, members.keys().copied().collect());
-        let clocks = fastrand::Rng::with_seed(shape.clocks);
-        let nodes = Mutex::new(State { dice, clocks, nodes });
-        Self(Arc::new(Inner { shape, net, trace, judge, nodes }))
+        let checker = Checker::new(trace.clone(), disks, members.keys().copied().collect());
+        let clocks = fastrand::Rng::with_seed(params.clocks);
+        let nodes = Mutex::new(State { rng, clocks, nodes });
+        Self(Arc::new(Inner { params, net, trace, checker, nodes }))
     }
 
-    pub fn judge(&self) -> &Judge {
-        &self.0.judge
+    pub fn checker(&self) -> &Checker {
+        &self.0.checker
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.nodes.lock().expect("no panic while it is held")
     }
 
-    pub fn plant(&self) -> Option<Plant> {
-        self.0.shape.plant
+    pub fn fault(&self) -> Option<InjectedFault> {
+        self.0.params.fault
     }
 
     /// All ids that ever were, but those taken out.
@@ -146,16 +146,16 @@ impl Cluster {
     }
 
     /// The processes that run and have a place in the cluster.
-    pub fn lives(&self) -> Vec<Life> {
+    pub fn lives(&self) -> Vec<Process> {
         self.state().nodes.values().filter_map(|node| node.life.clone()).collect()
     }
 
     /// One process.
-    pub fn life(&self, id: u64) -> Option<Life> {
+    pub fn life(&self, id: u64) -> Option<Process> {
         self.state().nodes.get(&id)?.life.clone()
     }
 
-    pub fn disk(&self, id: u64) -> Platter {
+    pub fn disk(&self, id: u64) -> SimDisk {
         self.state().nodes[&id].disk.clone()
     }
 
@@ -166,8 +166,8 @@ impl Cluster {
 
     /// Makes room for a node that joins.
     pub fn add(&self, id: u64, through: u64) {
-        let node = Node::new(Origin::Join(address(through)), self.0.shape.plant);
-        self.0.judge.add_disk(id, node.disk.clone());
+        let node = Node::new(Origin::Join(address(through)), self.0.params.fault);
+        self.0.checker.add_disk(id, node.disk.clone());
         self.state().nodes.insert(id, node);
     }
 
@@ -200,14 +200,14 @@ impl Cluster {
             if node.scope.is_some() || node.refused || node.removed {
                 return;
             }
-            let scope = Scope::new(state.dice.u64(..), state.clocks.u64(..));
+            let scope = SimContext::new(state.rng.u64(..), state.clocks.u64(..));
             let gone = CancellationToken::new();
             node.scope = Some((scope.clone(), gone.clone()));
             node.paused = false;
-            (config(id, &node.origin, &self.0.shape), node.disk.clone(), scope, gone, state.dice.fork())
+            (config(id, &node.origin, &self.0.params), node.disk.clone(), scope, gone, state.rng.fork())
         };
         self.0.trace.note(&[2, id], "start");
-        let longest = self.0.shape.disk_micros_max;
+        let longest = self.0.params.disk_micros_max;
         let latency = move || Duration::from_micros(latency.u64(20..=longest));
         let cluster = self.clone();
         let body = async move {
@@ -222,7 +222,7 @@ impl Cluster {
         &self,
         id: u64,
         config: Config,
-        disk: Platter,
+        disk: SimDisk,
         gone: CancellationToken,
         latency: impl FnMut() -> Duration + Send + 'static,
     ) -> Result<(), anyhow::Error> {
@@ -231,7 +231,7 @@ impl Cluster {
         let process = scope.clone();
         let on_failure = move |_: &std::io::Error| process.kill();
         let (store, recovered, writer) =
-            Store::in_task(disk.open(), &config.dir, &sound, metrics(), on_failure, latency)?;
+            Store::in_task(disk.open(), &config.dir, &verify, metrics(), on_failure, latency)?;
         if let Some(quarantine) = &recovered.quarantine {
             self.note_quarantine(id, &quarantine.why);
         }
@@ -241,29 +241,29 @@ impl Cluster {
             recovered.vote.is_some() || !recovered.log.is_empty() || recovered.quarantine.is_some();
         let server = PeerServer::new(&config, store.clone(), identity, initialised);
         self.0.net.open(id, server.service(), scope.clone(), gone.clone());
-        let history = History::with_bounds(usize::MAX, self.0.shape.ring);
-        let hub = Hub::with_history(config.limits.watchers_max, history);
+        let history = History::with_bounds(usize::MAX, self.0.params.ring);
+        let watchable = WatchableStore::with_history(config.limits.watchers_max, history);
         let tracker = TaskTracker::new();
         let dial = self.0.net.dial(id);
         let parts = Parts {
             config: &config,
             store,
             recovered,
-            hub: hub.clone(),
+            watchable: watchable.clone(),
             dial,
             server: &server,
             tracker: &tracker,
         };
         let consensus = Consensus::start(parts).await?;
-        let (keeper, queue) = Keeper::new(consensus.clone(), hub.clone(), metrics());
+        let (keeper, queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics());
         tokio::spawn(scoped(keeper.clone().run(queue, CancellationToken::new(), tracker.clone())));
         let forwarded = keeper.clone();
         server.open_leases(Box::new(move |beats| {
             let keeper = forwarded.clone();
             Box::pin(async move { keeper.renew_here(&beats, Instant::now() + GRACE).await })
         }));
-        let registry = Registry::new(consensus.clone(), hub, keeper, Arc::new(config.limits.clone()));
-        let life = Life { id, registry, consensus, scope, gone };
+        let registry = Registry::new(consensus.clone(), watchable, keeper, Arc::new(config.limits.clone()));
+        let life = Process { id, registry, consensus, scope, gone };
         if let Some(node) = self.state().nodes.get_mut(&id) {
             node.life = Some(life);
         }
@@ -288,7 +288,7 @@ impl Cluster {
         };
         self.0.net.close(id);
         if !damaged && !removed {
-            self.0.judge.violated(format!("D3: node {id} refuses an undamaged disk: {error:#}"));
+            self.0.checker.violated(format!("D3: node {id} refuses an undamaged disk: {error:#}"));
         }
     }
 
@@ -297,7 +297,7 @@ impl Cluster {
         self.0.trace.note(&[14, id], "is in quarantine");
         let damaged = self.state().nodes[&id].damaged;
         if !damaged {
-            self.0.judge.violated(format!("D3: node {id} sets an undamaged disk aside: {why}"));
+            self.0.checker.violated(format!("D3: node {id} sets an undamaged disk aside: {why}"));
         }
     }
 
@@ -312,13 +312,13 @@ impl Cluster {
     /// The process is gone, and what it had not synced with it, or not.
     pub fn crash(&self, id: u64, power: bool) {
         self.0.trace.note(&[4, id, u64::from(power)], "crash");
-        self.end(id, |disk, dice| match power {
-            true => disk.cut_power(dice),
+        self.end(id, |disk, rng| match power {
+            true => disk.cut_power(rng),
             false => disk.kill_process(),
         });
     }
 
-    fn end(&self, id: u64, disk: impl FnOnce(&Platter, &mut fastrand::Rng)) {
+    fn end(&self, id: u64, disk: impl FnOnce(&SimDisk, &mut fastrand::Rng)) {
         self.0.net.close(id);
         let state = &mut *self.state();
         let Some(node) = state.nodes.get_mut(&id) else { return };
@@ -327,11 +327,11 @@ impl Cluster {
             scope.kill();
             gone.cancel();
         }
-        disk(&node.disk, &mut state.dice);
+        disk(&node.disk, &mut state.rng);
     }
 
     /// Crashes those whose disks have failed in the middle of a write.
-    pub fn bury_the_blown(&self) -> Vec<u64> {
+    pub fn stop_unpowered_nodes(&self) -> Vec<u64> {
         let blown: Vec<u64> =
             self.state().nodes.iter().filter(|(_, node)| node.disk.blown()).map(|(id, _)| *id).collect();
         blown.iter().for_each(|id| self.crash(*id, true));
@@ -344,7 +344,7 @@ impl Cluster {
         self.crash(id, false);
         let state = &mut *self.state();
         let node = state.nodes.get_mut(&id).expect("a known node");
-        if let Some(place) = node.disk.flip(&mut state.dice) {
+        if let Some(place) = node.disk.flip(&mut state.rng) {
             node.damaged = true;
             self.0.trace.note(&[5, id], "a bit turns");
             let _ = place; // differs with the wall clock's bytes: not for the trace
@@ -373,8 +373,8 @@ impl Cluster {
 }
 
 impl Node {
-    fn new(origin: Origin, plant: Option<Plant>) -> Self {
-        let disk = Platter::new(plant);
+    fn new(origin: Origin, fault: Option<InjectedFault>) -> Self {
+        let disk = SimDisk::new(fault);
         Self {
             disk,
             origin,
@@ -403,15 +403,15 @@ fn metrics() -> Arc<Metrics> {
     METRICS.get_or_init(|| Arc::new(Metrics::new())).clone()
 }
 
-fn config(id: u64, origin: &Origin, shape: &Shape) -> Config {
+fn config(id: u64, origin: &Origin, params: &ClusterParams) -> Config {
     Config {
         id,
         name: format!("node-{id}"),
         dir: PathBuf::from(format!("node-{id}")),
         origin: origin.clone(),
         advertise: advertise(id),
-        snapshot_every: shape.snapshot_every,
-        log_keep: shape.log_keep,
+        snapshot_every: params.snapshot_every,
+        log_keep: params.log_keep,
         limits: Limits { ttl_min: TTL, ..Limits::default() },
         ..Config::default()
     }

@@ -9,16 +9,16 @@ use std::{
 };
 
 use registry_core::consensus::test_support::{self, Entry, Vote};
-use registry_storage::{self as storage, Disk, Medium, Tree};
+use registry_storage::{self as storage, Backend, Disk, Tree};
 
-use crate::run::Plant;
+use crate::injected_fault::InjectedFault;
 
 type Key = (Tree, Vec<u8>);
 type Pair = (Vec<u8>, Vec<u8>);
 
 /// A node's disk over its whole life. Cheap to clone.
 #[derive(Clone)]
-pub struct Platter(Arc<Mutex<State>>);
+pub struct SimDisk(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -29,9 +29,9 @@ struct State {
     /// Writes since the last sync, in order.
     unsynced: Vec<(Key, Option<Vec<u8>>)>,
     /// The small file beside the database: as a reader sees it, as it survives, and what was written between.
-    sidecar: Option<Vec<u8>>,
-    durable_sidecar: Option<Vec<u8>>,
-    unsynced_sidecar: Vec<(u64, Vec<u8>)>,
+    manifest: Option<Vec<u8>>,
+    durable_manifest: Option<Vec<u8>>,
+    unsynced_manifest: Vec<(u64, Vec<u8>)>,
     /// Numbers under which a database was set aside.
     aside: BTreeSet<u32>,
     /// Counts power cuts: a handle from before one reaches nothing.
@@ -39,7 +39,7 @@ struct State {
     /// Operations until the power fails by itself.
     fuse: Option<u32>,
     blown: bool,
-    plant: Option<Plant>,
+    fault: Option<InjectedFault>,
     record: Durable,
 }
 
@@ -63,10 +63,10 @@ pub struct Durable {
     frames: BTreeMap<Vec<u8>, Vec<u64>>,
 }
 
-impl Platter {
+impl SimDisk {
     /// An empty one.
-    pub fn new(plant: Option<Plant>) -> Self {
-        Self(Arc::new(Mutex::new(State { plant, ..State::default() })))
+    pub fn new(fault: Option<InjectedFault>) -> Self {
+        Self(Arc::new(Mutex::new(State { fault, ..State::default() })))
     }
 
     /// The disk as the present process sees it.
@@ -87,12 +87,12 @@ impl Platter {
     }
 
     /// The power fails in the middle of the `n`th operation from now.
-    pub fn light_fuse(&self, n: u32) {
+    pub fn schedule_power_cut(&self, n: u32) {
         self.state().fuse = Some(n);
     }
 
     /// It will not.
-    pub fn put_out_fuse(&self) {
+    pub fn cancel_power_cut(&self) {
         self.state().fuse = None;
     }
 
@@ -101,19 +101,19 @@ impl Platter {
         self.state().blown
     }
 
-    /// The power is cut: a prefix of what was not synced survives, chosen by `dice`.
-    pub fn cut_power(&self, dice: &mut fastrand::Rng) {
+    /// The power is cut: a prefix of what was not synced survives, chosen by `rng`.
+    pub fn cut_power(&self, rng: &mut fastrand::Rng) {
         let mut state = self.state();
-        let kept = dice.usize(..=state.unsynced.len());
+        let kept = rng.usize(..=state.unsynced.len());
         let survivors: Vec<_> = state.unsynced.drain(..).take(kept).collect();
         for (key, value) in survivors {
             put(&mut state.durable, key.clone(), value.clone());
             state.record.note(&key, value.as_deref());
         }
-        let torn: Vec<_> = state.unsynced_sidecar.drain(..).collect();
-        for (offset, bytes) in torn.iter().take(dice.usize(..=torn.len())) {
-            let survives = if dice.bool() { bytes.len() } else { dice.usize(..=bytes.len()) };
-            write_at(&mut state.durable_sidecar, *offset, &bytes[..survives]);
+        let torn: Vec<_> = state.unsynced_manifest.drain(..).collect();
+        for (offset, bytes) in torn.iter().take(rng.usize(..=torn.len())) {
+            let survives = if rng.bool() { bytes.len() } else { rng.usize(..=bytes.len()) };
+            write_at(&mut state.durable_manifest, *offset, &bytes[..survives]);
         }
         state.restart();
     }
@@ -126,25 +126,25 @@ impl Platter {
             put(&mut state.durable, key.clone(), value.clone());
             state.record.note(&key, value.as_deref());
         }
-        state.durable_sidecar = state.sidecar.clone();
+        state.durable_manifest = state.manifest.clone();
         state.restart();
     }
 
     /// One bit of a value that is on disk turns; says where, or none if there is nothing.
-    pub fn flip(&self, dice: &mut fastrand::Rng) -> Option<String> {
+    pub fn flip(&self, rng: &mut fastrand::Rng) -> Option<String> {
         let mut state = self.state();
-        if dice.u32(..6) == 0
-            && let Some(sidecar) = &mut state.durable_sidecar
+        if rng.u32(..6) == 0
+            && let Some(manifest) = &mut state.durable_manifest
         {
-            let at = dice.usize(..sidecar.len());
-            sidecar[at] ^= 1 << dice.u8(..8);
-            state.sidecar = state.durable_sidecar.clone();
+            let at = rng.usize(..manifest.len());
+            manifest[at] ^= 1 << rng.u8(..8);
+            state.manifest = state.durable_manifest.clone();
             return Some(format!("the sidecar's byte {at}"));
         }
         let count = state.durable.len();
-        let (key, value) = state.durable.iter_mut().nth(dice.usize(..count.max(1)))?;
-        let at = dice.usize(..value.len().max(1));
-        *value.get_mut(at)? ^= 1 << dice.u8(..8);
+        let (key, value) = state.durable.iter_mut().nth(rng.usize(..count.max(1)))?;
+        let at = rng.usize(..value.len().max(1));
+        *value.get_mut(at)? ^= 1 << rng.u8(..8);
         let place = format!("{:?} {:?} byte {at}", key.0, String::from_utf8_lossy(&key.1));
         state.seen = state.durable.clone();
         Some(place)
@@ -178,8 +178,8 @@ impl State {
     /// What survived is what the next process finds.
     fn restart(&mut self) {
         self.seen = self.durable.clone();
-        self.sidecar = self.durable_sidecar.clone();
-        self.unsynced_sidecar.clear();
+        self.manifest = self.durable_manifest.clone();
+        self.unsynced_manifest.clear();
         self.power += 1;
         self.fuse = None;
         self.blown = false;
@@ -216,7 +216,7 @@ impl Durable {
             (Tree::Log, value) => self.note_frame(key, value),
             (Tree::Meta, Some(value)) if key == storage::VOTE_KEY => self.note_vote(value),
             (Tree::Meta, Some(value)) if key == storage::SNAPSHOT_KEY => {
-                match storage::snapshot_reach(value) {
+                match storage::snapshot_index_in(value) {
                     Ok(reach) if reach < self.snapshot => {
                         self.broken.push(format!(
                             "D1: a snapshot up to {reach} took the place of one up to {}",
@@ -276,7 +276,7 @@ impl Durable {
 /// A process's handle; worth nothing after a power cut.
 #[derive(Clone)]
 pub struct Handle {
-    platter: Platter,
+    platter: SimDisk,
     power: u64,
 }
 
@@ -295,7 +295,7 @@ impl Handle {
 
     fn write(&self, tree: Tree, key: &[u8], value: Option<&[u8]>) -> io::Result<()> {
         let mut state = self.live()?;
-        if state.plant == Some(Plant::LostVotes) && (tree, key) == (Tree::Meta, storage::VOTE_KEY) {
+        if state.fault == Some(InjectedFault::LostVotes) && (tree, key) == (Tree::Meta, storage::VOTE_KEY) {
             return Ok(());
         }
         let (key, value) = ((tree, key.to_vec()), value.map(<[u8]>::to_vec));
@@ -333,7 +333,7 @@ impl Disk for Handle {
 
     fn sync(&mut self) -> io::Result<()> {
         let mut state = self.live()?;
-        if state.plant == Some(Plant::LazySync) {
+        if state.fault == Some(InjectedFault::LazySync) {
             return Ok(());
         }
         let written = std::mem::take(&mut state.unsynced);
@@ -345,7 +345,7 @@ impl Disk for Handle {
     }
 }
 
-impl Medium for Handle {
+impl Backend for Handle {
     type Disk = Self;
 
     fn has_database(&self) -> io::Result<bool> {
@@ -375,29 +375,29 @@ impl Medium for Handle {
         Ok(())
     }
 
-    fn read_sidecar(&self) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.live()?.sidecar.clone())
+    fn read_manifest(&self) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.live()?.manifest.clone())
     }
 
-    fn create_sidecar(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn create_manifest(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.live()?;
-        state.sidecar = Some(bytes.to_vec());
-        state.durable_sidecar = Some(bytes.to_vec());
-        state.unsynced_sidecar.clear();
+        state.manifest = Some(bytes.to_vec());
+        state.durable_manifest = Some(bytes.to_vec());
+        state.unsynced_manifest.clear();
         Ok(())
     }
 
-    fn write_sidecar(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write_manifest(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.live()?;
-        write_at(&mut state.sidecar, offset, bytes);
-        state.unsynced_sidecar.push((offset, bytes.to_vec()));
+        write_at(&mut state.manifest, offset, bytes);
+        state.unsynced_manifest.push((offset, bytes.to_vec()));
         Ok(())
     }
 
-    fn sync_sidecar(&mut self) -> io::Result<()> {
+    fn sync_manifest(&mut self) -> io::Result<()> {
         let mut state = self.live()?;
-        state.durable_sidecar = state.sidecar.clone();
-        state.unsynced_sidecar.clear();
+        state.durable_manifest = state.manifest.clone();
+        state.unsynced_manifest.clear();
         Ok(())
     }
 }

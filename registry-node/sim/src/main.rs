@@ -14,13 +14,14 @@
 //! that writes. Every run is one seed; the same seed twice gives the same trace, whatever the nodes' wall clocks show
 //! meanwhile, which each call of this program checks on a few seeds first.
 
-mod check;
+mod checker;
 mod clients;
 mod cluster;
 mod disk;
-mod net;
 #[cfg(debug_assertions)]
-mod planted;
+mod injected_bugs;
+mod injected_fault;
+mod net;
 mod run;
 mod trace;
 
@@ -33,7 +34,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use run::{How, Plant, Report, run};
+use injected_fault::InjectedFault;
+use run::{Report, RunOptions, run};
 use tikv_jemallocator::Jemalloc;
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
 
@@ -84,7 +86,7 @@ fn main() -> ExitCode {
         }
     };
     if options.seeds == 1 {
-        let report = guarded(options.first, How { verbose: options.verbose, ..How::default() });
+        let report = guarded(options.first, RunOptions { verbose: options.verbose, ..RunOptions::default() });
         println!("{report:#?}");
         tell(&report);
         return if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
@@ -100,16 +102,16 @@ fn main() -> ExitCode {
         return run_all(&options);
     }
     let mut planted = Vec::new();
-    for plant in Plant::ALL {
-        let how = How { plant: Some(plant), ..How::default() };
+    for fault in InjectedFault::ALL {
+        let how = RunOptions { fault: Some(fault), ..RunOptions::default() };
         match (1..=PLANTED).map(|seed| guarded(seed, how)).find(|report| !report.violations.is_empty()) {
             Some(report) if !can_be_repeated(&report) => {
                 eprintln!("this does not say how to see it again: {}", told(&report));
                 return ExitCode::FAILURE;
             }
-            Some(report) => planted.push(format!("{plant:?} by seed {}", report.seed)),
+            Some(report) => planted.push(format!("{fault:?} by seed {}", report.seed)),
             None => {
-                eprintln!("{PLANTED} seeds did not notice {plant:?}: the checks see nothing");
+                eprintln!("{PLANTED} seeds did not notice {fault:?}: the checks see nothing");
                 return ExitCode::FAILURE;
             }
         }
@@ -120,7 +122,7 @@ fn main() -> ExitCode {
 
 #[cfg(debug_assertions)]
 fn all_planted(named: Option<failpoints::Bug>) -> ExitCode {
-    planted::run_all(named)
+    injected_bugs::run_all(named)
 }
 
 #[cfg(not(debug_assertions))]
@@ -167,7 +169,7 @@ fn run_all(options: &Options) -> ExitCode {
                         return;
                     }
                     let Some(seed) = seeds.lock().expect("no panic").next() else { return };
-                    let report = guarded(seed, How::default());
+                    let report = guarded(seed, RunOptions::default());
                     tell(&report);
                     if report.counts.stranded > 0 {
                         println!("seed {seed}: no majority of the voters was left, so nothing was owed");
@@ -190,7 +192,7 @@ fn run_all(options: &Options) -> ExitCode {
 }
 
 /// A run, and whatever panicked in it as something that does not hold.
-fn guarded(seed: u64, how: How) -> Report {
+fn guarded(seed: u64, how: RunOptions) -> Report {
     PANICS.with(|panics| panics.borrow_mut().clear());
     running().insert(std::thread::current().id(), (seed, Instant::now()));
     let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, how)));
@@ -200,7 +202,7 @@ fn guarded(seed: u64, how: How) -> Report {
         violations: Vec::new(),
         hash: 0,
         simulated: Duration::ZERO,
-        counts: check::Counts::default(),
+        counts: checker::Counts::default(),
         faults: run::Faults::default(),
     });
     PANICS.with(|panics| {
@@ -266,7 +268,7 @@ fn log_to_stderr() {
 /// The same seed leaves the same trace, and with other wall clocks too (E7).
 fn repeats() -> Result<(), String> {
     for seed in 1..=TWICE {
-        let trace = |clocks| guarded(seed, How { clocks, ..How::default() }).hash;
+        let trace = |clocks| guarded(seed, RunOptions { clocks, ..RunOptions::default() }).hash;
         let first = trace(0);
         if trace(0) != first {
             return Err(format!(

@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Collected, StreamBody};
 use hyper::body::Frame;
 use registry_core::{
     consensus::{Dial, NoConnection, PeerService, Wire, WireError},
-    scope::Scope,
+    sim_context::SimContext,
 };
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -40,14 +40,14 @@ const LASTING: &str = "/raft.v1.Raft/Append";
 pub struct Net(Arc<Mutex<State>>);
 
 struct State {
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     trace: Trace,
     nodes: BTreeMap<u64, Port>,
     /// Directions in which nothing passes.
     cut: BTreeMap<(u64, u64), ()>,
-    weather: Weather,
+    weather: NetworkConditions,
     /// Directions with a weather of their own.
-    local: BTreeMap<(u64, u64), Weather>,
+    local: BTreeMap<(u64, u64), NetworkConditions>,
     sent: u64,
     lost: u64,
 }
@@ -55,14 +55,14 @@ struct State {
 #[derive(Clone)]
 struct Port {
     service: PeerService,
-    scope: Scope,
+    scope: SimContext,
     /// Cancelled when its process ends.
     gone: CancellationToken,
 }
 
 /// How messages fare.
 #[derive(Debug, Clone, Copy)]
-pub struct Weather {
+pub struct NetworkConditions {
     pub delay_min: Duration,
     pub delay_max: Duration,
     /// Of a thousand messages.
@@ -72,7 +72,7 @@ pub struct Weather {
     pub late: u32,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// A local network.
     pub const FAIR: Self = Self {
         delay_min: Duration::from_micros(100),
@@ -84,13 +84,13 @@ impl Weather {
 }
 
 impl Net {
-    pub fn new(dice: fastrand::Rng, trace: Trace) -> Self {
+    pub fn new(rng: fastrand::Rng, trace: Trace) -> Self {
         Self(Arc::new(Mutex::new(State {
-            dice,
+            rng,
             trace,
             nodes: BTreeMap::new(),
             cut: BTreeMap::new(),
-            weather: Weather::FAIR,
+            weather: NetworkConditions::FAIR,
             local: BTreeMap::new(),
             sent: 0,
             lost: 0,
@@ -98,7 +98,7 @@ impl Net {
     }
 
     /// A node's port opens.
-    pub fn open(&self, id: u64, service: PeerService, scope: Scope, gone: CancellationToken) {
+    pub fn open(&self, id: u64, service: PeerService, scope: SimContext, gone: CancellationToken) {
         self.state().nodes.insert(id, Port { service, scope, gone });
     }
 
@@ -117,7 +117,7 @@ impl Net {
         let mut state = self.state();
         state.cut.clear();
         state.local.clear();
-        state.weather = Weather::FAIR;
+        state.weather = NetworkConditions::FAIR;
     }
 
     /// Ends every cut.
@@ -131,13 +131,13 @@ impl Net {
         state.cut.retain(|(from, to), ()| !(nodes.contains(from) && nodes.contains(to)));
         for &from in nodes {
             for &to in nodes {
-                state.local.insert((from, to), Weather::FAIR);
+                state.local.insert((from, to), NetworkConditions::FAIR);
             }
         }
     }
 
     /// The weather everywhere else.
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_conditions(&self, weather: NetworkConditions) {
         self.state().weather = weather;
     }
 
@@ -165,15 +165,15 @@ impl Net {
         let mut state = self.state();
         let weather = state.local.get(&(from, to)).copied().unwrap_or(state.weather);
         let cut = state.cut.contains_key(&(from, to));
-        let delay = |dice: &mut fastrand::Rng| {
+        let delay = |rng: &mut fastrand::Rng| {
             let range = weather.delay_min.as_micros() as u64..=weather.delay_max.as_micros() as u64;
-            let micros = dice.u64(range) * if dice.u32(..1000) < weather.late { 10 } else { 1 };
+            let micros = rng.u64(range) * if rng.u32(..1000) < weather.late { 10 } else { 1 };
             Duration::from_micros(micros)
         };
-        let lost = state.dice.u32(..1000) < weather.lost || cut;
-        let doubled = state.dice.u32(..1000) < weather.doubled && !lost;
-        let first = (!lost).then(|| delay(&mut state.dice));
-        let second = doubled.then(|| delay(&mut state.dice));
+        let lost = state.rng.u32(..1000) < weather.lost || cut;
+        let doubled = state.rng.u32(..1000) < weather.doubled && !lost;
+        let first = (!lost).then(|| delay(&mut state.rng));
+        let second = doubled.then(|| delay(&mut state.rng));
         state.sent += 1;
         state.lost += u64::from(lost);
         state.trace.note(&[1, from, to, bytes as u64, first.map_or(0, |d| d.as_micros() as u64)], what);
@@ -207,14 +207,14 @@ impl Net {
     }
 
     /// A request as it arrives, and its answer; fails if there is no process, or if it ends meanwhile.
-    async fn deliver(&self, to: u64, request: Parcel) -> Result<Parcel2, WireError> {
+    async fn deliver(&self, to: u64, request: BufferedRequest) -> Result<BufferedResponse, WireError> {
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let service = port.service.clone();
         let work = async move {
             let response: Result<_, Infallible> = service.oneshot(request.unpack()).await;
             let (head, body) = response.unwrap_or_else(|never| match never {}).into_parts();
             let body = body.collect().await.unwrap_or_default();
-            Parcel2 { head, body }
+            BufferedResponse { head, body }
         };
         // The server's own task: it goes on when the caller has given up, stops with its node.
         let answer = tokio::spawn(port.scope.run(work));
@@ -285,7 +285,7 @@ impl Net {
         }
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let link = Link { net: self.clone(), path: path.clone(), broken: port.gone.child_token() };
-        let parcel = |body| Parcel {
+        let parcel = |body| BufferedRequest {
             uri: head.uri.clone(),
             method: head.method.clone(),
             headers: head.headers.clone(),
@@ -294,7 +294,7 @@ impl Net {
         // A double comes by a stream of its own.
         let (net, alone) = (self.clone(), parcel(Bytes::new()));
         let double = move |body, delay| {
-            let (net, parcel) = (net.clone(), Parcel { body, ..alone.clone() });
+            let (net, parcel) = (net.clone(), BufferedRequest { body, ..alone.clone() });
             drop(tokio::spawn(async move {
                 sleep(delay).await;
                 drop(net.deliver(to, parcel).await);
@@ -340,14 +340,14 @@ fn broken() -> WireError {
 
 /// A request in one piece, so that it can be delivered twice.
 #[derive(Clone)]
-struct Parcel {
+struct BufferedRequest {
     uri: http::Uri,
     method: http::Method,
     headers: http::HeaderMap,
     body: Bytes,
 }
 
-impl Parcel {
+impl BufferedRequest {
     async fn pack(request: http::Request<Body>) -> Option<Self> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.ok()?.to_bytes();
@@ -364,7 +364,7 @@ impl Parcel {
 }
 
 /// An answer in one piece, with its trailers.
-struct Parcel2 {
+struct BufferedResponse {
     head: http::response::Parts,
     body: Collected<Bytes>,
 }
@@ -393,7 +393,7 @@ impl Service<http::Request<Body>> for Way {
         }
         Box::pin(async move {
             let path = request.uri().path().to_owned();
-            let parcel = Parcel::pack(request).await.ok_or_else(broken)?;
+            let parcel = BufferedRequest::pack(request).await.ok_or_else(broken)?;
             let double = |delay| {
                 let (net, parcel) = (net.clone(), parcel.clone());
                 drop(tokio::spawn(async move {

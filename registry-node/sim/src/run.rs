@@ -10,14 +10,15 @@ use std::{
     time::Duration,
 };
 
-use registry_core::consensus::Lead;
+use registry_core::consensus::LeaderState;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    check::{Counts, TTL},
+    checker::{Counts, TTL},
     clients::Client,
-    cluster::{Cluster, Life, Shape},
-    net::{Net, Weather},
+    cluster::{Cluster, ClusterParams, Process},
+    injected_fault::InjectedFault,
+    net::{Net, NetworkConditions},
     trace::Trace,
 };
 
@@ -69,46 +70,18 @@ pub struct Faults {
     pub cores: u64,
 }
 
-/// A fault that nothing survives: the judge must see it, or it sees nothing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plant {
-    /// A sync that syncs nothing.
-    LazySync,
-    /// Votes never reach the disk.
-    LostVotes,
-    /// Reads that no quorum confirmed pass for linearizable ones.
-    UnconfirmedReads,
-    /// Heartbeats are acknowledged by nobody.
-    EmptyRenewals,
-    /// A watcher resumes one revision too early.
-    EarlyResume,
-    /// A client that should never stop to try never tries.
-    SilentClient,
-}
-
-impl Plant {
-    pub const ALL: [Self; 6] = [
-        Self::LazySync,
-        Self::LostVotes,
-        Self::UnconfirmedReads,
-        Self::EmptyRenewals,
-        Self::EarlyResume,
-        Self::SilentClient,
-    ];
-}
-
 /// How a seed is run.
 #[derive(Debug, Default, Clone, Copy)]
-pub struct How {
+pub struct RunOptions {
     /// Tells everything that happens.
     pub verbose: bool,
     /// What the wall clocks show: whatever it is, the run is the same (E7).
     pub clocks: u64,
-    pub plant: Option<Plant>,
+    pub fault: Option<InjectedFault>,
 }
 
 /// Runs a seed to its end.
-pub fn run(seed: u64, how: How) -> Report {
+pub fn run(seed: u64, how: RunOptions) -> Report {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -122,52 +95,52 @@ pub fn run(seed: u64, how: How) -> Report {
 }
 
 struct World {
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     trace: Trace,
     net: Net,
     cluster: Cluster,
-    shape: Shape,
+    params: ClusterParams,
     faults: Faults,
     next_id: u64,
     stop: Arc<AtomicBool>,
 }
 
 impl World {
-    fn new(seed: u64, How { verbose, clocks, plant }: How) -> Self {
-        let mut dice = fastrand::Rng::with_seed(seed);
+    fn new(seed: u64, RunOptions { verbose, clocks, fault }: RunOptions) -> Self {
+        let mut rng = fastrand::Rng::with_seed(seed);
         let trace = Trace::new(verbose);
-        let net = Net::new(dice.fork(), trace.clone());
-        let tiny = dice.bool();
-        let shape = Shape {
-            voters: [1, 3, 3, 3, 3, 3, 5, 5][dice.usize(..8)],
-            snapshot_every: if tiny { dice.u64(5..60) } else { 10_000 },
-            log_keep: if dice.bool() { 0 } else { dice.u64(1..40) },
-            disk_micros_max: [50, 500, 5_000, 40_000][dice.usize(..4)],
-            ring: if dice.bool() { dice.usize(4..24) } else { 1 << 17 },
+        let net = Net::new(rng.fork(), trace.clone());
+        let tiny = rng.bool();
+        let params = ClusterParams {
+            voters: [1, 3, 3, 3, 3, 3, 5, 5][rng.usize(..8)],
+            snapshot_every: if tiny { rng.u64(5..60) } else { 10_000 },
+            log_keep: if rng.bool() { 0 } else { rng.u64(1..40) },
+            disk_micros_max: [50, 500, 5_000, 40_000][rng.usize(..4)],
+            ring: if rng.bool() { rng.usize(4..24) } else { 1 << 17 },
             clocks,
-            plant,
+            fault,
         };
-        let cluster = Cluster::new(shape.clone(), dice.fork(), net.clone(), trace.clone());
-        let next_id = shape.voters + 1;
-        Self { dice, trace, net, cluster, shape, faults: Faults::default(), next_id, stop: Arc::default() }
+        let cluster = Cluster::new(params.clone(), rng.fork(), net.clone(), trace.clone());
+        let next_id = params.voters + 1;
+        Self { rng, trace, net, cluster, params, faults: Faults::default(), next_id, stop: Arc::default() }
     }
 
     fn report(&self, seed: u64) -> Report {
         let (messages, lost) = self.net.counts();
         Report {
             seed,
-            violations: self.cluster.judge().violations(),
+            violations: self.cluster.checker().violations(),
             hash: self.trace.hash(),
             simulated: self.trace.now(),
-            counts: self.cluster.judge().counts(),
+            counts: self.cluster.checker().counts(),
             faults: Faults { messages, lost, ..self.faults },
         }
     }
 
     async fn play(&mut self) {
         self.cluster.ids().into_iter().for_each(|id| self.cluster.start(id));
-        if !self.wait(RECOVERY, |world| world.cluster.lives().len() as u64 == world.shape.voters).await {
-            return self.cluster.judge().violated("C3: the cluster was never founded".into());
+        if !self.wait(RECOVERY, |world| world.cluster.lives().len() as u64 == world.params.voters).await {
+            return self.cluster.checker().violated("C3: the cluster was never founded".into());
         }
         // Whatever founds a cluster and is lost before it is replicated takes the cluster with it.
         let founded = |world: &mut Self| {
@@ -176,31 +149,31 @@ impl World {
         };
         if !self.wait(RECOVERY, founded).await {
             let states = self.states();
-            return self.cluster.judge().violated(format!("C3: the cluster never began to work: {states}"));
+            return self.cluster.checker().violated(format!("C3: the cluster never began to work: {states}"));
         }
         self.admit_clients();
-        let chaos = Duration::from_millis(self.dice.u64(1_000..4_000));
+        let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.chaos(chaos).await;
         // Who votes is not certain while members change: then nobody can say which nodes are a majority.
-        if self.dice.u32(..3) == 0 && self.shape.voters > 1 && self.faults.members == 0 {
+        if self.rng.u32(..3) == 0 && self.params.voters > 1 && self.faults.members == 0 {
             self.only_a_core_is_well().await;
         }
-        if self.dice.u32(..5) == 0 && self.faults.members == 0 {
+        if self.rng.u32(..5) == 0 && self.faults.members == 0 {
             self.the_quorum_is_lost().await;
         }
-        if self.dice.u32(..6) == 0 && self.shape.voters > 1 && self.faults.members == 0 {
+        if self.rng.u32(..6) == 0 && self.params.voters > 1 && self.faults.members == 0 {
             self.an_expiry_outlives_its_term().await;
         }
         self.all_is_well().await;
     }
 
     fn admit_clients(&mut self) {
-        for number in 0..self.dice.u64(5..9) {
+        for number in 0..self.rng.u64(5..9) {
             let client = Client::new(
                 number,
                 self.cluster.clone(),
                 self.trace.clone(),
-                self.dice.fork(),
+                self.rng.fork(),
                 self.stop.clone(),
             );
             match number % 4 {
@@ -212,7 +185,7 @@ impl World {
     }
 
     fn hurt(&self) -> bool {
-        !self.cluster.judge().violations().is_empty()
+        !self.cluster.checker().violations().is_empty()
     }
 
     /// Lets the time pass until something holds; false if it did not in time, or something else does not.
@@ -230,15 +203,15 @@ impl World {
     async fn tick(&mut self) {
         sleep(TICK).await;
         let observed = self.cluster.observe();
-        self.cluster.judge().look(&observed);
+        self.cluster.checker().look(&observed);
         self.cluster.note_repaired(&observed);
         let ((messages, _), now) = (self.net.counts(), self.trace.now());
         if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.hurt() {
             let what =
                 format!("R2: {messages} messages in {now:?}, at most {MESSAGES_MAX} in {SIMULATED_MAX:?}");
-            self.cluster.judge().violated(what);
+            self.cluster.checker().violated(what);
         }
-        let blown = self.cluster.bury_the_blown();
+        let blown = self.cluster.stop_unpowered_nodes();
         self.faults.torn += blown.len() as u64;
         for id in blown {
             self.restart_later(id, 500);
@@ -246,7 +219,7 @@ impl World {
     }
 
     fn restart_later(&mut self, id: u64, most_ms: u64) {
-        let after = Duration::from_millis(self.dice.u64(1..most_ms));
+        let after = Duration::from_millis(self.rng.u64(1..most_ms));
         let cluster = self.cluster.clone();
         tokio::spawn(async move {
             sleep(after).await;
@@ -257,7 +230,7 @@ impl World {
     async fn chaos(&mut self, lasts: Duration) {
         let end = Instant::now() + lasts;
         while Instant::now() < end && !self.hurt() {
-            let calm = Duration::from_millis(self.dice.u64(5..300));
+            let calm = Duration::from_millis(self.rng.u64(5..300));
             let until = Instant::now() + calm;
             self.wait(calm, |_| Instant::now() >= until).await;
             self.something_happens();
@@ -266,8 +239,8 @@ impl World {
 
     fn something_happens(&mut self) {
         let ids = self.cluster.ids();
-        let id = ids[self.dice.usize(..ids.len())];
-        match self.dice.u32(..20) {
+        let id = ids[self.rng.usize(..ids.len())];
+        match self.rng.u32(..20) {
             0..=2 => {
                 self.faults.power_cuts += 1;
                 self.cluster.crash(id, true);
@@ -278,12 +251,11 @@ impl World {
                 self.cluster.crash(id, false);
                 self.restart_later(id, 300);
             }
-            5 => self.cluster.disk(id).light_fuse(self.dice.u32(..30)),
+            5 => self.cluster.disk(id).schedule_power_cut(self.rng.u32(..30)),
             6..=8 => {
                 self.faults.pauses += 1;
                 self.cluster.pause(id);
-                let (after, cluster) =
-                    (Duration::from_millis(self.dice.u64(20..2_500)), self.cluster.clone());
+                let (after, cluster) = (Duration::from_millis(self.rng.u64(20..2_500)), self.cluster.clone());
                 tokio::spawn(async move {
                     sleep(after).await;
                     cluster.resume(id);
@@ -308,24 +280,24 @@ impl World {
     /// Somebody asks a node for something, and does not wait.
     fn on_a_node<F: Future<Output = ()> + Send + 'static>(
         &mut self,
-        ask: impl FnOnce(Life) -> F + Send + 'static,
+        ask: impl FnOnce(Process) -> F + Send + 'static,
     ) {
         let lives = self.cluster.lives();
         if lives.is_empty() {
             return;
         }
-        let life = lives[self.dice.usize(..lives.len())].clone();
+        let life = lives[self.rng.usize(..lives.len())].clone();
         tokio::spawn(async move { life.clone().call(ask(life)).await });
     }
 
     fn cut_somehow(&mut self, ids: &[u64]) {
         self.faults.cuts += 1;
-        let one = ids[self.dice.usize(..ids.len())];
+        let one = ids[self.rng.usize(..ids.len())];
         let cut_both = |net: &Net, a: u64, b: u64| {
             net.cut(a, b);
             net.cut(b, a);
         };
-        match self.dice.u32(..6) {
+        match self.rng.u32(..6) {
             // One node alone.
             0 => ids.iter().filter(|id| **id != one).for_each(|id| cut_both(&self.net, one, *id)),
             // It hears nobody, or nobody hears it.
@@ -333,7 +305,7 @@ impl World {
             2 => ids.iter().filter(|id| **id != one).for_each(|id| self.net.cut(*id, one)),
             // Two parts.
             3 => {
-                let side: BTreeSet<u64> = ids.iter().copied().filter(|_| self.dice.bool()).collect();
+                let side: BTreeSet<u64> = ids.iter().copied().filter(|_| self.rng.bool()).collect();
                 for a in ids.iter().filter(|id| side.contains(id)) {
                     ids.iter().filter(|id| !side.contains(id)).for_each(|b| cut_both(&self.net, *a, *b));
                 }
@@ -360,21 +332,21 @@ impl World {
     fn change_the_weather(&mut self) {
         self.faults.weathers += 1;
         let micros = Duration::from_micros;
-        let weather = Weather {
-            delay_min: micros(self.dice.u64(50..2_000)),
-            delay_max: micros(self.dice.u64(2_000..60_000)),
-            lost: self.dice.u32(..200),
-            doubled: self.dice.u32(..100),
-            late: self.dice.u32(..50),
+        let weather = NetworkConditions {
+            delay_min: micros(self.rng.u64(50..2_000)),
+            delay_max: micros(self.rng.u64(2_000..60_000)),
+            lost: self.rng.u32(..200),
+            doubled: self.rng.u32(..100),
+            late: self.rng.u32(..50),
         };
-        self.net.set_weather(weather);
+        self.net.set_conditions(weather);
     }
 
     /// A new node joins and is promoted, or one that is not needed is taken out.
     fn change_members(&mut self) {
         self.faults.members += 1;
         let members = self.cluster.ids();
-        if members.len() < 5 && self.dice.bool() {
+        if members.len() < 5 && self.rng.bool() {
             let Some(through) = self.cluster.lives().first().map(|life| life.id) else { return };
             let id = self.next_id;
             self.next_id += 1;
@@ -392,7 +364,7 @@ impl World {
                     if life.registry.add_learner(Cluster::member(id)).await.is_ok() {
                         while life.registry.promote(id).await.is_err() {
                             sleep(Duration::from_millis(100)).await;
-                            if !matches!(life.consensus.lead(), Lead::Here { .. }) {
+                            if !matches!(life.consensus.leader_state(), LeaderState::Here { .. }) {
                                 return;
                             }
                         }
@@ -401,12 +373,12 @@ impl World {
             });
         } else if members.len() > 3 && self.cluster.refused().is_empty() {
             // Who is no member yet would be stopped, and could still be added.
-            let known = self.cluster.judge().members();
+            let known = self.cluster.checker().members();
             let members: Vec<u64> = members.into_iter().filter(|id| known.contains(id)).collect();
             if members.is_empty() {
                 return;
             }
-            let id = members[self.dice.usize(..members.len())];
+            let id = members[self.rng.usize(..members.len())];
             let cluster = self.cluster.clone();
             self.everywhere(move |life| {
                 let cluster = cluster.clone();
@@ -426,7 +398,7 @@ impl World {
     /// Asks every node, one of which leads.
     fn everywhere<F: Future<Output = ()> + Send + 'static>(
         &self,
-        ask: impl Fn(Life) -> F + Clone + Send + 'static,
+        ask: impl Fn(Process) -> F + Clone + Send + 'static,
     ) {
         for life in self.cluster.lives() {
             let ask = ask.clone();
@@ -439,7 +411,7 @@ impl World {
     fn damage_one(&mut self, id: u64) {
         let (members, refused) = (self.cluster.ids().len(), self.cluster.refused().len());
         if (refused + 1) * 2 >= members
-            || members as u64 != self.shape.voters
+            || members as u64 != self.params.voters
             || self.cluster.life(id).is_none()
         {
             return;
@@ -460,15 +432,15 @@ impl World {
             return;
         }
         while well.len() > majority {
-            others.push(well.swap_remove(self.dice.usize(..well.len())));
+            others.push(well.swap_remove(self.rng.usize(..well.len())));
         }
         self.net.heal_among(&well);
         for id in &well {
-            self.cluster.disk(*id).put_out_fuse();
+            self.cluster.disk(*id).cancel_power_cut();
             self.cluster.resume(*id);
             self.cluster.start(*id);
         }
-        let pattern = self.dice.u32(..5);
+        let pattern = self.rng.u32(..5);
         for (at, other) in others.iter().enumerate() {
             // Two outside and one of the core could be a quorum that the rest of the core cannot reach: Raft's
             // leader is then no use to it, and with a quorum it does not give way.
@@ -498,7 +470,7 @@ impl World {
         let served = Arc::new(AtomicUsize::new(0));
         for (number, id) in (100..).zip(well.clone()) {
             let mut client =
-                Client::new(number, self.cluster.clone(), self.trace.clone(), self.dice.fork(), stop.clone());
+                Client::new(number, self.cluster.clone(), self.trace.clone(), self.rng.fork(), stop.clone());
             let (cluster, stop, served) = (self.cluster.clone(), stop.clone(), served.clone());
             tokio::spawn(async move {
                 let mut rounds = 0;
@@ -512,7 +484,7 @@ impl World {
             });
         }
         // Of three nodes one outside and the one it knows are a quorum: what the other cannot reach may lead.
-        let needed = if pattern == 3 && self.shape.voters == 3 { 1 } else { well.len() };
+        let needed = if pattern == 3 && self.params.voters == 3 { 1 } else { well.len() };
         let flapping = pattern == 4;
         let mut flaps = 0_u32;
         let all_others = others.clone();
@@ -529,7 +501,7 @@ impl World {
         stop.store(true, Ordering::Relaxed);
         if !ok && !self.hurt() {
             let states = self.states();
-            self.cluster.judge().violated(format!(
+            self.cluster.checker().violated(format!(
                 "C2: nodes {well:?} are well and made no progress in {PROGRESS:?}, pattern {pattern}: {states}"
             ));
         }
@@ -543,7 +515,7 @@ impl World {
         }
         let (stop, kept) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let client =
-            Client::new(300, self.cluster.clone(), self.trace.clone(), self.dice.fork(), stop.clone());
+            Client::new(300, self.cluster.clone(), self.trace.clone(), self.rng.fork(), stop.clone());
         tokio::spawn(client.keep_trying(kept.clone()));
         let renewed_again = || {
             let (kept, before) = (kept.clone(), kept.load(Ordering::Relaxed));
@@ -551,11 +523,11 @@ impl World {
             move |_: &mut Self| kept.load(Ordering::Relaxed) >= before + RENEWALS
         };
         if self.wait(RECOVERY, renewed_again()).await {
-            self.cluster.judge().count(|counts| counts.outages += 1);
+            self.cluster.checker().count(|counts| counts.outages += 1);
             let mut ids = self.cluster.ids();
-            self.dice.shuffle(&mut ids);
+            self.rng.shuffle(&mut ids);
             let away = &ids[..ids.len() / 2 + 1];
-            match self.dice.u32(..3) {
+            match self.rng.u32(..3) {
                 0 => away.iter().for_each(|id| self.cluster.crash(*id, true)),
                 1 => away.iter().for_each(|id| self.cluster.pause(*id)),
                 _ => {
@@ -566,21 +538,23 @@ impl World {
                     }
                 }
             }
-            let back = Instant::now() + Duration::from_millis(self.dice.u64(100..6_000));
+            let back = Instant::now() + Duration::from_millis(self.rng.u64(100..6_000));
             self.wait(Duration::from_secs(10), |_| Instant::now() >= back).await;
             self.end_all_faults();
             if !self.wait(RECOVERY, renewed_again()).await && !self.hurt() {
                 let states = self.states();
                 let what =
                     format!("C3: nobody renews a lease {RECOVERY:?} after the quorum is back: {states}");
-                self.cluster.judge().violated(what);
+                self.cluster.checker().violated(what);
             }
             // Whoever expires it now does so because of the time before.
             let settled = Instant::now() + 2 * TTL;
             self.wait(3 * TTL, |_| Instant::now() >= settled).await;
-        } else if !self.hurt() && self.shape.plant.is_none() {
+        } else if !self.hurt() && self.params.fault.is_none() {
             let states = self.states();
-            self.cluster.judge().violated(format!("C3: nobody renews a lease within {RECOVERY:?}: {states}"));
+            self.cluster
+                .checker()
+                .violated(format!("C3: nobody renews a lease within {RECOVERY:?}: {states}"));
         }
         stop.store(true, Ordering::Relaxed);
     }
@@ -602,7 +576,7 @@ impl World {
             return;
         }
         let (granted, ms) = (Instant::now(), Duration::from_millis);
-        let early = ms(self.dice.u64(50..200));
+        let early = ms(self.rng.u64(50..200));
         self.wait_until(granted + TTL - early).await;
         let ids = self.cluster.ids();
         for (from, to) in ids.iter().flat_map(|a| ids.iter().map(move |b| (*a, *b))).filter(|(a, b)| a != b) {
@@ -620,7 +594,7 @@ impl World {
         self.wait_until(granted + TTL + ms(250)).await;
         let asked = leader.clone();
         tokio::spawn(async move { asked.clone().call(asked.registry.transfer(None)).await });
-        let leads = |life: &Life| matches!(life.consensus.lead(), Lead::Here { term: now } if now == term);
+        let leads = |life: &Process| matches!(life.consensus.leader_state(), LeaderState::Here { term: now } if now == term);
         self.wait(RECOVERY, |_| !leads(&leader)).await;
         // The others cannot elect each other: its log is longer.
         ids.iter().filter(|id| **id != leader.id).for_each(|id| self.net.heal_among(&[leader.id, *id]));
@@ -634,7 +608,7 @@ impl World {
     }
 
     /// Who leads and can prove it, and in which term.
-    fn leader(&self) -> Option<(Life, u64)> {
+    fn leader(&self) -> Option<(Process, u64)> {
         self.cluster
             .lives()
             .into_iter()
@@ -642,13 +616,13 @@ impl World {
     }
 
     fn client(&mut self, number: u64) -> Client {
-        Client::new(number, self.cluster.clone(), self.trace.clone(), self.dice.fork(), self.stop.clone())
+        Client::new(number, self.cluster.clone(), self.trace.clone(), self.rng.fork(), self.stop.clone())
     }
 
     fn end_all_faults(&mut self) {
         self.net.heal();
         for id in self.cluster.ids() {
-            self.cluster.disk(id).put_out_fuse();
+            self.cluster.disk(id).cancel_power_cut();
             self.cluster.resume(id);
             self.cluster.start(id);
         }
@@ -664,14 +638,14 @@ impl World {
         let refused = self.cluster.refused();
         let up: Vec<u64> = self.cluster.ids().into_iter().filter(|id| !refused.contains(id)).collect();
         let succeeded = Arc::new(AtomicBool::new(false));
-        let (cluster, trace, dice, done) =
-            (self.cluster.clone(), self.trace.clone(), self.dice.fork(), succeeded.clone());
+        let (cluster, trace, rng, done) =
+            (self.cluster.clone(), self.trace.clone(), self.rng.fork(), succeeded.clone());
         let everyone = up.clone();
         tokio::spawn(async move {
-            let mut client = Client::new(200, cluster.clone(), trace, dice, Arc::default());
+            let mut client = Client::new(200, cluster.clone(), trace, rng, Arc::default());
             for id in everyone {
                 // Of one that was never added, or has been taken out, nothing is expected.
-                while cluster.judge().members().contains(&id) {
+                while cluster.checker().members().contains(&id) {
                     match cluster.life(id) {
                         Some(life) if client.try_all(&life).await => break,
                         _ => sleep(Duration::from_millis(20)).await,
@@ -682,7 +656,7 @@ impl World {
         });
         let all_served = |world: &mut Self| {
             // One that joined and whom nobody answered: its operator tries again.
-            world.cluster.judge().members().iter().for_each(|id| world.cluster.start(*id));
+            world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
             succeeded.load(Ordering::Relaxed)
         };
         if !self.wait(RECOVERY, all_served).await {
@@ -690,18 +664,18 @@ impl World {
             return;
         }
         let gone = |world: &mut Self| {
-            let judge = world.cluster.judge();
-            let (revision, hash, members) = (judge.revision(), judge.hash(), judge.members());
+            let checker = world.cluster.checker();
+            let (revision, hash, members) = (checker.revision(), checker.hash(), checker.members());
             let mut all = world.cluster.observe().into_iter().filter(|node| members.contains(&node.id));
             let agree = all.all(|node| (node.status.revision, node.status.catalog_hash) == (revision, hash));
-            agree && judge.registered().is_empty()
+            agree && checker.registered().is_empty()
         };
-        let mut leaders = self.cluster.judge().counts().leaders;
+        let mut leaders = self.cluster.checker().counts().leaders;
         while !self.wait(EXPIRY + TTL, gone).await {
             // Members may still change, and leaders with them: each change adds its bound.
-            let more = self.cluster.judge().counts().leaders;
+            let more = self.cluster.checker().counts().leaders;
             if self.hurt() || more == leaders || self.faults.members == 0 {
-                let left = self.cluster.judge().registered().len();
+                let left = self.cluster.checker().registered().len();
                 self.owed(&up, |states| {
                     format!("E2: {left} dead instances are still there, or the nodes do not agree: {states}")
                 });
@@ -709,10 +683,10 @@ impl World {
             }
             leaders = more;
         }
-        if self.dice.u32(..4) == 0 && self.faults.members == 0 {
+        if self.rng.u32(..4) == 0 && self.faults.members == 0 {
             self.one_falls_silent().await;
         }
-        self.cluster.judge().close();
+        self.cluster.checker().close();
     }
 
     /// E2: an instance that nobody keeps alive is gone a second after its lease has run out, unless the lead moves.
@@ -721,7 +695,7 @@ impl World {
         // A leader that is new, or behind a small ring, arms every lease afresh, and with more time.
         self.wait_until(Instant::now() + Duration::from_millis(300)).await;
         tokio::spawn(self.client(500).abandon(leader, Arc::default()));
-        let there = |world: &mut Self| !world.cluster.judge().registered().is_empty();
+        let there = |world: &mut Self| !world.cluster.checker().registered().is_empty();
         if !self.wait(RECOVERY, there).await {
             return;
         }
@@ -729,25 +703,25 @@ impl World {
         if !gone && !self.hurt() && self.leader().is_some_and(|(_, now)| now == term) {
             let states = self.states();
             let what = format!("E2: an instance is there a second after its lease of {TTL:?}: {states}");
-            self.cluster.judge().violated(what);
+            self.cluster.checker().violated(what);
         }
     }
 
     /// Something that should have been did not happen. That is a violation if the nodes that are `up` can decide:
     /// where a removal and a damaged disk have left no majority of the voters, nothing can.
     fn owed(&self, up: &[u64], what: impl FnOnce(String) -> String) {
-        let judge = self.cluster.judge();
+        let checker = self.cluster.checker();
         let up = up.iter().copied().filter(|id| self.cluster.ids().contains(id)).collect();
-        match judge.can_decide(&up) {
+        match checker.can_decide(&up) {
             _ if self.hurt() => {}
-            true => judge.violated(what(self.states())),
-            false => judge.count(|counts| counts.stranded += 1),
+            true => checker.violated(what(self.states())),
+            false => checker.count(|counts| counts.stranded += 1),
         }
     }
 
     fn states(&self) -> String {
         let observed = self.cluster.observe();
-        let line = |node: &crate::check::Observed| {
+        let line = |node: &crate::checker::Observed| {
             let s = &node.status;
             format!(
                 "node {} {:?} term {} log {} committed {} applied {} revision {}{}",

@@ -16,10 +16,11 @@ use registry_catalog::{
 };
 use registry_core::{
     config::Limits,
+    consensus,
     lease::Beat,
     registry::{
-        Address, Answer, Backup, Caller, Consistency, Error, Header, Member, NodeStatus, Past, RestoreMode,
-        Restored, Role, ServiceSummary,
+        Address, Answer, Backup, Caller, Consistency, Error, Header, InstanceHistory, Member, NodeStatus,
+        RestoreMode, Restored, Role, ServiceSummary,
     },
     watch::Update,
 };
@@ -47,18 +48,30 @@ pub struct Wire {
 /// The table: what each error is in either protocol. UNAVAILABLE and 503 promise that nothing happened.
 pub fn wire(error: &Error) -> Wire {
     let (grpc, http, title) = match error {
-        Error::NotReady { .. } => (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "not ready"),
-        Error::NoLeader => (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "no leader"),
-        Error::Unknown { .. } => (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT, "outcome unknown"),
+        Error::Consensus(consensus::Error::NotReady { .. }) => {
+            (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "not ready")
+        }
+        Error::Consensus(consensus::Error::NoLeader) => {
+            (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "no leader")
+        }
+        Error::Consensus(consensus::Error::Unknown { .. }) => {
+            (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT, "outcome unknown")
+        }
         Error::NotFound { .. } => (Code::NotFound, StatusCode::NOT_FOUND, "not registered"),
         Error::Precondition { .. } => (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed"),
         Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
         Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
         Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "no longer remembered"),
-        Error::Refused { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "refused as things are"),
+        Error::Consensus(consensus::Error::Refused { .. }) => {
+            (Code::FailedPrecondition, StatusCode::CONFLICT, "refused as things are")
+        }
         Error::Invalid { .. } => (Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request"),
-        Error::Overloaded { .. } => (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS, "overloaded"),
-        Error::DiskFull { .. } => (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full"),
+        Error::Consensus(consensus::Error::Overloaded { .. }) => {
+            (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS, "overloaded")
+        }
+        Error::Consensus(consensus::Error::DiskFull { .. }) => {
+            (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
+        }
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
     };
     Wire { grpc, http, title }
@@ -331,8 +344,8 @@ pub fn list(answer: Answer<Vec<Arc<Record>>>) -> pb::ListResponse {
 }
 
 /// What became of an instance.
-pub fn history(answer: Answer<Past>) -> pb::HistoryResponse {
-    let Past { record, events, more, .. } = &answer.value;
+pub fn history(answer: Answer<InstanceHistory>) -> pb::HistoryResponse {
+    let InstanceHistory { record, events, more, .. } = &answer.value;
     let change = |from: &Event| {
         let previous = from.previous.as_ref().map(|record| instance(record));
         pb::Change { event: Some(event(from)), previous }
@@ -418,7 +431,7 @@ fn watch_message(update: &Update, nth: usize) -> pb::watch_response::Kind {
     use pb::watch_response::Kind;
     match update {
         Update::Reset { snapshot, .. } => {
-            let (first, more) = snapshot.place(nth);
+            let (first, more) = snapshot.part_flags(nth);
             Kind::Reset(pb::WatchReset { instances: instances(snapshot.part(nth)), more, first })
         }
         Update::Events { batches, .. } => {

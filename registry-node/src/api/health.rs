@@ -9,7 +9,7 @@ use axum::{
 };
 use serde_json::json;
 
-use super::{Api, request::Params, scrape, stall};
+use super::{Api, request::Params, scrape, slow_consumer};
 
 /// What probes and scrapers ask, the original's `/actuator` included. There is nothing to shut down over HTTP.
 pub fn routes() -> Router<Api> {
@@ -25,7 +25,7 @@ pub fn routes() -> Router<Api> {
 
 /// Whether `path` is one of those. They are answered even on a connection that is one too many: a node that has many
 /// clients must not look dead to whoever would restart it for that.
-pub fn is_asked_by_probes(path: &str) -> bool {
+pub fn is_probe_path(path: &str) -> bool {
     matches!(path, "/livez" | "/healthz" | "/readyz" | "/metrics") || path.starts_with("/actuator/")
 }
 
@@ -60,7 +60,7 @@ fn checks(api: &Api, not_ready: Option<&String>) -> String {
     let leader = head.leader.as_ref().map_or("none known".to_owned(), |leader| leader.name.clone());
     let read = not_ready.cloned().unwrap_or_else(|| format!("revision {}", head.revision));
     let status = api.registry.status();
-    let room = match (&status.disk_full, status.disk_free) {
+    let space = match (&status.disk_full, status.disk_free) {
         (Some(full), _) => full.clone(),
         (None, Some(free)) => format!("{} MiB free", free >> 20),
         (None, None) => "no bound".to_owned(),
@@ -69,7 +69,7 @@ fn checks(api: &Api, not_ready: Option<&String>) -> String {
     line(true, "process", format!("node {}", head.node_id))
         + &line(head.leader.is_some(), "leader", leader)
         + &line(not_ready.is_none(), "linearizable-read", read)
-        + &line(status.disk_full.is_none(), "disk", room)
+        + &line(status.disk_full.is_none(), "disk", space)
         + &line(status.disk_slow.is_none(), "disk-pace", pace)
         + &line(status.alarm.is_none(), "alarm", status.alarm.clone().unwrap_or_else(|| "none".to_owned()))
 }
@@ -87,7 +87,7 @@ async fn metrics(State(api): State<Api>) -> Response {
     match scrape::exposition(&api).await {
         Ok(text) => {
             let answer = ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response();
-            answer.map(stall::in_pieces)
+            answer.map(slow_consumer::in_chunks)
         }
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status as GrpcStatus};
 use super::{
     Api, convert,
     reply::Problem,
-    request::{Connection, Message, Segment, Via, default_by},
+    request::{Connection, Message, RestConnection, Segment, default_by},
 };
 
 /// Everything under `/api/v1/services`.
@@ -77,7 +77,7 @@ struct Listed {
 
 async fn register(
     State(api): State<Api>,
-    via: Via,
+    via: RestConnection,
     Message(registration): Message<Registration>,
 ) -> Result<(StatusCode, Json<Listed>), Problem> {
     let spec = spec(registration, &api.limits).map_err(|error| api.problem(error))?;
@@ -93,7 +93,11 @@ async fn heartbeat(State(api): State<Api>, Segment(id): Segment) -> Result<Statu
     }
 }
 
-async fn deregister(State(api): State<Api>, Segment(id): Segment, via: Via) -> Result<StatusCode, Problem> {
+async fn deregister(
+    State(api): State<Api>,
+    Segment(id): Segment,
+    via: RestConnection,
+) -> Result<StatusCode, Problem> {
     let done = take_out(&api, id, via.by("legacy rest")).await;
     done.map(|()| StatusCode::NO_CONTENT).map_err(|error| api.problem(error))
 }

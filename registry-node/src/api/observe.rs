@@ -5,7 +5,7 @@ use std::{panic::AssertUnwindSafe, time::Instant};
 use axum::{
     body::Body,
     extract::{MatchedPath, Request, State},
-    http::{HeaderMap, Method, header},
+    http::Method,
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -15,10 +15,10 @@ use tonic::Code;
 
 use super::{
     Api,
-    crowd::{self, Limit},
+    overload::{self, Limit},
     reply::{self, Problem},
-    request::Connection,
-    stall,
+    request::{Connection, is_grpc},
+    slow_consumer,
 };
 
 /// Runs the request. A panic is a bug; it costs its own request and no other, whatever connection they share.
@@ -27,16 +27,16 @@ pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Re
     let grpc = is_grpc(request.headers());
     let call = operation(&request);
     let streams = matches!(call, Some(("pipeline" | "watch", _)));
-    let place = streams.then(|| place(&request)).flatten();
+    let permit = streams.then(|| permit(&request)).flatten();
     let served = async {
-        let Ok(place) = place.transpose() else {
+        let Ok(permit) = permit.transpose() else {
             let max = api.limits.streams_per_connection_max as usize;
             api.refusals.note(Limit::Streams, max);
-            return crowd::refuse(grpc, Limit::Streams, max);
+            return overload::refuse(grpc, Limit::Streams, max);
         };
         let response = next.run(request).await;
-        let response = if is_long(call) { response.map(stall::in_pieces) } else { response };
-        if let Some(place) = place { crowd::holding(place, response) } else { response }
+        let response = if is_long(call) { response.map(slow_consumer::in_chunks) } else { response };
+        if let Some(permit) = permit { overload::hold_permit(permit, response) } else { response }
     };
     let response = match AssertUnwindSafe(served).catch_unwind().await {
         Ok(response) => response,
@@ -57,7 +57,7 @@ fn is_long(call: Option<(&'static str, &'static str)>) -> bool {
 }
 
 /// A place among its connection's streams; an error if all are taken.
-fn place(request: &Request) -> Option<Result<OwnedSemaphorePermit, TryAcquireError>> {
+fn permit(request: &Request) -> Option<Result<OwnedSemaphorePermit, TryAcquireError>> {
     Connection::of(request.extensions()).map(|connection| connection.streams.clone().try_acquire_owned())
 }
 
@@ -67,12 +67,6 @@ pub fn refuse(grpc: bool, code: Code, problem: Problem) -> Response {
         true => tonic::Status::new(code, problem.detail()).into_http::<()>().map(|()| Body::empty()),
         false => problem.into_response(),
     }
-}
-
-/// Whether the client speaks gRPC, and is to be refused in it.
-pub fn is_grpc(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
-    kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }
 
 /// What is called, and by which protocol: label values, so of a closed set. The path alone tells, as it tells who answers:

@@ -72,7 +72,7 @@ impl Carrier {
                     self.end = Some(End::Failed(Status::unavailable("this node stops")));
                 }
                 answered = self.calls.next(), if !self.calls.is_idle() => return Some(self.tell(answered)),
-                request = self.inbound.message(), if reads && self.calls.has_room() => {
+                request = self.inbound.message(), if reads && self.calls.has_capacity() => {
                     self.take(request);
                     self.take_what_is_there().await;
                 }
@@ -82,7 +82,7 @@ impl Carrier {
 
     async fn take_what_is_there(&mut self) {
         while self.end.is_none()
-            && self.calls.has_room()
+            && self.calls.has_capacity()
             && let Some(request) = poll_immediate(self.inbound.message()).await
         {
             self.take(request);

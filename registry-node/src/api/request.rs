@@ -12,7 +12,7 @@ use axum::{
     BoxError,
     body::{Body, HttpBody},
     extract::{FromRequest, FromRequestParts, Path, Query, Request},
-    http::{Extensions, header, request::Parts},
+    http::{Extensions, HeaderMap, header, request::Parts},
 };
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -25,6 +25,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{Api, reply::Problem};
+
+/// Whether the client speaks gRPC, and is to be refused in it.
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
+    kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
+}
 
 /// A body that is refused for its size is read to its end up to this many bytes: a client that is still sending
 /// would otherwise see a reset connection instead of the answer.
@@ -57,9 +63,9 @@ pub fn default_by(protocol: &str, peer: Option<IpAddr>) -> String {
 }
 
 /// The connection of a REST request.
-pub struct Via(pub Option<Connection>);
+pub struct RestConnection(pub Option<Connection>);
 
-impl Via {
+impl RestConnection {
     /// The caller's name if it gives none.
     pub fn by(&self, protocol: &str) -> String {
         default_by(protocol, self.0.as_ref().map(|connection| connection.peer.ip()))
@@ -76,10 +82,10 @@ impl Via {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Via {
+impl<S: Sync> FromRequestParts<S> for RestConnection {
     type Rejection = Problem;
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Via, Problem> {
-        Ok(Via(Connection::of(&parts.extensions).cloned()))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<RestConnection, Problem> {
+        Ok(RestConnection(Connection::of(&parts.extensions).cloned()))
     }
 }
 

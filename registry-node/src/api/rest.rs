@@ -25,8 +25,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Api, convert,
     reply::Problem,
-    request::{Message, Params, Segment, Via},
-    stall,
+    request::{Message, Params, RestConnection, Segment},
+    slow_consumer,
 };
 
 /// How long a watch waits if it does not say, and at most: proxies on the way give up after a minute.
@@ -80,7 +80,7 @@ async fn register(
     State(api): State<Api>,
     Segment(id): Segment,
     Params(query): Params<WriteQuery>,
-    via: Via,
+    via: RestConnection,
     Message(mut instance): Message<pb::Instance>,
 ) -> Result<(StatusCode, Json<pb::RegisterResponse>), Problem> {
     if instance.id.is_empty() {
@@ -103,7 +103,7 @@ async fn deregister(
     State(api): State<Api>,
     Segment(id): Segment,
     Params(query): Params<WriteQuery>,
-    via: Via,
+    via: RestConnection,
 ) -> Reply<pb::DeregisterResponse> {
     let id = instance_id(&api, id)?;
     let WriteQuery { expected_revision, reg_rev, by, why, client, seq } = query;
@@ -132,7 +132,7 @@ async fn set_status(
     State(api): State<Api>,
     Segment(id): Segment,
     Params(query): Params<WriteQuery>,
-    via: Via,
+    via: RestConnection,
     Message(body): Message<pb::SetStatusRequest>,
 ) -> Reply<pb::SetStatusResponse> {
     if !body.id.is_empty() && body.id != id {
@@ -266,7 +266,7 @@ async fn watch(
     State(api): State<Api>,
     Params(query): Params<WatchQuery>,
     headers: HeaderMap,
-    via: Via,
+    via: RestConnection,
 ) -> Result<Response, Problem> {
     let wait = wait(query.wait.as_deref()).map_err(|error| api.problem(error))?;
     let service = convert::service_filter(query.service).map_err(|error| api.problem(error))?;
@@ -285,11 +285,11 @@ async fn watch(
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     if accept.contains("text/event-stream") {
         let events = server_sent(api, watcher, via.stop()).await?;
-        return Ok(Sse::new(stall::noticed(events)).into_response());
+        return Ok(Sse::new(slow_consumer::track_reads(events)).into_response());
     }
     let update = long_poll(watcher, Instant::now() + wait, via.stop()).await;
     let update = update.map_err(|error| api.problem(error))?;
-    let body = Body::from_stream(stall::noticed(polled(messages(&api, update))));
+    let body = Body::from_stream(slow_consumer::track_reads(polled(messages(&api, update))));
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
@@ -303,7 +303,7 @@ async fn long_poll(
         match stop.run_until_cancelled(timeout_at(deadline, watcher.next())).await {
             Some(Ok(Ok(Update::Progress { .. }))) => {}
             Some(Ok(done)) => return done,
-            Some(Err(_)) | None => return watcher.standing(),
+            Some(Err(_)) | None => return watcher.current_progress(),
         }
     }
 }
@@ -322,9 +322,9 @@ fn polled(
 
 /// The messages of an update, each made when it is taken. Others may wait until all of a snapshot is.
 fn messages(api: &Api, update: Update) -> impl Iterator<Item = pb::WatchResponse> + Send + use<> {
-    let hurry = matches!(update, Update::Reset { .. }).then(stall::hurry);
+    let shorten_timeout = matches!(update, Update::Reset { .. }).then(slow_consumer::shorten_timeout);
     convert::watch_messages(&api.registry.header(), update).inspect(move |_| {
-        let _as_long_as_this = &hurry;
+        let _as_long_as_this = &shorten_timeout;
     })
 }
 
@@ -335,7 +335,7 @@ async fn server_sent(
     mut watcher: Watcher,
     stop: CancellationToken,
 ) -> Result<impl Stream<Item = Result<sse::Event, Infallible>>, Problem> {
-    let first = match watcher.standing() {
+    let first = match watcher.current_progress() {
         Ok(_) => None,
         Err(crowded) => Some(stop.run_until_cancelled(watcher.next()).await.unwrap_or(Err(crowded))),
     };
@@ -429,7 +429,7 @@ async fn snapshot(State(api): State<Api>) -> Reply<pb::SnapshotResponse> {
 }
 
 /// The bytes of a backup file.
-async fn backup(State(api): State<Api>, via: Via) -> Result<Response, Problem> {
+async fn backup(State(api): State<Api>, via: RestConnection) -> Result<Response, Problem> {
     let answer = api.registry.backup().await.map_err(|error| api.problem(error))?;
     let name = format!("attachment; filename=\"registry-{}.snapshot\"", answer.header.revision);
     let body = Body::from_stream(until_stopped(convert::backup(answer), via.stop()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus::TextEncoder;
 use registry_catalog::{Record, Status};
 use registry_core::{
-    metrics::Facts,
+    metrics::NodeGauges,
     registry::{Registry, Role},
 };
 
@@ -24,12 +24,12 @@ pub async fn exposition(api: &Api) -> prometheus::Result<String> {
         text
     };
     // Where others' long answers take all the time that a call has, the node's own metrics come all the same.
-    Ok(api.registry.aside(with_instances).await.unwrap_or(own))
+    Ok(api.registry.run_blocking(with_instances).await.unwrap_or(own))
 }
 
-fn facts(registry: &Registry) -> Facts {
+fn facts(registry: &Registry) -> NodeGauges {
     let (status, header) = (registry.status(), registry.header());
-    Facts {
+    NodeGauges {
         revision: status.revision,
         instances: status.instances,
         term: status.term,

@@ -25,7 +25,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::conn::auto,
 };
-use registry_core::{begun::Begun, config::Limits, metrics::Metrics};
+use registry_core::{config::Limits, metrics::Metrics, protocol_detect::DetectedConnection};
 use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -37,9 +37,9 @@ use tower::ServiceExt;
 use tracing::{debug, warn};
 
 use super::{
-    crowd::{self, Limit, Refusals, TOLD_AT_ONCE, TOLD_WITHIN},
+    overload::{self, Limit, REJECTION_TIMEOUT, REJECTIONS_MAX, Refusals},
     request::Connection,
-    stall::{Carrying, unless_stalled},
+    slow_consumer::{StreamExecutor, run_until_stalled},
 };
 
 /// How long an HTTP/1.1 connection may wait for its next request. Beyond the 90 s after which common clients close
@@ -73,19 +73,19 @@ pub async fn serve(
     tracker: TaskTracker,
 ) {
     let max = limits.connections_max;
-    let (places, telling) = (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(TOLD_AT_ONCE)));
-    let (full, refusals) = (crowd::too_many_connections(max, router.clone()), Refusals::new(metrics));
+    let (permits, telling) = (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
+    let (full, refusals) = (overload::too_many_connections(max, router.clone()), Refusals::new(metrics));
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
-        if let Ok(place) = places.clone().try_acquire_owned() {
+        if let Ok(permit) = permits.clone().try_acquire_owned() {
             let carry = carry(stream, peer, router.clone(), limits.clone(), stop.clone());
             tracker.spawn(async move {
                 carry.await;
-                drop(place);
+                drop(permit);
             });
             continue;
         }
         refusals.note(Limit::Connections, max);
-        let Ok(place) = telling.clone().try_acquire_owned() else {
+        let Ok(permit) = telling.clone().try_acquire_owned() else {
             // Beyond those too it is closed at once, and the next one is not looked at as fast as clients come back.
             drop(stream);
             stop.run_until_cancelled(sleep(REFUSAL_PAUSE)).await;
@@ -93,8 +93,8 @@ pub async fn serve(
         };
         let carry = carry(stream, peer, full.clone(), limits.clone(), stop.child_token());
         tracker.spawn(async move {
-            let _ = timeout(TOLD_WITHIN, carry).await; // who asks nothing is told nothing
-            drop(place);
+            let _ = timeout(REJECTION_TIMEOUT, carry).await; // who asks nothing is told nothing
+            drop(permit);
         });
     }
 }
@@ -130,7 +130,7 @@ async fn carry(
     let _ = stream.set_nodelay(true); // Slower without, not wrong.
     // HTTP/1.1 has no pings: what a client does not acknowledge ends its connection.
     let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout)); // Later without.
-    let begun = stop.run_until_cancelled(timeout(limits.head_timeout, Begun::new(stream))).await;
+    let begun = stop.run_until_cancelled(timeout(limits.head_timeout, DetectedConnection::new(stream))).await;
     let Some(Ok(Ok(stream))) = begun else {
         debug!(%peer, "a connection ended before its first request");
         return;
@@ -150,7 +150,7 @@ async fn carry(
     let serving = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(serving);
     let ended = tokio::select! {
-        ended = together(unless_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
+        ended = together(run_until_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
             Some(ended) => ended,
             None => return debug!(%peer, "a connection was let go: its client reads no more"),
         },
@@ -188,8 +188,8 @@ async fn still_silent(asked: &AtomicBool, wait: Duration) {
     }
 }
 
-fn builder(limits: &Limits) -> auto::Builder<Carrying> {
-    let mut http = auto::Builder::new(Carrying(limits.stall_timeout));
+fn builder(limits: &Limits) -> auto::Builder<StreamExecutor> {
+    let mut http = auto::Builder::new(StreamExecutor(limits.stall_timeout));
     http.http1()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)

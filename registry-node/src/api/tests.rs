@@ -14,8 +14,8 @@ use futures_util::poll;
 use registry_catalog::{InstanceId, Provenance, ServiceName, Spec};
 use registry_core::{
     config::{Config, Limits},
-    consensus::test_support::SoleMember,
-    lease::Keeper,
+    consensus::test_support::SingleNode,
+    lease::LeaseKeeper,
     registry::{Registry, RestoreMode},
 };
 use tower::ServiceExt as _;
@@ -31,11 +31,11 @@ fn record(number: usize) -> (Spec, Provenance) {
 /// On the threads that serve peers it would keep them waiting until they elect another leader.
 #[tokio::test]
 async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
-    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } =
-        SoleMember::lead(Config::default()).await;
-    let (keeper, _queue) = Keeper::new(consensus.clone(), hub.clone(), metrics.clone());
+    let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
+        SingleNode::start(Config::default()).await;
+    let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     let limits = Arc::new(config.limits);
-    let registry = Registry::new(consensus, hub, keeper, limits.clone());
+    let registry = Registry::new(consensus, watchable, keeper, limits.clone());
     let records: Vec<_> = (0..=AT_ONCE_MAX).map(record).collect();
     for some in records.chunks(1_000) {
         registry.restore(some.to_vec(), RestoreMode::Keep).await.expect("it leads");
@@ -54,7 +54,7 @@ async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
     ];
     for path in long {
         let (done, until_done) = mpsc::channel::<()>();
-        let mut other = pin!(registry.aside(move || until_done.recv()));
+        let mut other = pin!(registry.run_blocking(move || until_done.recv()));
         assert!(poll!(&mut other).is_pending());
         let mut answer = pin!(get(path));
         assert!(poll!(&mut answer).is_pending(), "{path} was not confirmed by a quorum");
@@ -70,10 +70,11 @@ async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
 /// It has a line for each instance. Where there is no time for those, the node says of itself what it can.
 #[tokio::test]
 async fn a_scrape_waits_for_its_turn_to_list_the_instances() {
-    let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } =
-        SoleMember::lead(Config::default()).await;
-    let (keeper, _queue) = Keeper::new(consensus.clone(), hub.clone(), metrics.clone());
-    let within = |limits| Registry::new(consensus.clone(), hub.clone(), keeper.clone(), Arc::new(limits));
+    let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
+        SingleNode::start(Config::default()).await;
+    let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
+    let within =
+        |limits| Registry::new(consensus.clone(), watchable.clone(), keeper.clone(), Arc::new(limits));
     let patient = within(config.limits.clone());
     patient.restore(vec![record(1)], RestoreMode::Keep).await.expect("it leads");
     patient.ready().await.expect("it has caught up");
@@ -88,7 +89,7 @@ async fn a_scrape_waits_for_its_turn_to_list_the_instances() {
         ["\nregistry_instances 1\n", "\nservice_registry_instance_alive{"].map(|line| text.contains(line))
     };
     let (done, until_done) = mpsc::channel::<()>();
-    let mut other = pin!(registry.aside(move || until_done.recv()));
+    let mut other = pin!(registry.run_blocking(move || until_done.recv()));
     assert!(poll!(&mut other).is_pending());
     assert_eq!(scrape().await, [true, false]);
     drop(done);

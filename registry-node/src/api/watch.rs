@@ -29,7 +29,10 @@ use prost::{
     encoding::{self, WireType, encode_key, encode_varint, encoded_len_varint},
 };
 use proto::registry::v1 as pb;
-use registry_core::registry::{Batch, Error, Header, Shared, Snapshot, Update, Watcher};
+use registry_core::{
+    consensus,
+    registry::{Batch, Error, Header, Shared, Snapshot, Update, Watcher},
+};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, timeout},
@@ -40,7 +43,7 @@ use tonic::{
     codec::{BufferSettings, DecodeBuf, Decoder},
 };
 
-use super::{Api, convert, request::Connection, stall};
+use super::{Api, convert, request::Connection, slow_consumer};
 
 /// A watch says what it wants in its first message, and at once.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +67,7 @@ pub async fn serve(State(api): State<Api>, request: Request) -> Response {
     }
 }
 
-async fn open(api: Api, request: Request) -> Result<Answer, Status> {
+async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let (parts, body) = request.into_parts();
     if let Some(encoding) = parts.headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") {
         return Err(Status::unimplemented(format!(
@@ -92,7 +95,7 @@ async fn open(api: Api, request: Request) -> Result<Answer, Status> {
         ready: VecDeque::new(),
         ended: false,
     };
-    Ok(Answer(stall::noticed(messages).boxed()))
+    Ok(WatchBody(slow_consumer::track_reads(messages).boxed()))
 }
 
 /// The updates of a watch, each with what its header says, and why it ended.
@@ -106,15 +109,18 @@ fn updates(
         match stop.run_until_cancelled(watcher.next()).await {
             Some(Ok(update)) => Some((Ok((api.heads.now(&api), update)), Some((api, watcher, stop)))),
             Some(Err(error)) => Some((Err(api.status(error)), None)),
-            None => Some((Err(api.status(Error::NotReady { why: "it is stopping".into() })), None)),
+            None => Some((
+                Err(api.status(Error::Consensus(consensus::Error::NotReady { why: "it is stopping".into() }))),
+                None,
+            )),
         }
     })
 }
 
 /// The body of the answer: the messages' bytes, and at the end the status, which is why the watch ended.
-struct Answer(BoxStream<'static, Result<Bytes, Status>>);
+struct WatchBody(BoxStream<'static, Result<Bytes, Status>>);
 
-impl HttpBody for Answer {
+impl HttpBody for WatchBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -151,7 +157,7 @@ struct Reset {
     snapshot: Arc<Snapshot>,
     part: usize,
     _turn: OwnedSemaphorePermit,
-    _hurry: stall::Hurry,
+    _short_timeout: slow_consumer::ShortTimeoutGuard,
 }
 
 impl Stream for Messages {
@@ -178,8 +184,8 @@ impl Stream for Messages {
             };
             match next {
                 Some(Ok((head, Update::Reset { snapshot, turn }))) => {
-                    let _hurry = stall::hurry();
-                    this.reset = Some(Reset { head, snapshot, part: 0, _turn: turn, _hurry });
+                    let _short_timeout = slow_consumer::shorten_timeout();
+                    this.reset = Some(Reset { head, snapshot, part: 0, _turn: turn, _short_timeout });
                 }
                 Some(Ok((head, Update::Events { revision, batches }))) => {
                     this.ready.push_back(events(&head, revision, &batches));
@@ -221,17 +227,17 @@ impl Reset {
             let instances = convert::instances(records);
             pb::WatchReset { instances, ..Default::default() }.encode_to_vec().into()
         });
-        let mut marks = BytesMut::new();
-        let (first, more) = self.snapshot.place(part);
-        for (tag, mark) in [(2, more), (3, first)] {
-            if mark {
-                encoding::bool::encode(tag, &true, &mut marks);
+        let mut flags = BytesMut::new();
+        let (first, more) = self.snapshot.part_flags(part);
+        for (tag, flag) in [(2, more), (3, first)] {
+            if flag {
+                encoding::bool::encode(tag, &true, &mut flags);
             }
         }
-        let body = instances.len() + marks.len();
+        let body = instances.len() + flags.len();
         ready.push_back(begin(&self.head, self.snapshot.revision, 2, body, 0).freeze());
         // Shared by all who are sent it.
-        ready.extend([instances.clone(), marks.freeze()].into_iter().filter(|piece| !piece.is_empty()));
+        ready.extend([instances.clone(), flags.freeze()].into_iter().filter(|piece| !piece.is_empty()));
         self.part += 1;
         self.part < parts
     }
@@ -251,13 +257,13 @@ fn encode_events(batch: &Batch) -> Bytes {
     pb::WatchEvents { events: batch.events.iter().map(convert::event).collect() }.encode_to_vec().into()
 }
 
-/// A message up to where its kind's `body` bytes follow, with room for `room` of them: gRPC's mark that it is not
+/// A message up to where its kind's `body` bytes follow, with room for `capacity` of them: gRPC's mark that it is not
 /// compressed, its length, its header, and its kind's key and length.
-fn begin(head: &Head, revision: u64, kind: u32, body: usize, room: usize) -> BytesMut {
+fn begin(head: &Head, revision: u64, kind: u32, body: usize, capacity: usize) -> BytesMut {
     const PREFIX: usize = 5;
     let head_bytes = head.bytes(revision);
     let bytes = field_bytes(head_bytes) + head_bytes + field_bytes(body) + body;
-    let mut message = BytesMut::with_capacity(PREFIX + bytes - body + room);
+    let mut message = BytesMut::with_capacity(PREFIX + bytes - body + capacity);
     message.put_u8(0);
     message.put_u32(u32::try_from(bytes).expect("an update is cut into messages far smaller"));
     field(1, head_bytes, &mut message);

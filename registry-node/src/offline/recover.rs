@@ -22,7 +22,7 @@ use std::{
 };
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use registry_core::consensus::{Address, Beginning, Identity, Mark, Reading, begin_again};
+use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
 use registry_storage::hold;
 use uuid::Uuid;
 
@@ -42,7 +42,7 @@ pub(super) struct Plan {
     survivor: Identity,
     id: u64,
     address: Address,
-    last: Mark,
+    last: EntryId,
     term: u64,
     revision: u64,
     instances: usize,
@@ -50,7 +50,7 @@ pub(super) struct Plan {
     lost: Vec<String>,
 }
 
-/// The steps of [`carry_out`], in order; a crash may come after any of them.
+/// The steps of [`execute`], in order; a crash may come after any of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Marked,
@@ -94,7 +94,7 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
         Ok(found) => found,
         Err(code) => return code,
     };
-    let plan = match Plan::of(&found.reading, args.id) {
+    let plan = match Plan::of(&found.report, args.id) {
         Ok(plan) => plan,
         Err(why) => return fail(EX_CONFIG, format!("nothing was changed: {why}")),
     };
@@ -104,7 +104,7 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
         return ExitCode::from(EX_USAGE);
     }
     let cluster_id = Uuid::new_v4().simple().to_string();
-    match carry_out(&dir, &plan, &cluster_id, &mut |_| Ok(())) {
+    match execute(&dir, &plan, &cluster_id, &mut |_| Ok(())) {
         Ok(kept) => {
             let id = plan.id;
             println!("\nDone: {} is node {id}, alone, of the new cluster {cluster_id}.", dir.display());
@@ -122,11 +122,11 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
 
 impl Plan {
     /// What can be made of it; why nothing can, if so.
-    pub(super) fn of(reading: &Reading, id: Option<u64>) -> Result<Self, String> {
-        let survivor = reading.identity.clone().ok_or(
+    pub(super) fn of(report: &StoreReport, id: Option<u64>) -> Result<Self, String> {
+        let survivor = report.identity.clone().ok_or(
             "the directory does not say whose it is: it never belonged to a cluster, or what said so is damaged",
         )?;
-        let (last, catalog) = match &reading.catalog {
+        let (last, catalog) = match &report.catalog {
             Some((Some(last), catalog)) => (*last, catalog),
             Some((None, _)) => return Err("the directory holds no entry: there is nothing to recover".into()),
             None => {
@@ -138,7 +138,7 @@ impl Plan {
             }
         };
         let address =
-            reading.members.iter().find(|peer| peer.id == survivor.node_id).map(|peer| peer.address.clone());
+            report.members.iter().find(|peer| peer.id == survivor.node_id).map(|peer| peer.address.clone());
         let address = address.ok_or_else(|| {
             format!(
                 "the log does not say where node {} is: it was never a member of its cluster",
@@ -146,12 +146,12 @@ impl Plan {
             )
         })?;
         let id = id.unwrap_or(survivor.node_id);
-        let term = reading.vote.map_or(0, |vote| vote.term).max(reading.last().map_or(0, |last| last.term));
+        let term = report.vote.map_or(0, |vote| vote.term).max(report.last().map_or(0, |last| last.term));
         let revision = catalog.revision().saturating_add(REVISION_GAP);
         let mut beginning = catalog.clone();
         beginning.skip_to(revision);
         Ok(Self {
-            lost: lost(reading, last),
+            lost: lost(report, last),
             survivor,
             id,
             address,
@@ -188,9 +188,9 @@ impl Plan {
 }
 
 /// What may be lost, and what may come that nobody was promised.
-fn lost(reading: &Reading, last: Mark) -> Vec<String> {
+fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
     let mut lost = Vec::new();
-    let known = reading.certain().map(|certain| certain.index);
+    let known = report.certain().map(|certain| certain.index);
     match known {
         Some(known) if known >= last.index => {
             lost.push(format!(
@@ -207,10 +207,10 @@ fn lost(reading: &Reading, last: Mark) -> Vec<String> {
             ));
         }
     }
-    let others: Vec<String> = reading
+    let others: Vec<String> = report
         .members
         .iter()
-        .filter(|peer| Some(peer.id) != reading.identity.as_ref().map(|it| it.node_id))
+        .filter(|peer| Some(peer.id) != report.identity.as_ref().map(|it| it.node_id))
         .map(|peer| peer.id.to_string())
         .collect();
     if !others.is_empty() {
@@ -222,20 +222,20 @@ fn lost(reading: &Reading, last: Mark) -> Vec<String> {
             last.index
         ));
     }
-    if reading.log.last().is_some_and(|logged| logged.mark.index > last.index) {
+    if report.log.last().is_some_and(|logged| logged.entry_id.index > last.index) {
         lost.push(format!(
             "Lost: what is left of the log after entry {}, because something before it is damaged.",
             last.index
         ));
     }
-    for flaw in &reading.flaws {
-        lost.push(format!("Damaged: {}: {}", flaw.place, flaw.what));
+    for corruption in &report.corruptions {
+        lost.push(format!("Damaged: {}: {}", corruption.location, corruption.what));
     }
     lost
 }
 
 /// Builds, swaps, keeps. `after` is told of every step. Returns where the old store is.
-pub(super) fn carry_out(
+pub(super) fn execute(
     dir: &Path,
     plan: &Plan,
     cluster_id: &str,
@@ -249,14 +249,14 @@ pub(super) fn carry_out(
     sync_parent(&new)?;
     after(Step::Marked)?;
 
-    let beginning = Beginning {
+    let beginning = NewCluster {
         identity: Identity { cluster_id: cluster_id.into(), node_id: plan.id },
         address: plan.address.clone(),
         last: plan.last,
         term: plan.term,
         catalog: plan.beginning.clone(),
     };
-    begin_again(&new, &beginning)?;
+    force_new_cluster(&new, &beginning)?;
     sync_all(&new)?;
     after(Step::Built)?;
 

@@ -8,18 +8,18 @@ use std::{
 };
 
 use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Spec, Status};
-use registry_core::consensus::{Content, Mark, Peer, Reading};
+use registry_core::consensus::{Content, EntryId, Peer, StoreReport};
 use serde_json::{Map, Value, json};
 
-use super::Found;
+use super::DirectoryReport;
 
 /// One line for people for everything there is.
-pub fn text(dir: &Path, found: &Found) -> io::Result<()> {
+pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    let Found { files, format, reading } = found;
+    let DirectoryReport { files, format, report } = found;
     let none = || "none".to_owned();
     let bytes: u64 = files.iter().map(|(_, bytes)| bytes).sum();
-    let owner = reading
+    let owner = report
         .identity
         .as_ref()
         .map_or_else(none, |it| format!("node {} of cluster {}", it.node_id, it.cluster_id));
@@ -27,108 +27,112 @@ pub fn text(dir: &Path, found: &Found) -> io::Result<()> {
     writeln!(out, "belongs to {owner}")?;
     writeln!(out, "format     {}", format.map_or_else(none, |format| format.to_string()))?;
     writeln!(out, "size       {bytes} bytes in {} files", files.len())?;
-    let vote = reading.vote.map_or_else(none, |vote| {
+    let vote = report.vote.map_or_else(none, |vote| {
         format!("term {} for node {}{}", vote.term, vote.node, if vote.elected { ", elected" } else { "" })
     });
     writeln!(out, "vote       {vote}")?;
-    let mark =
-        |mark: Option<Mark>| mark.map_or_else(none, |mark| format!("{} (term {})", mark.index, mark.term));
-    writeln!(out, "committed  {}", mark(reading.committed))?;
-    writeln!(out, "purged     {}", mark(reading.purged))?;
-    let log = match (reading.log.first(), reading.log.last()) {
+    let entry_id = |entry_id: Option<EntryId>| {
+        entry_id.map_or_else(none, |entry_id| format!("{} (term {})", entry_id.index, entry_id.term))
+    };
+    writeln!(out, "committed  {}", entry_id(report.committed))?;
+    writeln!(out, "purged     {}", entry_id(report.purged))?;
+    let log = match (report.log.first(), report.log.last()) {
         (Some(first), Some(last)) => {
             format!(
                 "{} to {} (term {}), {} entries",
-                first.mark.index,
-                last.mark.index,
-                last.mark.term,
-                reading.log.len()
+                first.entry_id.index,
+                last.entry_id.index,
+                last.entry_id.term,
+                report.log.len()
             )
         }
         _ => none(),
     };
     writeln!(out, "log        {log}")?;
-    let snapshot = reading.snapshot.map_or_else(none, |it| {
+    let snapshot = report.snapshot.map_or_else(none, |it| {
         let (revision, instances, bytes) = (it.revision, it.instances, it.bytes);
-        format!("{}: revision {revision}, {instances} instances, {bytes} bytes", mark(Some(it.last)))
+        format!("{}: revision {revision}, {instances} instances, {bytes} bytes", entry_id(Some(it.last)))
     });
     writeln!(
         out,
         "promised   {}",
-        reading.promised.map_or_else(none, |end| format!("everything below {end}"))
+        report.promised.map_or_else(none, |end| format!("everything below {end}"))
     )?;
     writeln!(out, "snapshot   {snapshot}")?;
-    let catalog = reading.catalog.as_ref().map_or_else(none, |(at, catalog)| {
-        format!("after {}: revision {}, {} instances", mark(*at), catalog.revision(), catalog.len())
+    let catalog = report.catalog.as_ref().map_or_else(none, |(at, catalog)| {
+        format!("after {}: revision {}, {} instances", entry_id(*at), catalog.revision(), catalog.len())
     });
     writeln!(out, "catalog    {catalog}")?;
-    for peer in &reading.members {
+    for peer in &report.members {
         let part = if peer.voter { "votes" } else { "learner" };
         writeln!(out, "member     {} {} ({part}) {}", peer.id, peer.address.name, peer.address.peer)?;
     }
-    for note in &reading.notes {
-        writeln!(out, "note       {}: {}", note.place, note.what)?;
+    for note in &report.notes {
+        writeln!(out, "note       {}: {}", note.location, note.what)?;
     }
-    for flaw in &reading.flaws {
-        writeln!(out, "DAMAGED    {}: {}", flaw.place, flaw.what)?;
+    for corruption in &report.corruptions {
+        writeln!(out, "DAMAGED    {}: {}", corruption.location, corruption.what)?;
     }
-    writeln!(out, "{}", if reading.flaws.is_empty() { "sound" } else { "DAMAGED" })
+    writeln!(out, "{}", if report.corruptions.is_empty() { "sound" } else { "DAMAGED" })
 }
 
 /// The same as one JSON object.
-pub fn json(dir: &Path, found: &Found) -> io::Result<()> {
-    let Found { files, format, reading } = found;
-    let identity = reading.identity.as_ref();
+pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
+    let DirectoryReport { files, format, report } = found;
+    let identity = report.identity.as_ref();
     let files =
         files.iter().map(|(path, bytes)| json!({ "path": path.display().to_string(), "bytes": bytes }));
-    let flaws = reading.flaws.iter().map(|flaw| json!({ "place": flaw.place, "what": flaw.what }));
-    let notes = reading.notes.iter().map(|note| json!({ "place": note.place, "what": note.what }));
+    let corruptions = report
+        .corruptions
+        .iter()
+        .map(|corruption| json!({ "place": corruption.location, "what": corruption.what }));
+    let notes = report.notes.iter().map(|note| json!({ "place": note.location, "what": note.what }));
     let value = json!({
         "dir": dir.display().to_string(),
         "cluster_id": identity.map(|it| &it.cluster_id),
         "node_id": identity.map(|it| it.node_id),
         "format": format,
-        "vote": reading.vote.map(|it| json!({ "term": it.term, "node": it.node, "elected": it.elected })),
-        "committed": reading.committed.map(mark),
-        "purged": reading.purged.map(mark),
-        "log": reading.log.first().zip(reading.log.last()).map(|(first, last)| json!({
-            "first": mark(first.mark), "last": mark(last.mark), "entries": reading.log.len(),
+        "vote": report.vote.map(|it| json!({ "term": it.term, "node": it.node, "elected": it.elected })),
+        "committed": report.committed.map(entry_id),
+        "purged": report.purged.map(entry_id),
+        "log": report.log.first().zip(report.log.last()).map(|(first, last)| json!({
+            "first": entry_id(first.entry_id), "last": entry_id(last.entry_id), "entries": report.log.len(),
         })),
-        "snapshot": reading.snapshot.map(|it| json!({
-            "last": mark(it.last), "revision": it.revision, "instances": it.instances, "bytes": it.bytes, "chunks": it.chunks,
+        "snapshot": report.snapshot.map(|it| json!({
+            "last": entry_id(it.last), "revision": it.revision, "instances": it.instances, "bytes": it.bytes, "chunks": it.chunks,
         })),
-        "catalog": reading.catalog.as_ref().map(|(at, catalog)| json!({
-            "last": at.map(mark), "revision": catalog.revision(), "instances": catalog.len(),
+        "catalog": report.catalog.as_ref().map(|(at, catalog)| json!({
+            "last": at.map(entry_id), "revision": catalog.revision(), "instances": catalog.len(),
             "hash": format!("{:016x}", catalog.hash()),
         })),
-        "members": reading.members.iter().map(member).collect::<Vec<_>>(),
+        "members": report.members.iter().map(member).collect::<Vec<_>>(),
         "files": files.collect::<Vec<_>>(),
-        "promised": reading.promised,
-        "flaws": flaws.collect::<Vec<_>>(),
+        "promised": report.promised,
+        "flaws": corruptions.collect::<Vec<_>>(),
         "notes": notes.collect::<Vec<_>>(),
-        "sound": reading.flaws.is_empty(),
+        "sound": report.corruptions.is_empty(),
     });
     writeln!(io::stdout().lock(), "{value:#}")
 }
 
 /// The log, a JSON object a line: one for every command, and one for every entry that has none.
-pub fn log(reading: &Reading) -> io::Result<()> {
+pub fn log(report: &StoreReport) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
-    for line in log_lines(reading) {
+    for line in log_lines(report) {
         writeln!(out, "{line}")?;
     }
     out.flush()
 }
 
-pub(super) fn log_lines(reading: &Reading) -> impl Iterator<Item = Value> {
-    let committed = reading.certain().map(|certain| certain.index);
-    reading.log.iter().flat_map(move |entry| {
-        let Mark { index, term, leader } = entry.mark;
+pub(super) fn log_lines(report: &StoreReport) -> impl Iterator<Item = Value> {
+    let committed = report.certain().map(|certain| certain.index);
+    report.log.iter().flat_map(move |entry| {
+        let EntryId { index, term, leader } = entry.entry_id;
         let known = committed.is_some_and(|committed| index <= committed);
-        let place = json!({ "index": index, "term": term, "leader": leader, "committed": known });
+        let location = json!({ "index": index, "term": term, "leader": leader, "committed": known });
         let with = move |more: Value| {
             let mut line = Map::new();
-            for part in [place.clone(), more] {
+            for part in [location.clone(), more] {
                 line.extend(part.as_object().cloned().unwrap_or_default());
             }
             Value::Object(line)
@@ -197,12 +201,12 @@ fn outcome(outcome: &Outcome) -> &'static str {
 }
 
 /// The catalog, as one JSON object.
-pub fn catalog(reading: &Reading) -> io::Result<()> {
-    let Some((at, catalog)) = &reading.catalog else {
+pub fn catalog(report: &StoreReport) -> io::Result<()> {
+    let Some((at, catalog)) = &report.catalog else {
         return writeln!(io::stdout().lock(), "null");
     };
     let instances: Vec<Value> = catalog.records().map(|it| record(it)).collect();
-    let value = json!({ "last": at.map(mark), "revision": catalog.revision(), "instances": instances });
+    let value = json!({ "last": at.map(entry_id), "revision": catalog.revision(), "instances": instances });
     writeln!(io::stdout().lock(), "{value:#}")
 }
 
@@ -241,8 +245,8 @@ fn status(status: Status) -> &'static str {
     }
 }
 
-fn mark(mark: Mark) -> Value {
-    json!({ "index": mark.index, "term": mark.term, "leader": mark.leader })
+fn entry_id(entry_id: EntryId) -> Value {
+    json!({ "index": entry_id.index, "term": entry_id.term, "leader": entry_id.leader })
 }
 
 fn member(peer: &Peer) -> Value {

@@ -5,15 +5,15 @@ use std::{
 };
 
 use registry_core::{
-    consensus::{self, Reading, test_support::example_store},
+    consensus::{self, StoreReport, test_support::example_store},
     metrics::Metrics,
 };
-use registry_storage::{self as storage, Database, Disk, Store, Tree, survey};
+use registry_storage::{self as storage, Database, Disk, Store, Tree, inspect_dir};
 use serde_json::Value;
 
 use super::{
     found,
-    recover::{Plan, REVISION_GAP, Step, beside, carry_out, was_interrupted},
+    recover::{Plan, REVISION_GAP, Step, beside, execute, was_interrupted},
     show,
 };
 
@@ -23,12 +23,16 @@ fn store(dir: &Path, snapshot: bool) {
     example_store::write_example(dir, snapshot);
 }
 
-fn reading(dir: &Path) -> Reading {
-    Reading::of(survey(dir).expect("it can be read"))
+fn report(dir: &Path) -> StoreReport {
+    StoreReport::of(inspect_dir(dir).expect("it can be read"))
 }
 
-fn flaws(dir: &Path) -> Vec<String> {
-    reading(dir).flaws.iter().map(|flaw| format!("{}: {}", flaw.place, flaw.what)).collect()
+fn corruptions(dir: &Path) -> Vec<String> {
+    report(dir)
+        .corruptions
+        .iter()
+        .map(|corruption| format!("{}: {}", corruption.location, corruption.what))
+        .collect()
 }
 
 /// Every file with its content: what must not change.
@@ -56,8 +60,8 @@ fn a_sound_store_is_told_whole_and_left_alone() {
     store(dir.path(), false);
     let before = bytes_of(dir.path());
     let found = found(dir.path()).expect("it can be read");
-    assert_eq!(found.reading.flaws, []);
-    let lines: Vec<Value> = show::log_lines(&found.reading).collect();
+    assert_eq!(found.report.corruptions, []);
+    let lines: Vec<Value> = show::log_lines(&found.report).collect();
     let brief: Vec<String> = lines
         .iter()
         .map(|line| {
@@ -88,13 +92,13 @@ fn a_sound_store_is_told_whole_and_left_alone() {
 #[test]
 fn a_running_store_and_no_store_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    survey(dir.path()).expect_err("there is none");
+    inspect_dir(dir.path()).expect_err("there is none");
     store(dir.path(), false);
     let (held, _) = example_store::open(dir.path());
-    let error = survey(dir.path()).expect_err("it is held").to_string();
+    let error = inspect_dir(dir.path()).expect_err("it is held").to_string();
     assert!(error.contains("a running node holds"), "{error}");
     example_store::close(held, dir.path());
-    survey(dir.path()).expect("it is free again");
+    inspect_dir(dir.path()).expect("it is free again");
 }
 
 /// Damages one value, found by tree and key.
@@ -111,15 +115,21 @@ fn damage_is_named_and_hides_nothing_else() {
     let dir = tempfile::tempdir().expect("a directory");
     store(dir.path(), false);
     damage(dir.path(), Tree::Log, &3_u64.to_be_bytes());
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.starts_with("sled/log frame 3: frame 3 is damaged")), "{flaws:?}");
-    assert!(flaws.iter().any(|flaw| flaw.contains("entries 3 to 3 are missing")), "{flaws:?}");
-    let reading = reading(dir.path());
-    let kept: Vec<u64> = reading.log.iter().map(|entry| entry.mark.index).collect();
+    let corruptions = corruptions(dir.path());
+    assert!(
+        corruptions.iter().any(|corruption| corruption.starts_with("sled/log frame 3: frame 3 is damaged")),
+        "{corruptions:?}"
+    );
+    assert!(
+        corruptions.iter().any(|corruption| corruption.contains("entries 3 to 3 are missing")),
+        "{corruptions:?}"
+    );
+    let report = report(dir.path());
+    let kept: Vec<u64> = report.log.iter().map(|entry| entry.entry_id.index).collect();
     assert_eq!(kept, [0, 1, 2, 4], "what is whole is shown");
-    let (at, catalog) = reading.catalog.as_ref().expect("it is known up to the damage");
+    let (at, catalog) = report.catalog.as_ref().expect("it is known up to the damage");
     assert_eq!((at.map(|at| at.index), catalog.revision()), (Some(2), 2));
-    let last = show::log_lines(&reading).last().expect("entry 4");
+    let last = show::log_lines(&report).last().expect("entry 4");
     assert_eq!(
         (&last["index"], &last["revision"]),
         (&Value::from(4), &Value::Null),
@@ -135,12 +145,23 @@ fn the_sidecar_tells_torn_from_damaged() {
     let mut disk = Database::open(&dir.path().join("sled"), storage::Damage::Refused).expect("it opens");
     disk.put(Tree::Log, &5_u64.to_be_bytes(), b"half a frame").and_then(|()| disk.sync()).expect("writable");
     drop(disk);
-    let read = reading(dir.path());
-    assert_eq!((read.flaws.len(), read.notes.len(), read.promised), (0, 1, Some(5)), "{:?}", read.flaws);
+    let read = report(dir.path());
+    assert_eq!(
+        (read.corruptions.len(), read.notes.len(), read.promised),
+        (0, 1, Some(5)),
+        "{:?}",
+        read.corruptions
+    );
     std::fs::remove_file(dir.path().join("sidecar")).expect("it is there");
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.starts_with("sidecar: it is missing")), "{flaws:?}");
-    assert!(flaws.iter().any(|flaw| flaw.starts_with("sled/log frame 5")), "{flaws:?}");
+    let corruptions = corruptions(dir.path());
+    assert!(
+        corruptions.iter().any(|corruption| corruption.starts_with("sidecar: it is missing")),
+        "{corruptions:?}"
+    );
+    assert!(
+        corruptions.iter().any(|corruption| corruption.starts_with("sled/log frame 5")),
+        "{corruptions:?}"
+    );
 }
 
 /// What sled itself would not notice: the end of the log is gone, and everything that is left is whole.
@@ -152,13 +173,18 @@ fn a_lost_tail_and_a_lost_vote_are_found() {
     disk.remove(Tree::Log, &4_u64.to_be_bytes()).expect("writable");
     disk.remove(Tree::Meta, b"ballot").and_then(|()| disk.sync()).expect("writable");
     drop(disk);
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.contains("no frame that ends before index 5")), "{flaws:?}");
+    let corruptions = corruptions(dir.path());
     assert!(
-        flaws.iter().any(|flaw| flaw.contains("the newest vote is number 0, and number 1 was kept")),
-        "{flaws:?}"
+        corruptions.iter().any(|corruption| corruption.contains("no frame that ends before index 5")),
+        "{corruptions:?}"
     );
-    let vote = reading(dir.path()).vote.expect("the sidecar has it");
+    assert!(
+        corruptions
+            .iter()
+            .any(|corruption| corruption.contains("the newest vote is number 0, and number 1 was kept")),
+        "{corruptions:?}"
+    );
+    let vote = report(dir.path()).vote.expect("the sidecar has it");
     assert_eq!((vote.term, vote.node), (2, 1));
 }
 
@@ -166,13 +192,16 @@ fn a_lost_tail_and_a_lost_vote_are_found() {
 fn a_damaged_snapshot_is_named() {
     let dir = tempfile::tempdir().expect("a directory");
     store(dir.path(), true);
-    assert_eq!(flaws(dir.path()), Vec::<String>::new());
+    assert_eq!(corruptions(dir.path()), Vec::<String>::new());
     let mut key = 1_u64.to_be_bytes().to_vec();
     key.extend(0_u32.to_be_bytes());
     damage(dir.path(), Tree::Snapshot, &key);
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.starts_with("sled/snapshot generation 1: its chunks")), "{flaws:?}");
-    let why = Plan::of(&reading(dir.path()), None).expect_err("there is nothing to begin with");
+    let corruptions = corruptions(dir.path());
+    assert!(
+        corruptions.iter().any(|corruption| corruption.starts_with("sled/snapshot generation 1: its chunks")),
+        "{corruptions:?}"
+    );
+    let why = Plan::of(&report(dir.path()), None).expect_err("there is nothing to begin with");
     assert!(why.contains("the snapshot is damaged"), "{why}");
 }
 
@@ -188,12 +217,18 @@ fn a_damaged_journal_hides_nothing_that_is_whole() {
     let frame = bytes.windows(frame.len()).position(|bytes| bytes == frame).expect("it is there");
     bytes[frame + 30] ^= 1;
     std::fs::write(&journal, bytes).expect("writable");
-    let reading = reading(dir.path());
-    let kept: Vec<u64> = reading.log.iter().map(|entry| entry.mark.index).collect();
-    assert_eq!((kept, reading.vote.is_some()), (vec![0, 1, 2, 4], true));
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.contains("no frame that ends before index 5")), "{flaws:?}");
-    assert!(flaws.iter().any(|flaw| flaw.contains("entries 3 to 3 are missing")), "{flaws:?}");
+    let report = report(dir.path());
+    let kept: Vec<u64> = report.log.iter().map(|entry| entry.entry_id.index).collect();
+    assert_eq!((kept, report.vote.is_some()), (vec![0, 1, 2, 4], true));
+    let corruptions = corruptions(dir.path());
+    assert!(
+        corruptions.iter().any(|corruption| corruption.contains("no frame that ends before index 5")),
+        "{corruptions:?}"
+    );
+    assert!(
+        corruptions.iter().any(|corruption| corruption.contains("entries 3 to 3 are missing")),
+        "{corruptions:?}"
+    );
 }
 
 #[test]
@@ -201,16 +236,19 @@ fn a_database_that_does_not_open_is_a_flaw() {
     let dir = tempfile::tempdir().expect("a directory");
     store(dir.path(), false);
     std::fs::write(dir.path().join("sled/db"), "").expect("writable");
-    let flaws = flaws(dir.path());
-    assert!(flaws.iter().any(|flaw| flaw.contains("the database cannot be opened")), "{flaws:?}");
-    assert_eq!(reading(dir.path()).log.len(), 5, "the journal is whole");
+    let corruptions = corruptions(dir.path());
+    assert!(
+        corruptions.iter().any(|corruption| corruption.contains("the database cannot be opened")),
+        "{corruptions:?}"
+    );
+    assert_eq!(report(dir.path()).log.len(), 5, "the journal is whole");
 }
 
 #[test]
 fn a_plan_says_what_is_kept_and_what_may_be_lost() {
     let dir = tempfile::tempdir().expect("a directory");
     store(dir.path(), false);
-    let told = Plan::of(&reading(dir.path()), None).expect("it can be recovered").told(Path::new("/data"));
+    let told = Plan::of(&report(dir.path()), None).expect("it can be recovered").told(Path::new("/data"));
     for expected in [
         "node 3 of cluster old",
         "all 2 instances",
@@ -231,9 +269,9 @@ fn a_crash_after_any_step_leaves_a_usable_directory() {
             let parent = tempfile::tempdir().expect("a directory");
             let dir = parent.path().join("data");
             store(&dir, with_snapshot);
-            let plan = Plan::of(&reading(&dir), None).expect("it can be recovered");
+            let plan = Plan::of(&report(&dir), None).expect("it can be recovered");
             let mut stop = |step| if step == crash { Err(io::Error::other("crash")) } else { Ok(()) };
-            carry_out(&dir, &plan, "first", &mut stop).expect_err("it crashes");
+            execute(&dir, &plan, "first", &mut stop).expect_err("it crashes");
             let swapped = !matches!(crash, Step::Marked | Step::Built);
             assert_usable(&dir, if swapped { "first" } else { "old" }, crash);
             assert_eq!(
@@ -257,23 +295,23 @@ fn a_crash_after_any_step_leaves_a_usable_directory() {
 }
 
 fn cluster_of(dir: &Path) -> String {
-    reading(dir).identity.expect("it has one").cluster_id
+    report(dir).identity.expect("it has one").cluster_id
 }
 
 #[track_caller]
 fn assert_usable(dir: &Path, cluster: &str, crash: Step) {
-    let reading = reading(dir);
-    assert_eq!(reading.flaws, [], "after {crash:?}");
-    assert_eq!(reading.identity.as_ref().expect("it has one").cluster_id, cluster, "after {crash:?}");
-    let (at, catalog) = reading.catalog.as_ref().expect("it has one");
+    let report = report(dir);
+    assert_eq!(report.corruptions, [], "after {crash:?}");
+    assert_eq!(report.identity.as_ref().expect("it has one").cluster_id, cluster, "after {crash:?}");
+    let (at, catalog) = report.catalog.as_ref().expect("it has one");
     assert_eq!((at.map(|at| at.index), catalog.len()), (Some(4), 2), "after {crash:?}");
     if cluster != "old" {
         assert_eq!(catalog.revision(), 4 + REVISION_GAP);
-        assert_eq!(reading.members.iter().map(|peer| (peer.id, peer.voter)).collect::<Vec<_>>(), [(3, true)]);
+        assert_eq!(report.members.iter().map(|peer| (peer.id, peer.voter)).collect::<Vec<_>>(), [(3, true)]);
     }
     // A running node would open it too.
     let (store, recovered) =
-        Store::open(dir, &consensus::sound, Arc::new(Metrics::new()), |_| ()).expect("a node opens it");
+        Store::open(dir, &consensus::verify, Arc::new(Metrics::new()), |_| ()).expect("a node opens it");
     assert!(recovered.vote.is_some(), "it never votes twice in a term");
     example_store::close(store, dir);
 }
@@ -283,9 +321,9 @@ fn another_id_is_taken_over() {
     let parent = tempfile::tempdir().expect("a directory");
     let dir = parent.path().join("data");
     store(&dir, true);
-    let plan = Plan::of(&reading(&dir), Some(9)).expect("it can be recovered");
-    carry_out(&dir, &plan, "new", &mut |_| Ok(())).expect("it works");
-    let reading = reading(&dir);
-    assert_eq!(reading.identity.expect("it has one").node_id, 9);
-    assert_eq!(reading.members.iter().map(|peer| peer.id).collect::<Vec<_>>(), [9]);
+    let plan = Plan::of(&report(&dir), Some(9)).expect("it can be recovered");
+    execute(&dir, &plan, "new", &mut |_| Ok(())).expect("it works");
+    let report = report(&dir);
+    assert_eq!(report.identity.expect("it has one").node_id, 9);
+    assert_eq!(report.members.iter().map(|peer| peer.id).collect::<Vec<_>>(), [9]);
 }

@@ -20,10 +20,9 @@ use std::{
 
 use super::{
     FORMAT,
-    disk::{Disk, Pair, Sled, Tree},
+    disk::{Disk, Pair, Sled, Tree, invalid_data},
     journal::{Damage, Journal},
-    read_format, seal,
-    writer::{FORMAT_KEY, invalid},
+    schema::{FORMAT_KEY, read_format, seal},
 };
 
 /// A database that only a newer program can read.
@@ -52,22 +51,22 @@ impl Database {
         let (journal, unfinished) = (dir.join("journal"), dir.join("journal.new"));
         if !journal.try_exists()? {
             if format != Some(FORMAT) {
-                take_over(&mut sled, &unfinished)?;
+                migrate(&mut sled, &unfinished)?;
             }
             fs::rename(unfinished, &journal).map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => invalid("its journal is missing".into()),
+                io::ErrorKind::NotFound => invalid_data("its journal is missing".into()),
                 _ => error,
             })?;
             File::open(dir)?.sync_all()?;
         } else if format != Some(FORMAT) && damage == Damage::Refused {
-            return Err(invalid("sled has lost what it held beside the journal".into()));
+            return Err(invalid_data("sled has lost what it held beside the journal".into()));
         }
         Ok(Self { journal: Journal::open(&journal, damage)?, sled, unsynced: false, removed: false })
     }
 }
 
 /// Copies the log and the marks out of sled. Once the format mark says so, the copy counts.
-fn take_over(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
+fn migrate(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
     if unfinished.try_exists()? {
         fs::remove_dir_all(unfinished)?;
     }
@@ -144,6 +143,6 @@ impl Disk for Database {
             self.sled.sync()?;
         }
         self.journal.sync()?;
-        if std::mem::take(&mut self.removed) { self.journal.give_back() } else { Ok(()) }
+        if std::mem::take(&mut self.removed) { self.journal.delete_old_segments() } else { Ok(()) }
     }
 }

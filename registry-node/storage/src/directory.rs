@@ -11,19 +11,19 @@ use failpoints::Bug;
 
 use super::{
     database::Database,
-    disk::{Medium, tried},
+    disk::{Backend, inject_io_error},
     journal::Damage,
 };
 
 /// The name of the database's directory.
 pub const DATABASE: &str = "sled";
 /// The name of the sidecar.
-pub const SIDECAR: &str = "sidecar";
+pub const MANIFEST_FILE: &str = "sidecar";
 
-/// A node's directory: `sled/`, `sidecar`, `sled.damaged-N/`, and a `lock` that a running node holds.
+/// A node's directory: `sled/`, `manifest`, `sled.damaged-N/`, and a `lock` that a running node holds.
 pub struct Directory {
     dir: PathBuf,
-    sidecar: Option<File>,
+    manifest: Option<File>,
     _lock: File,
 }
 
@@ -38,28 +38,28 @@ impl Directory {
             }
             TryLockError::Error(error) => error,
         })?;
-        let sidecar = match File::options().read(true).write(true).open(dir.join(SIDECAR)) {
+        let manifest = match File::options().read(true).write(true).open(dir.join(MANIFEST_FILE)) {
             Ok(file) => Some(file),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        Ok(Self { dir: dir.into(), sidecar, _lock: lock })
+        Ok(Self { dir: dir.into(), manifest, _lock: lock })
     }
 
-    fn aside(&self, number: u32) -> PathBuf {
+    fn damaged_path(&self, number: u32) -> PathBuf {
         self.dir.join(format!("{DATABASE}.damaged-{number}"))
     }
 
-    fn sidecar(&self) -> io::Result<&File> {
-        self.sidecar.as_ref().ok_or_else(|| io::Error::other("there is no sidecar"))
+    fn manifest(&self) -> io::Result<&File> {
+        self.manifest.as_ref().ok_or_else(|| io::Error::other("there is no sidecar"))
     }
 
     fn sync_names(&self) -> io::Result<()> {
-        tried(File::open(&self.dir)?.sync_all())
+        inject_io_error(File::open(&self.dir)?.sync_all())
     }
 }
 
-impl Medium for Directory {
+impl Backend for Directory {
     type Disk = Database;
 
     fn has_database(&self) -> io::Result<bool> {
@@ -82,45 +82,45 @@ impl Medium for Directory {
     }
 
     fn is_aside(&self, number: u32) -> io::Result<bool> {
-        self.aside(number).try_exists()
+        self.damaged_path(number).try_exists()
     }
 
     fn set_aside(&mut self, number: u32) -> io::Result<()> {
-        match fs::rename(self.dir.join(DATABASE), self.aside(number)) {
+        match fs::rename(self.dir.join(DATABASE), self.damaged_path(number)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => self.sync_names(),
         }
     }
 
-    fn read_sidecar(&self) -> io::Result<Option<Vec<u8>>> {
-        match fs::read(self.dir.join(SIDECAR)) {
+    fn read_manifest(&self) -> io::Result<Option<Vec<u8>>> {
+        match fs::read(self.dir.join(MANIFEST_FILE)) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn create_sidecar(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let (unfinished, path) = (self.dir.join("sidecar.new"), self.dir.join(SIDECAR));
+    fn create_manifest(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let (unfinished, path) = (self.dir.join("sidecar.new"), self.dir.join(MANIFEST_FILE));
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&unfinished);
-        let mut file = tried(file)?;
-        tried(file.write_all(bytes))?;
-        tried(file.sync_all())?;
-        tried(fs::rename(&unfinished, &path))?;
+        let mut file = inject_io_error(file)?;
+        inject_io_error(file.write_all(bytes))?;
+        inject_io_error(file.sync_all())?;
+        inject_io_error(fs::rename(&unfinished, &path))?;
         self.sync_names()?;
-        self.sidecar = Some(file);
+        self.manifest = Some(file);
         Ok(())
     }
 
-    fn write_sidecar(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        tried(self.sidecar()?.write_all_at(bytes, offset))
+    fn write_manifest(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        inject_io_error(self.manifest()?.write_all_at(bytes, offset))
     }
 
-    fn sync_sidecar(&mut self) -> io::Result<()> {
+    fn sync_manifest(&mut self) -> io::Result<()> {
         if failpoints::is(Bug::SkipFdatasync) {
             return Ok(());
         }
-        tried(self.sidecar()?.sync_data())
+        inject_io_error(self.manifest()?.sync_data())
     }
 }
 

@@ -11,6 +11,7 @@
 use std::{
     fs::{self, File},
     io,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
 };
@@ -54,7 +55,7 @@ pub trait Disk: Send + 'static {
 
 /// What a store needs of the place it lives in: one database, the sidecar beside it, and room to set a damaged
 /// database aside. All of it is on a disk that may fail, and be cut off, at every call.
-pub trait Medium: Send + 'static {
+pub trait Backend: Send + 'static {
     /// The database.
     type Disk: Disk;
     /// Whether there is a database.
@@ -68,20 +69,31 @@ pub trait Medium: Send + 'static {
     /// Moves the database, which is closed, aside. Durable on return; nothing happens if there is none.
     fn set_aside(&mut self, number: u32) -> io::Result<()>;
     /// The sidecar, if there is one.
-    fn read_sidecar(&self) -> io::Result<Option<Vec<u8>>>;
+    fn read_manifest(&self) -> io::Result<Option<Vec<u8>>>;
     /// Creates the sidecar, whole or not at all. Durable on return.
-    fn create_sidecar(&mut self, bytes: &[u8]) -> io::Result<()>;
-    /// Writes into the sidecar; durable after [`Medium::sync_sidecar`].
-    fn write_sidecar(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    fn create_manifest(&mut self, bytes: &[u8]) -> io::Result<()>;
+    /// Writes into the sidecar; durable after [`Backend::sync_manifest`].
+    fn write_manifest(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Returns once everything written to the sidecar survives a power cut.
-    fn sync_sidecar(&mut self) -> io::Result<()>;
+    fn sync_manifest(&mut self) -> io::Result<()>;
 }
 
 /// What became of a call that writes a journal or a sidecar: unit tests let any of them fail.
-pub(super) fn tried<T>(answer: io::Result<T>) -> io::Result<T> {
+pub(super) fn inject_io_error<T>(answer: io::Result<T>) -> io::Result<T> {
     #[cfg(test)]
     super::tests::calls::called()?;
     answer
+}
+
+/// Runs what may panic inside the database.
+pub(super) fn catch_panic<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    // Whatever it left behind is not looked at again.
+    catch_unwind(AssertUnwindSafe(work))
+        .unwrap_or_else(|panic| Err(invalid_data(format!("the database panicked: {}", panic_text(&*panic)))))
+}
+
+pub(super) fn invalid_data(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
 /// sled, with a barrier that holds.
@@ -90,7 +102,7 @@ pub struct Sled {
     log: sled::Tree,
     meta: sled::Tree,
     snapshot: sled::Tree,
-    barrier: Barrier,
+    syncer: FileSyncer,
 }
 
 /// The database's cache; a node's memory is for its catalog.
@@ -102,7 +114,7 @@ impl Sled {
         fs::create_dir_all(dir)?;
         remove_unfinished_snapshots(dir)?;
         let path = dir.to_path_buf();
-        let opened = std::panic::catch_unwind(move || {
+        let opened = catch_unwind(move || {
             let db =
                 sled::Config::new().path(path).flush_every_ms(None).cache_capacity(CACHE_BYTES).open()?;
             Ok((db.open_tree("log")?, db.open_tree("meta")?, db.open_tree("snapshot")?, db))
@@ -111,7 +123,7 @@ impl Sled {
             Ok(opened) => opened.map_err(into_io)?,
             Err(panic) => return Err(io::Error::new(io::ErrorKind::InvalidData, panic_text(&*panic))),
         };
-        let mut sled = Self { db, log, meta, snapshot, barrier: Barrier::new(dir)? };
+        let mut sled = Self { db, log, meta, snapshot, syncer: FileSyncer::new(dir)? };
         sled.sync()?;
         Ok(sled)
     }
@@ -145,7 +157,7 @@ impl Disk for Sled {
 
     fn sync(&mut self) -> io::Result<()> {
         self.db.flush().map_err(into_io)?;
-        self.barrier.sync()
+        self.syncer.sync()
     }
 }
 
@@ -153,7 +165,7 @@ impl Disk for Sled {
 const TICK: Duration = Duration::from_millis(20);
 
 /// Everything that has to reach the disk besides what sled's own flush wrote.
-struct Barrier {
+struct FileSyncer {
     dir: PathBuf,
     db: File,
     /// When the directories last changed, as they say themselves, and since when we know.
@@ -162,7 +174,7 @@ struct Barrier {
     settled: bool,
 }
 
-impl Barrier {
+impl FileSyncer {
     fn new(dir: &Path) -> io::Result<Self> {
         let db = File::options().read(true).write(true).open(dir.join("db"))?;
         Ok(Self { dir: dir.to_path_buf(), db, changed: None, settled: false })
@@ -258,10 +270,10 @@ mod tests {
     fn a_change_that_leaves_no_trace_in_the_time_is_synced() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("db"), "").expect("room");
-        let mut barrier = Barrier::new(dir.path()).expect("it is there");
+        let mut syncer = FileSyncer::new(dir.path()).expect("it is there");
         let start = Instant::now();
         let mut synced_after =
-            |ms| barrier.sync_names_if_changed(start + Duration::from_millis(ms)).expect("the disk works");
+            |ms| syncer.sync_names_if_changed(start + Duration::from_millis(ms)).expect("the disk works");
         assert!(synced_after(0), "nothing is known yet");
         // As if something had come in the meantime, in the same tick of the kernel's clock.
         assert!(synced_after(5) && synced_after(500), "a change may have had the time that is known");

@@ -33,10 +33,7 @@ use std::{
 use failpoints::Bug;
 use registry_envelope::{self as envelope, HEADER_BYTES, Kind};
 
-use super::{
-    disk::{Disk, Pair, Tree, tried},
-    writer::invalid,
-};
+use super::disk::{Disk, Pair, Tree, inject_io_error, invalid_data};
 
 #[cfg(test)]
 mod tests;
@@ -58,7 +55,7 @@ pub struct Journal {
     dir: PathBuf,
     /// By number. The last one is written to.
     segments: BTreeMap<u64, File>,
-    values: BTreeMap<(Tree, Vec<u8>), Place>,
+    values: BTreeMap<(Tree, Vec<u8>), ValueLocation>,
     /// Of the next record.
     number: u64,
     /// Where the last segment's records end.
@@ -72,7 +69,7 @@ pub struct Journal {
 
 /// Where a value lies.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct ValueLocation {
     segment: u64,
     at: u64,
     length: usize,
@@ -113,9 +110,9 @@ impl Journal {
             journal.take(number, file, damage)?;
         }
         if let Some((_, last)) = journal.segments.last_key_value() {
-            tried(last.sync_all())?;
+            inject_io_error(last.sync_all())?;
         }
-        tried(File::open(dir)?.sync_all())?;
+        inject_io_error(File::open(dir)?.sync_all())?;
         Ok(journal)
     }
 
@@ -130,7 +127,7 @@ impl Journal {
         while let Some((at, record)) = Record::next(&bytes, end, damage) {
             let first = self.segments.is_empty() && end == 0;
             if record.number != self.number && !first && damage == Damage::Refused {
-                return Err(invalid(format!(
+                return Err(invalid_data(format!(
                     "record {} of its journal is missing: {segment:08} goes on with {}",
                     self.number, record.number
                 )));
@@ -150,21 +147,21 @@ impl Journal {
         let key = (record.tree, record.key.to_vec());
         match record.value {
             Some(value) => {
-                let place = Place { segment, at: end - value.len() as u64, length: value.len() };
-                self.values.insert(key, place);
+                let location = ValueLocation { segment, at: end - value.len() as u64, length: value.len() };
+                self.values.insert(key, location);
             }
             None => drop(self.values.remove(&key)),
         }
     }
 
-    fn read(&self, place: Place) -> io::Result<Vec<u8>> {
+    fn read(&self, location: ValueLocation) -> io::Result<Vec<u8>> {
         let (last, _) = self.segments.last_key_value().expect("a value lies in a segment");
-        if place.segment == *last && place.at >= self.end {
-            let at = (place.at - self.end) as usize;
-            return Ok(self.batch[at..at + place.length].to_vec());
+        if location.segment == *last && location.at >= self.end {
+            let at = (location.at - self.end) as usize;
+            return Ok(self.batch[at..at + location.length].to_vec());
         }
-        let mut value = vec![0; place.length];
-        self.segments[&place.segment].read_exact_at(&mut value, place.at)?;
+        let mut value = vec![0; location.length];
+        self.segments[&location.segment].read_exact_at(&mut value, location.at)?;
         Ok(value)
     }
 
@@ -187,25 +184,25 @@ impl Journal {
 
     /// Begins a segment with all marks, and removes those that hold nothing any more.
     fn begin_segment(&mut self) -> io::Result<()> {
-        let marks: Vec<Pair> = self.scan(Tree::Meta, &[]).collect::<io::Result<_>>()?;
+        let meta: Vec<Pair> = self.scan(Tree::Meta, &[]).collect::<io::Result<_>>()?;
         let segment = self.segments.last_key_value().map_or(1, |(last, _)| last + 1);
         let file = File::options().create_new(true).read(true).write(true).open(self.path(segment));
-        self.segments.insert(segment, tried(file)?);
+        self.segments.insert(segment, inject_io_error(file)?);
         (self.end, self.length, self.torn) = (0, 0, false);
-        marks.iter().for_each(|(key, value)| self.append(Tree::Meta, key, Some(value)));
+        meta.iter().for_each(|(key, value)| self.append(Tree::Meta, key, Some(value)));
         self.sync()?;
-        tried(File::open(&self.dir)?.sync_all())?;
-        self.give_back()
+        inject_io_error(File::open(&self.dir)?.sync_all())?;
+        self.delete_old_segments()
     }
 
     /// Removes the oldest segments as far as they hold nothing any more. All that was removed must be synced.
-    pub fn give_back(&mut self) -> io::Result<()> {
+    pub fn delete_old_segments(&mut self) -> io::Result<()> {
         let Some((&last, _)) = self.segments.last_key_value() else { return Ok(()) };
-        let oldest = self.values.values().map(|place| place.segment).min().unwrap_or(last);
+        let oldest = self.values.values().map(|location| location.segment).min().unwrap_or(last);
         // In this order: a removal must not be forgotten before what it removed.
         while let Some(entry) = self.segments.first_entry().filter(|entry| *entry.key() < oldest) {
             let (segment, _) = entry.remove_entry();
-            tried(fs::remove_file(self.path(segment)))?;
+            inject_io_error(fs::remove_file(self.path(segment)))?;
         }
         Ok(())
     }
@@ -221,14 +218,14 @@ impl Disk for Journal {
     }
 
     fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.values.get(&(tree, key.to_vec())).map(|place| self.read(*place)).transpose()
+        self.values.get(&(tree, key.to_vec())).map(|location| self.read(*location)).transpose()
     }
 
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
         let prefix = prefix.to_vec();
         let from = self.values.range((tree, prefix.clone())..);
         let found = from.take_while(move |((of, key), _)| *of == tree && key.starts_with(&prefix));
-        Box::new(found.map(|((_, key), place)| Ok((key.clone(), self.read(*place)?))))
+        Box::new(found.map(|((_, key), location)| Ok((key.clone(), self.read(*location)?))))
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -241,9 +238,9 @@ impl Disk for Journal {
             self.length = end.next_multiple_of(GROWTH);
             self.batch.resize((self.length - self.end) as usize, 0);
         }
-        tried(file.write_all_at(&self.batch, self.end))?;
+        inject_io_error(file.write_all_at(&self.batch, self.end))?;
         if !failpoints::is(Bug::SkipFdatasync) {
-            tried(file.sync_data())?;
+            inject_io_error(file.sync_data())?;
         }
         self.end = end;
         self.batch.clear();

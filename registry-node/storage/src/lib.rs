@@ -2,23 +2,24 @@
 //!
 //! One thread owns the database (`writer`). Whatever waits in its queue is written together and pays for one
 //! sync (`journal`); snapshots lie in sled (`disk`), and `database` puts the two together. The log lies in checksummed,
-//! chained frames (`frame`), and a small file beside the database says what was promised (`sidecar`). Opening verifies
-//! all of it (`opening`): a store is exactly what it was, or in quarantine, or refused, so that a damaged one never
+//! chained frames (`frame`), and a small file beside the database says what was promised (`manifest`). Opening verifies
+//! all of it (`recovery`): a store is exactly what it was, or in quarantine, or refused, so that a damaged one never
 //! answers for an intact one.
 
 mod database;
 mod directory;
 mod disk;
 mod frame;
+mod fsync_latency;
+mod inspect;
 mod journal;
+mod manifest;
 #[cfg(any(test, feature = "test-support"))]
 #[doc(hidden)]
 pub mod memory;
-mod opening;
-mod pace;
-mod sidecar;
+mod recovery;
+mod schema;
 mod space;
-mod survey;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -35,7 +36,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
@@ -43,13 +43,13 @@ use self::writer::Job;
 pub use self::{
     database::Database,
     directory::Directory,
-    disk::{Disk, Medium, Tree},
+    disk::{Backend, Disk, Tree},
     frame::ENTRY_BYTES_MAX,
+    fsync_latency::{FsyncLatency, FsyncObserver, NoMetrics},
+    inspect::{Corruption, InspectError, Inspection, await_release, hold, inspect_dir},
     journal::Damage,
-    opening::Sound,
-    pace::{FsyncObserver, NoMetrics, Pace},
+    recovery::Verifier,
     space::{BALLAST, Full, Space},
-    survey::{Flaw, Survey, SurveyError, await_release, hold, survey},
 };
 
 /// The version of everything in a store's directory. An older program refuses a newer directory.
@@ -60,7 +60,7 @@ pub const FORMAT: u32 = 3;
 const QUEUE: usize = 4_096;
 
 /// Called when a write is durable, or has failed; then the process is about to end.
-pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Why a store cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +92,7 @@ pub enum Error {
     #[error(
         "{} does not belong to {}: they are of two different nodes. Put each node's own files together again; \
          a node whose own are lost is replaced by a new one with a new id: `registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT`",
-        .dir.join(directory::SIDECAR).display(), .dir.join(directory::DATABASE).display()
+        .dir.join(directory::MANIFEST_FILE).display(), .dir.join(directory::DATABASE).display()
     )]
     Foreign {
         /// The store.
@@ -103,7 +103,7 @@ pub enum Error {
         "the database in {} is damaged ({what}), and {count} damaged ones are set aside there already: this disk needs a look. \
          Remove {}.damaged-* once they are not needed any more, and start this node again", .dir.display(), directory::DATABASE
     )]
-    Aside {
+    TooManyDamaged {
         /// The store.
         dir: PathBuf,
         /// How many.
@@ -148,7 +148,7 @@ pub struct Purged {
     /// Entries up to here are gone.
     pub index: u64,
     /// The caller's description of the last of them.
-    pub mark: Vec<u8>,
+    pub log_id: Vec<u8>,
 }
 
 /// A snapshot as it was saved.
@@ -164,7 +164,7 @@ pub struct Snapshot {
 
 /// A snapshot that was saved, without its chunks: they lie on the disk until another one takes its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct SnapshotHandle {
     /// [`Snapshot::index`].
     pub index: u64,
     /// [`Snapshot::meta`].
@@ -175,10 +175,10 @@ pub struct Kept {
     crc: u32,
 }
 
-impl Kept {
+impl SnapshotHandle {
     fn of(Snapshot { index, meta, chunks }: &Snapshot) -> Self {
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        Self { index: *index, meta: meta.clone(), bytes, crc: writer::crc_of(chunks) }
+        Self { index: *index, meta: meta.clone(), bytes, crc: schema::crc_of(chunks) }
     }
 }
 
@@ -217,31 +217,31 @@ pub struct Recovered {
 pub struct Store {
     jobs: mpsc::Sender<Job>,
     /// What the next append takes along, or the end does.
-    committed: writer::Noted,
+    committed: writer::PendingCommit,
     space: Space,
     /// Held by whoever saves a snapshot.
     saving: Arc<tokio::sync::Mutex<()>>,
     /// See [`Store::snapshot`].
-    newest: Arc<Mutex<Option<Kept>>>,
-    /// See [`Store::bytes_ahead`].
+    newest: Arc<Mutex<Option<SnapshotHandle>>>,
+    /// See [`Store::bytes_since_snapshot`].
     ahead: Arc<AtomicU64>,
-    pace: Pace,
+    fsync_latency: FsyncLatency,
 }
 
 impl Store {
-    /// Opens or creates the store in `dir`, verifies it, and asks `sound` whether what was found makes sense.
+    /// Opens or creates the store in `dir`, verifies it, and asks `verifier` whether what was found makes sense.
     /// `on_failure` is called once if a write ever fails: the store takes nothing more, and the process must end,
     /// because a failed sync cannot be repeated.
     pub fn open(
         dir: &Path,
-        sound: Sound<'_>,
+        verifier: Verifier<'_>,
         metrics: Arc<dyn FsyncObserver>,
         on_failure: impl FnOnce(&io::Error) + Send + 'static,
     ) -> Result<(Self, Recovered), Error> {
         let io = |source| Error::Io { dir: dir.into(), source };
-        let medium = Directory::open(dir).map_err(io)?;
+        let backend = Directory::open(dir).map_err(io)?;
         let (store, recovered, work) =
-            Self::in_task(medium, dir, sound, metrics, on_failure, || Duration::ZERO)?;
+            Self::in_task(backend, dir, verifier, metrics, on_failure, || Duration::ZERO)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(io)?;
         let thread = std::thread::Builder::new().name("storage".into());
         thread.spawn(move || runtime.block_on(work)).map_err(io)?;
@@ -252,26 +252,27 @@ impl Store {
     /// the medium does, and ends with the last handle or the first failure. `dir` is for messages. `latency` says
     /// how long it waits before each batch of writes, and again before it tells the callers, in simulated time.
     pub fn in_task<M, F, L>(
-        medium: M,
+        backend: M,
         dir: &Path,
-        sound: Sound<'_>,
+        verifier: Verifier<'_>,
         metrics: Arc<dyn FsyncObserver>,
         on_failure: F,
         latency: L,
     ) -> Result<(Self, Recovered, impl Future<Output = ()> + Send + use<M, F, L>), Error>
     where
-        M: Medium,
+        M: Backend,
         F: FnOnce(&io::Error) + Send + 'static,
         L: FnMut() -> Duration + Send + 'static,
     {
-        let (writer, recovered) = opening::open(medium, dir, sound)?;
+        let (writer, recovered) = recovery::open(backend, dir, verifier)?;
         let (jobs, queue) = mpsc::channel(QUEUE);
-        let pace = Pace::default();
-        let (committed, ahead) = (writer.noted(), Arc::new(AtomicU64::new(writer.bytes_ahead())));
-        let work = writer.run(queue, metrics, pace.clone(), on_failure, latency);
+        let fsync_latency = FsyncLatency::default();
+        let (committed, ahead) =
+            (writer.pending_commit(), Arc::new(AtomicU64::new(writer.bytes_since_snapshot())));
+        let work = writer.run(queue, metrics, fsync_latency.clone(), on_failure, latency);
         let (space, saving) = (Space::unbounded(), Arc::default());
-        let newest = Arc::new(Mutex::new(recovered.snapshot.as_ref().map(Kept::of)));
-        let store = Self { jobs, committed, space, saving, newest, ahead, pace };
+        let newest = Arc::new(Mutex::new(recovered.snapshot.as_ref().map(SnapshotHandle::of)));
+        let store = Self { jobs, committed, space, saving, newest, ahead, fsync_latency };
         Ok((store, recovered, work))
     }
 
@@ -286,18 +287,18 @@ impl Store {
     }
 
     /// How long its disk takes to make things durable.
-    pub fn pace(&self) -> &Pace {
-        &self.pace
+    pub fn fsync_latency(&self) -> &FsyncLatency {
+        &self.fsync_latency
     }
 
     /// Bytes of log that have come since the newest snapshot was begun, about.
-    pub fn bytes_ahead(&self) -> u64 {
+    pub fn bytes_since_snapshot(&self) -> u64 {
         self.ahead.load(Ordering::Relaxed)
     }
 
     /// Appends `entries`, which must follow the last index without a gap; `done` is called once they survive a
     /// power cut. Each is at most [`ENTRY_BYTES_MAX`].
-    pub async fn append(&self, first: u64, entries: Vec<Bytes>, done: Done) -> io::Result<()> {
+    pub async fn append(&self, first: u64, entries: Vec<Bytes>, done: Completion) -> io::Result<()> {
         let committed = self.committed.lock().unwrap_or_else(PoisonError::into_inner).take();
         let bytes: usize = entries.iter().map(Bytes::len).sum();
         self.ahead.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -311,8 +312,8 @@ impl Store {
 
     /// Keeps [`Slot::Committed`] with the next append, or at a clean stop: after a crash it is older, and never speaks
     /// of an entry that was appended after it was noted. Wakes nobody.
-    pub fn note_committed(&self, mark: Vec<u8>) {
-        *self.committed.lock().unwrap_or_else(PoisonError::into_inner) = Some(mark);
+    pub fn note_committed(&self, log_id: Vec<u8>) {
+        *self.committed.lock().unwrap_or_else(PoisonError::into_inner) = Some(log_id);
     }
 
     /// Drops the entries from `index` on; durable on return.
@@ -327,10 +328,10 @@ impl Store {
 
     /// Keeps a snapshot in place of the one before; durable on return. Appends go on between its parts.
     pub async fn save_snapshot(&self, snapshot: Snapshot) -> io::Result<()> {
-        let kept = Kept::of(&snapshot);
+        let kept = SnapshotHandle::of(&snapshot);
         let Snapshot { index, meta, chunks } = snapshot;
         let _one_at_a_time = self.saving.lock().await;
-        let covered = self.bytes_ahead();
+        let covered = self.bytes_since_snapshot();
         let mut first = 0;
         loop {
             let to = chunks.len().min(first + writer::CHUNKS_AT_ONCE);
@@ -355,7 +356,7 @@ impl Store {
     }
 
     /// A snapshot is whole: it is the newest, unless there is one that reaches further. So the writer sees it, too.
-    fn note_saved(&self, kept: Kept) {
+    fn note_saved(&self, kept: SnapshotHandle) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.as_ref().is_none_or(|newest| newest.index <= kept.index) {
             *newest = Some(kept);
@@ -363,18 +364,18 @@ impl Store {
     }
 
     /// The newest whole snapshot, if there is one. Returns at once, however busy the disk is.
-    pub fn snapshot(&self) -> Option<Kept> {
+    pub fn snapshot(&self) -> Option<SnapshotHandle> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The chunks of a snapshot; none if another one has taken its place. Appends go on between its parts.
-    pub async fn load_snapshot(&self, kept: &Kept) -> io::Result<Option<Vec<Bytes>>> {
+    pub async fn load_snapshot(&self, kept: &SnapshotHandle) -> io::Result<Option<Vec<Bytes>>> {
         let found = self.ask(|reply| Job::FindSnapshot { reply }).await?;
         let found = found.filter(|found| (found.index, found.crc) == (kept.index, kept.crc));
         let Some(found) = found else { return Ok(None) };
         let chunks = self.load_chunks(found.generation, found.chunks).await?;
-        if chunks.as_ref().is_some_and(|chunks| writer::crc_of(chunks) != kept.crc) {
-            return Err(writer::invalid("the snapshot's chunks have changed".into()));
+        if chunks.as_ref().is_some_and(|chunks| schema::crc_of(chunks) != kept.crc) {
+            return Err(disk::invalid_data("the snapshot's chunks have changed".into()));
         }
         Ok(chunks)
     }
@@ -398,8 +399,8 @@ impl Store {
     }
 
     /// Calls the database damaged, durably: at the next opening it is set aside, and the node goes into quarantine.
-    pub async fn condemn(&self, why: &str) -> io::Result<()> {
-        self.wait(|done| Job::Condemn { why: why.into(), done }).await
+    pub async fn mark_corrupt(&self, why: &str) -> io::Result<()> {
+        self.wait(|done| Job::MarkCorrupt { why: why.into(), done }).await
     }
 
     /// Ends the quarantine, durably, if the log holds again everything that was ever durable here, or
@@ -421,9 +422,9 @@ impl Store {
         answer.await.map_err(|_| gone())?
     }
 
-    async fn wait(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
+    async fn wait(&self, job: impl FnOnce(Completion) -> Job) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
-        let done: Done = Box::new(move |result| drop(reply.send(result)));
+        let done: Completion = Box::new(move |result| drop(reply.send(result)));
         self.send(job(done)).await?;
         answer.await.map_err(|_| gone())?
     }
@@ -437,34 +438,8 @@ fn gone() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the storage thread has ended")
 }
 
-/// Seals a value of the store's own.
-fn seal<T: Serialize>(value: &T) -> Vec<u8> {
-    envelope::seal(Kind::META, 1, value)
-}
-
-fn unseal<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, envelope::Error> {
-    let (_, payload) = envelope::open(bytes, Kind::META)?;
-    envelope::decode(payload)
-}
-
-/// The version of everything on a disk; none if there is nothing yet.
-fn read_format(disk: &impl Disk) -> io::Result<Option<u32>> {
-    let found = disk.get(Tree::Meta, writer::FORMAT_KEY)?.map(|bytes| unseal(&bytes)).transpose();
-    found.map_err(|error| writer::invalid(format!("the format mark: {error}")))
-}
-
-/// Where the numbered vote lies in [`Tree::Meta`]; for tests that read along on a disk, with [`vote_in`].
 #[doc(hidden)]
-pub const VOTE_KEY: &[u8] = b"ballot";
-
-/// The caller's vote in a value under [`VOTE_KEY`].
-#[doc(hidden)]
-pub fn vote_in(bytes: &[u8]) -> Option<Vec<u8>> {
-    unseal::<writer::Ballot>(bytes).ok().map(|ballot| ballot.vote)
-}
-
-#[doc(hidden)]
-pub use writer::{SNAPSHOT_KEY, snapshot_reach};
+pub use schema::{SNAPSHOT_KEY, VOTE_KEY, snapshot_index_in, vote_in};
 
 /// The entries of a frame under its key; for tests that read along on a disk.
 #[doc(hidden)]

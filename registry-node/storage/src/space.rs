@@ -47,7 +47,7 @@ pub struct Space(Option<Arc<Inner>>);
 #[derive(Debug)]
 struct Inner {
     dir: PathBuf,
-    mark: u64,
+    free_min: u64,
     ballast: u64,
     seen: Mutex<Seen>,
 }
@@ -66,9 +66,9 @@ impl Space {
         Self(None)
     }
 
-    /// The room of `dir`, which is created if need be. Below `mark` bytes proposals are refused; 0 refuses none. If
+    /// The room of `dir`, which is created if need be. Below `free_min` bytes proposals are refused; 0 refuses none. If
     /// less is free than the `ballast` is large, the ballast is given back, so that a store can be opened.
-    pub fn of(dir: &Path, mark: u64, ballast: u64) -> io::Result<Self> {
+    pub fn of(dir: &Path, free_min: u64, ballast: u64) -> io::Result<Self> {
         super::directory::create_dir(dir)?;
         let free = free_bytes(dir)?;
         if free < ballast && fs::exists(dir.join(BALLAST))? {
@@ -76,7 +76,7 @@ impl Space {
             fs::remove_file(dir.join(BALLAST))?;
         }
         let seen = Seen { at: Instant::now(), free: free_bytes(dir)?, told: false };
-        Ok(Self(Some(Arc::new(Inner { dir: dir.into(), mark, ballast, seen: Mutex::new(seen) }))))
+        Ok(Self(Some(Arc::new(Inner { dir: dir.into(), free_min, ballast, seen: Mutex::new(seen) }))))
     }
 
     /// Bytes that are free, as of 200 ms ago at most; none where there is no end.
@@ -86,29 +86,29 @@ impl Space {
 
     /// Whether a new proposal may be taken.
     pub fn for_proposals(&self) -> Result<(), Full> {
-        self.needs(|mark| mark)
+        self.needs(|free_min| free_min)
     }
 
     /// Whether a leader could take proposals here for a while: one that just begins to have room would be full again soon.
-    pub fn for_leading(&self) -> Result<(), Full> {
-        self.needs(|mark| mark.saturating_mul(2))
+    pub fn for_leadership(&self) -> Result<(), Full> {
+        self.needs(|free_min| free_min.saturating_mul(2))
     }
 
     /// Whether so many bytes may be taken of what the cluster has already agreed on. Half the mark is kept for it:
     /// what a leader has taken must find a place on its followers.
     pub fn for_replication(&self, bytes: u64) -> Result<(), Full> {
-        self.needs(|mark| (mark / 2).saturating_add(bytes))
+        self.needs(|free_min| (free_min / 2).saturating_add(bytes))
     }
 
     fn needs(&self, needed: impl FnOnce(u64) -> u64) -> Result<(), Full> {
-        let Some(inner) = self.0.as_ref().filter(|inner| inner.mark > 0) else { return Ok(()) };
-        let (free, needed) = (inner.free(), needed(inner.mark));
+        let Some(inner) = self.0.as_ref().filter(|inner| inner.free_min > 0) else { return Ok(()) };
+        let (free, needed) = (inner.free(), needed(inner.free_min));
         if free < needed { Err(Full { dir: inner.dir.clone(), free, needed }) } else { Ok(()) }
     }
 
     /// Says in the log when the disk becomes full and when it has room again, and lays the ballast down when there
     /// is room for it. Blocks; meant to be called every now and then.
-    pub fn tend(&self) {
+    pub fn check_free_space(&self) {
         let Some(inner) = &self.0 else { return };
         let full = self.for_proposals();
         let told = std::mem::replace(&mut inner.seen().told, full.is_err());
@@ -119,7 +119,7 @@ impl Space {
             }
             _ => {}
         }
-        if inner.free() >= inner.ballast + inner.ballast.max(inner.mark)
+        if inner.free() >= inner.ballast + inner.ballast.max(inner.free_min)
             && let Err(error) = inner.lay_ballast()
         {
             warn!(%error, dir = %inner.dir.display(), "there is no ballast: a full disk may keep this node from starting");
@@ -130,11 +130,11 @@ impl Space {
 #[cfg(any(test, feature = "test-support"))]
 impl Space {
     /// Of a disk in memory, which has room until [`Space::leave`] says otherwise.
-    pub fn simulated(mark: u64) -> Self {
+    pub fn simulated(free_min: u64) -> Self {
         /// The kernel is not asked before that.
         const NEVER: Duration = Duration::from_secs(1 << 30);
         let seen = Seen { at: Instant::now() + NEVER, free: 1 << 40, told: false };
-        Self(Some(Arc::new(Inner { dir: "/memory".into(), mark, ballast: 0, seen: Mutex::new(seen) })))
+        Self(Some(Arc::new(Inner { dir: "/memory".into(), free_min, ballast: 0, seen: Mutex::new(seen) })))
     }
 
     /// From now on so many bytes are free there.

@@ -12,8 +12,8 @@ use super::{
     disk::Sled,
     frame::{self, FRAME_BYTES_MAX},
     journal::Journal,
-    sidecar::{self, Claim, Record, Sidecar, State},
-    writer::{Ballot, Pointer},
+    manifest::{self, DurableEnd, Manifest, Record, State},
+    schema::{SnapshotPointer, VersionedVote},
 };
 use crate::{NoMetrics, memory::Memory};
 
@@ -22,11 +22,11 @@ mod crash;
 
 /// Opens it and lets a thread work for it, as [`Store::open`] does.
 fn open_with(
-    medium: &Memory,
+    backend: &Memory,
     on_failure: impl FnOnce(&io::Error) + Send + 'static,
 ) -> Result<(Store, Recovered), Error> {
     let (store, found, work) = Store::in_task(
-        medium.clone(),
+        backend.clone(),
         Path::new("memory"),
         &|_| Ok(()),
         Arc::new(NoMetrics),
@@ -38,15 +38,15 @@ fn open_with(
     Ok((store, found))
 }
 
-fn open(medium: &Memory) -> Result<(Store, Recovered), Error> {
-    open_with(medium, |_| ())
+fn open(backend: &Memory) -> Result<(Store, Recovered), Error> {
+    open_with(backend, |_| ())
 }
 
 /// The same with a task of this runtime: where its clock is paused, no time passes while there is something to write.
-fn open_here(medium: &Memory) -> (Store, JoinHandle<()>) {
+fn open_here(backend: &Memory) -> (Store, JoinHandle<()>) {
     let (path, none) = (Path::new("memory"), || Duration::ZERO);
     let opened =
-        Store::in_task(medium.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
+        Store::in_task(backend.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
     let (store, _, work) = opened.expect("sound");
     (store, tokio::spawn(work))
 }
@@ -150,10 +150,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (0u64..40).prop_map(Step::Purge),
         1 => any::<u8>().prop_map(Step::Vote),
         1 => any::<u8>().prop_map(Step::Snapshot),
-        2 => (part(), part()).prop_map(|(kept, sidecar)| Step::PowerCut(kept, sidecar)),
-        2 => (1u64..40, 0usize..5, part(), part()).prop_map(|(n, step, kept, sidecar)| Step::TornAppend(n, step, kept, sidecar)),
-        1 => (any::<u8>(), 0usize..9, part(), part()).prop_map(|(v, step, kept, sidecar)| Step::TornSnapshot(v, step, kept, sidecar)),
-        1 => (1u64..30, 0usize..9, part(), part()).prop_map(|(n, step, kept, sidecar)| Step::TornTruncate(n, step, kept, sidecar)),
+        2 => (part(), part()).prop_map(|(kept, manifest)| Step::PowerCut(kept, manifest)),
+        2 => (1u64..40, 0usize..5, part(), part()).prop_map(|(n, step, kept, manifest)| Step::TornAppend(n, step, kept, manifest)),
+        1 => (any::<u8>(), 0usize..9, part(), part()).prop_map(|(v, step, kept, manifest)| Step::TornSnapshot(v, step, kept, manifest)),
+        1 => (1u64..30, 0usize..9, part(), part()).prop_map(|(n, step, kept, manifest)| Step::TornTruncate(n, step, kept, manifest)),
     ];
     proptest::collection::vec(step, 1..40)
 }
@@ -182,7 +182,7 @@ proptest! {
                         // Past the end too: a node that installs a snapshot is ahead of its log.
                         model.begin += forward + 1;
                         model.end = model.end.max(model.begin);
-                        let purged = Purged { index: model.begin - 1, mark: vec![model.begin as u8] };
+                        let purged = Purged { index: model.begin - 1, log_id: vec![model.begin as u8] };
                         store.purge(purged.clone()).await.expect("purged");
                         model.purged = Some(purged);
                     }
@@ -196,11 +196,11 @@ proptest! {
                         // One that was built before it and comes after it changes nothing.
                         store.save_snapshot(Snapshot { index: number as u64, ..snapshot(0, !value) }).await.expect("ignored");
                     }
-                    Step::PowerCut(kept, sidecar) => {
-                        disk = disk.power_cut(kept, sidecar);
+                    Step::PowerCut(kept, manifest) => {
+                        disk = disk.power_cut(kept, manifest);
                         store = model.reopen(&disk, None);
                     }
-                    Step::TornAppend(count, step, kept, sidecar) => {
+                    Step::TornAppend(count, step, kept, manifest) => {
                         disk.fail_after(step);
                         let middle = model.end + count;
                         let torn = append(&store, model.end..middle);
@@ -212,7 +212,7 @@ proptest! {
                         let (torn, next) = tokio::join!(torn, next);
                         model.end += if torn.is_ok() { count } else { 0 };
                         model.end += u64::from(next.is_ok());
-                        disk = disk.power_cut(kept, sidecar);
+                        disk = disk.power_cut(kept, manifest);
                         let (_, found) = open(&disk.killed()).expect("readable");
                         let committed = found.committed.map_or(0, |mark| u64::from_be_bytes(mark.try_into().expect("8 bytes")));
                         assert!(found.log.end >= model.end && (committed <= found.log.end || committed <= model.committed), "{committed} {:?}", found.log);
@@ -220,22 +220,22 @@ proptest! {
                         model.end = found.log.end;
                         store = model.reopen(&disk, None);
                     }
-                    Step::TornSnapshot(value, step, kept, sidecar) => {
+                    Step::TornSnapshot(value, step, kept, manifest) => {
                         disk.fail_after(step);
                         let torn = snapshot(number, value);
                         if store.save_snapshot(torn.clone()).await.is_ok() {
                             model.snapshot = Some(torn.clone());
                         }
-                        disk = disk.power_cut(kept, sidecar);
+                        disk = disk.power_cut(kept, manifest);
                         store = model.reopen(&disk, Some(torn));
                     }
-                    Step::TornTruncate(back, step, kept, sidecar) => {
+                    Step::TornTruncate(back, step, kept, manifest) => {
                         disk.fail_after(step);
                         let to = model.end.saturating_sub(back).max(model.begin);
                         if store.truncate_from(to).await.is_ok() {
                             model.end = to;
                         }
-                        disk = disk.power_cut(kept, sidecar);
+                        disk = disk.power_cut(kept, manifest);
                         let (_, found) = open(&disk.killed()).expect("readable");
                         assert!((to..=model.end).contains(&found.log.end), "{to} {} {:?}", model.end, found.log);
                         model.end = found.log.end;
@@ -424,7 +424,7 @@ fn a_missing_frame_and_a_lost_beginning_are_refused() {
 #[test]
 fn a_newer_format_is_refused() {
     let mut disk = Memory::default();
-    disk.put(Tree::Meta, b"format", &super::seal(&(FORMAT + 1))).expect("put");
+    disk.put(Tree::Meta, b"format", &crate::schema::seal(&(FORMAT + 1))).expect("put");
     let error = open(&disk).expect_err("newer").to_string();
     assert!(error.contains("format 4") && error.contains("newer program"), "{error}");
 }
@@ -482,7 +482,7 @@ fn a_directory_keeps_it_all_over_a_restart_and_a_kill_during_opening() {
             .save_snapshot(Snapshot { index: 499, meta: b"m".to_vec(), chunks: vec![entry(7)] })
             .await
             .expect("saved");
-        store.purge(Purged { index: 99, mark: b"p".to_vec() }).await.expect("purged");
+        store.purge(Purged { index: 99, log_id: b"p".to_vec() }).await.expect("purged");
         store.truncate_from(450).await.expect("truncated");
         drop(store);
         // What a kill in the middle of an opening leaves behind.
@@ -501,7 +501,7 @@ fn a_directory_keeps_it_all_over_a_restart_and_a_kill_during_opening() {
 fn sidecars_on_disk_keep_their_bytes() {
     let record = Record {
         count: 7,
-        log: vec![Claim { next: 42, crc: 0xdead_beef }],
+        log: vec![DurableEnd { next: 42, crc: 0xdead_beef }],
         snapshot: 40,
         votes: 3,
         vote: Some(b"v".to_vec()),
@@ -512,26 +512,27 @@ fn sidecars_on_disk_keep_their_bytes() {
         vote_before: None,
     };
     let mut disk = Memory::default();
-    Sidecar::create(record.clone(), &mut disk).expect("created");
-    let bytes = super::Medium::read_sidecar(&disk).expect("readable").expect("there");
-    let length = bytes.iter().rposition(|byte| *byte != 0).expect("a record") + 1 - sidecar::SLOT_BYTES;
+    Manifest::create(record.clone(), &mut disk).expect("created");
+    let bytes = super::Backend::read_manifest(&disk).expect("readable").expect("there");
+    let length = bytes.iter().rposition(|byte| *byte != 0).expect("a record") + 1 - manifest::SLOT_BYTES;
     let hex: String = bytes[..length].iter().map(|byte| format!("{byte:02x}")).collect();
     expect_test::expect!["464c5558090001005a000000dbe4f530070000000000000001000000000000002a00000000000000efbeadde280000000000000003000000000000000101000000000000007601020000000000000069640003000000030000000000000062697429"].assert_eq(&hex);
-    assert_eq!(bytes[..sidecar::SLOT_BYTES], bytes[sidecar::SLOT_BYTES..]);
-    assert_eq!(Sidecar::read(&bytes).expect("sound").record, record);
+    assert_eq!(bytes[..manifest::SLOT_BYTES], bytes[manifest::SLOT_BYTES..]);
+    assert_eq!(Manifest::read(&bytes).expect("sound").record, record);
 }
 
 /// What the store itself keeps beside the log: these bytes never change.
 #[test]
 fn marks_on_disk_keep_their_bytes() {
-    let pointer = Pointer { generation: 3, index: 41, chunks: 2, crc: 0xdead_beef, meta: b"of it".to_vec() };
-    let purged = Purged { index: 40, mark: b"up to here".to_vec() };
-    let ballot = Ballot { number: 7, vote: b"v".to_vec() };
+    let pointer =
+        SnapshotPointer { generation: 3, index: 41, chunks: 2, crc: 0xdead_beef, meta: b"of it".to_vec() };
+    let purged = Purged { index: 40, log_id: b"up to here".to_vec() };
+    let versioned_vote = VersionedVote { number: 7, vote: b"v".to_vec() };
     let sealed = [
-        ("format", super::seal(&FORMAT)),
-        ("ballot", super::seal(&ballot)),
-        ("purge mark", super::seal(&purged)),
-        ("snapshot pointer", super::seal(&pointer)),
+        ("format", crate::schema::seal(&FORMAT)),
+        ("ballot", crate::schema::seal(&versioned_vote)),
+        ("purge mark", crate::schema::seal(&purged)),
+        ("snapshot pointer", crate::schema::seal(&pointer)),
     ];
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let lines: Vec<String> = sealed.iter().map(|(what, bytes)| format!("{what} {}", hex(bytes))).collect();
@@ -540,9 +541,9 @@ fn marks_on_disk_keep_their_bytes() {
         ballot 464c555808000100110000005dc0d0f80700000000000000010000000000000076
         purge mark 464c5558080001001a00000099d1bd3928000000000000000a00000000000000757020746f2068657265
         snapshot pointer 464c55580800010025000000556362ad0300000000000000290000000000000002000000efbeadde05000000000000006f66206974"#]].assert_eq(&lines.join("\n"));
-    assert_eq!(super::unseal::<Ballot>(&sealed[1].1).expect("readable"), ballot);
-    assert_eq!(super::unseal::<Purged>(&sealed[2].1).expect("readable"), purged);
-    let read: Pointer = super::unseal(&sealed[3].1).expect("readable");
+    assert_eq!(crate::schema::unseal::<VersionedVote>(&sealed[1].1).expect("readable"), versioned_vote);
+    assert_eq!(crate::schema::unseal::<Purged>(&sealed[2].1).expect("readable"), purged);
+    let read: SnapshotPointer = crate::schema::unseal(&sealed[3].1).expect("readable");
     assert_eq!(
         (read.generation, read.index, read.chunks, read.crc, read.meta),
         (pointer.generation, pointer.index, pointer.chunks, pointer.crc, pointer.meta)
@@ -573,7 +574,7 @@ fn what_the_database_has_lost_is_noticed_and_quarantined() {
         ("checksum", |disk| disk.edit(Tree::Log, |frame| frame[40] ^= 1)),
         ("vote is number 0", |disk| disk.remove(Tree::Meta, Slot::Vote.key()).expect("removed")),
         ("vote is number 2", |disk| {
-            let older = super::seal(&Ballot { number: 2, vote: vec![1] });
+            let older = crate::schema::seal(&VersionedVote { number: 2, vote: vec![1] });
             disk.put(Tree::Meta, Slot::Vote.key(), &older).expect("put");
         }),
         ("identity is missing", |disk| disk.remove(Tree::Meta, Slot::Identity.key()).expect("removed")),
@@ -629,7 +630,7 @@ fn a_condemned_database_is_set_aside_at_the_next_opening() {
         let disk = disk.killed();
         let (store, found) = open(&disk).expect("sound");
         assert_eq!(found.quarantine, None);
-        store.condemn("its catalog is not the others'").await.expect("durable");
+        store.mark_corrupt("its catalog is not the others'").await.expect("durable");
         let disk = disk.power_cut(0.0, 0.0);
         let (_, found) = open(&disk).expect("quarantined");
         assert_eq!(found.quarantine.expect("condemned").why, "its catalog is not the others'");
@@ -644,16 +645,16 @@ fn what_cannot_be_repaired_in_place_is_refused() {
     // The first one: whichever slot of the sidecar is left, it claims that.
     let break_frame: Fault = |disk| disk.put(Tree::Log, &[0; 8], b"no frame").expect("put");
     let cases: [(&str, Vec<Fault>); 4] = [
-        ("sidecar: it is missing", vec![|disk| disk.edit_sidecar(|sidecar| *sidecar = None)]),
+        ("sidecar: it is missing", vec![|disk| disk.edit_manifest(|manifest| *manifest = None)]),
         (
             "at offset 4096",
             vec![|disk| {
-                disk.edit_sidecar(|s| s.as_mut().expect("there").iter_mut().for_each(|byte| *byte ^= 1))
+                disk.edit_manifest(|s| s.as_mut().expect("there").iter_mut().for_each(|byte| *byte ^= 1))
             }],
         ),
         (
             "vote is uncertain",
-            vec![break_frame, |disk| disk.edit_sidecar(|s| s.as_mut().expect("there")[30] ^= 1)],
+            vec![break_frame, |disk| disk.edit_manifest(|s| s.as_mut().expect("there")[30] ^= 1)],
         ),
         (
             "two different nodes",
@@ -669,9 +670,9 @@ fn what_cannot_be_repaired_in_place_is_refused() {
             assert_eq!(disk.aside(), [0; 0], "{word}");
         }
         // One slot alone is no damage to what is kept: the database is whole.
-        for offset in [30, sidecar::SLOT_BYTES + 30] {
+        for offset in [30, manifest::SLOT_BYTES + 30] {
             let disk = used().await.killed();
-            disk.edit_sidecar(|s| s.as_mut().expect("there")[offset] ^= 1);
+            disk.edit_manifest(|s| s.as_mut().expect("there")[offset] ^= 1);
             let (_, found) = open(&disk).expect("exact");
             assert_eq!((found.log, found.vote, found.quarantine), (0..30, Some(vec![2]), None));
         }
@@ -767,8 +768,8 @@ fn a_torn_end_is_dropped_only_behind_what_was_promised() {
 /// and an older program finds the mark that it refuses.
 #[test]
 fn what_sled_held_is_taken_over_whatever_interrupts_it() {
-    type Done = fn(&Path);
-    let cases: [(&str, Done); 5] = [
+    type Completion = fn(&Path);
+    let cases: [(&str, Completion); 5] = [
         ("before it began", |_| ()),
         ("while it copied", |sled| {
             let mut journal = Journal::open(&sled.join("journal.new"), Damage::Refused).expect("begun");
@@ -783,7 +784,7 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
         }),
         ("while sled was cleared", |sled| {
             let mut database = Database::open(sled, Damage::Refused).expect("taken over");
-            database.put(Tree::Meta, b"format", &super::seal(&FORMAT)).expect("written");
+            database.put(Tree::Meta, b"format", &crate::schema::seal(&FORMAT)).expect("written");
             // Not synced: the journal does not know it.
         }),
     ];
@@ -793,7 +794,7 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
         let old = keys(Tree::Log).len() + keys(Tree::Meta).len();
         (old, sled.get(Tree::Meta, b"format").expect("readable"))
     };
-    let formats: [(u32, Done); 2] =
+    let formats: [(u32, Completion); 2] =
         [(1, |dir| format_1(&mut Sled::open(&dir.join("sled")).expect("created"))), (2, format_2)];
     for ((when, interrupted), (format, written)) in
         cases.into_iter().flat_map(|case| formats.map(|format| (case, format)))
@@ -802,7 +803,7 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let sled = dir.path().join("sled");
         written(dir.path());
-        assert_eq!(mark(&sled), (6, Some(super::seal(&format))), "{when}");
+        assert_eq!(mark(&sled), (6, Some(crate::schema::seal(&format))), "{when}");
         patiently(|| super::hold(dir.path()));
         interrupted(&sled);
         patiently(|| super::hold(dir.path()));
@@ -818,7 +819,7 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
             let read = run(store.read(0..30)).expect("readable");
             assert_eq!(read, (0..30).map(entry).collect::<Vec<_>>(), "{when}");
         }
-        assert_eq!(mark(&sled), (1, Some(super::seal(&FORMAT))), "{when}");
+        assert_eq!(mark(&sled), (1, Some(crate::schema::seal(&FORMAT))), "{when}");
     }
 }
 
@@ -861,17 +862,17 @@ fn format_1(disk: &mut impl Disk) {
 /// A directory as format 2 has it: the vote has a number, and a sidecar claims all that sled holds.
 fn format_2(dir: &Path) {
     let mut sled = Sled::open(&dir.join("sled")).expect("created");
-    let ballot = Ballot { number: 3, vote: b"vote".to_vec() };
-    sled.put(Tree::Meta, b"ballot", &super::seal(&ballot)).expect("put");
+    let versioned_vote = VersionedVote { number: 3, vote: b"vote".to_vec() };
+    sled.put(Tree::Meta, b"ballot", &crate::schema::seal(&versioned_vote)).expect("put");
     let crc = log_and_marks(&mut sled, 2);
     let record = Record {
-        log: vec![Claim { next: 30, crc }],
-        votes: ballot.number,
-        vote: Some(ballot.vote),
+        log: vec![DurableEnd { next: 30, crc }],
+        votes: versioned_vote.number,
+        vote: Some(versioned_vote.vote),
         identity: Some(b"us".to_vec()),
         ..Record::default()
     };
-    Sidecar::create(record, &mut Directory::open(dir).expect("nobody holds it")).expect("created");
+    Manifest::create(record, &mut Directory::open(dir).expect("nobody holds it")).expect("created");
 }
 
 /// What both formats keep alike. Gives the checksum of the last frame.
@@ -881,7 +882,7 @@ fn log_and_marks(disk: &mut impl Disk, format: u32) -> u32 {
     disk.put(Tree::Log, &0u64.to_be_bytes(), &first).expect("put");
     let (second, crc) = frame::encode(20, crc, &entries[20..]);
     disk.put(Tree::Log, &20u64.to_be_bytes(), &second).expect("put");
-    disk.put(Tree::Meta, b"format", &super::seal(&format)).expect("put");
+    disk.put(Tree::Meta, b"format", &crate::schema::seal(&format)).expect("put");
     disk.put(Tree::Meta, b"identity", b"us").expect("put");
     disk.put(Tree::Meta, b"committed", b"29").expect("put");
     disk.sync().expect("synced");
@@ -907,7 +908,7 @@ fn format_1_is_migrated_once() {
         let (store, found) = open(&disk).expect("not again");
         assert_eq!(found, Recovered { vote: Some(b"later".to_vec()), ..expected.clone() });
         assert_eq!(store.read(0..30).await.expect("readable"), (0..30).map(entry).collect::<Vec<_>>());
-        disk.edit_sidecar(|sidecar| *sidecar = None);
+        disk.edit_manifest(|manifest| *manifest = None);
         open(&disk.killed()).expect_err("a directory of format 2 has a sidecar");
     });
 }

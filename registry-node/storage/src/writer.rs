@@ -4,39 +4,30 @@ use std::{
     collections::BTreeMap,
     io,
     ops::Range,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
 
 use super::{
-    Done, Purged, Slot,
-    disk::{self, Disk, Medium, Tree},
+    Completion, Purged, Slot,
+    disk::{Backend, Disk, Tree, catch_panic, invalid_data},
     frame::{self, PACK_BYTES},
-    opening,
-    pace::Pace,
-    seal,
-    sidecar::{self, Claim, Sidecar, State},
+    fsync_latency::{FsyncLatency, FsyncObserver},
+    manifest::{self, DurableEnd, Manifest, State},
+    schema::{PURGED_KEY, SNAPSHOT_KEY, SnapshotPointer, VersionedVote, chunk_key, read_pointer, seal},
 };
-use crate::pace::FsyncObserver;
 
 /// Chunks of a snapshot that are written, read or dropped at once: appends wait no longer than that takes.
 pub(super) const CHUNKS_AT_ONCE: usize = 64;
 
 /// Jobs taken together under one barrier; a bound on how long the first of them waits.
 const BATCH: usize = 4_096;
-
-pub(super) const FORMAT_KEY: &[u8] = b"format";
-pub(super) const PURGED_KEY: &[u8] = b"purged";
-/// Where the pointer to the snapshot lies in [`Tree::Meta`]; for tests that read along on a disk.
-pub const SNAPSHOT_KEY: &[u8] = b"snapshot";
 
 /// What the writer is asked to do.
 pub(super) enum Job {
@@ -45,33 +36,33 @@ pub(super) enum Job {
         entries: Vec<Bytes>,
         /// A mark that speaks of entries before these.
         committed: Option<Vec<u8>>,
-        done: Done,
+        done: Completion,
     },
     Put {
         slot: Slot,
         value: Vec<u8>,
-        done: Done,
+        done: Completion,
     },
     Truncate {
         from: u64,
-        done: Done,
+        done: Completion,
     },
     Purge {
         purged: Purged,
-        done: Done,
+        done: Completion,
     },
     /// The next chunks of the snapshot under way; the number 0 begins one.
     SaveChunks {
         first: u32,
         chunks: Vec<Bytes>,
-        done: Done,
+        done: Completion,
     },
     /// The snapshot under way is whole, and its chunks are durable.
     SaveSnapshot {
         index: u64,
         meta: Vec<u8>,
         crc: u32,
-        done: Done,
+        done: Completion,
     },
     /// Drops some of the chunks that no snapshot needs; says whether there are more.
     DropChunks {
@@ -79,7 +70,7 @@ pub(super) enum Job {
     },
     /// Where the newest whole snapshot lies.
     FindSnapshot {
-        reply: oneshot::Sender<io::Result<Option<Pointer>>>,
+        reply: oneshot::Sender<io::Result<Option<SnapshotPointer>>>,
     },
     /// Some of its chunks, from this one on; none if it is the newest no more.
     LoadChunks {
@@ -91,9 +82,9 @@ pub(super) enum Job {
         range: Range<u64>,
         reply: oneshot::Sender<io::Result<Vec<Bytes>>>,
     },
-    Condemn {
+    MarkCorrupt {
         why: String,
-        done: Done,
+        done: Completion,
     },
     Rejoin {
         regardless: bool,
@@ -106,7 +97,7 @@ pub(super) enum Job {
 
 impl Job {
     /// Who is to be told of it. Others see that nobody answers them any more.
-    fn done(self) -> Option<Done> {
+    fn done(self) -> Option<Completion> {
         match self {
             Self::Append { done, .. }
             | Self::Put { done, .. }
@@ -114,7 +105,7 @@ impl Job {
             | Self::Purge { done, .. }
             | Self::SaveChunks { done, .. }
             | Self::SaveSnapshot { done, .. }
-            | Self::Condemn { done, .. } => Some(done),
+            | Self::MarkCorrupt { done, .. } => Some(done),
             Self::DropChunks { .. }
             | Self::FindSnapshot { .. }
             | Self::LoadChunks { .. }
@@ -126,26 +117,7 @@ impl Job {
 }
 
 /// A mark that the next append takes along.
-pub(super) type Noted = Arc<Mutex<Option<Vec<u8>>>>;
-
-/// Points at the chunks of the newest whole snapshot.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Pointer {
-    pub generation: u64,
-    /// The last log index it holds.
-    pub index: u64,
-    pub chunks: u32,
-    /// Checksum over all chunks, in order.
-    pub crc: u32,
-    pub meta: Vec<u8>,
-}
-
-/// A vote and its number: of two, the higher one is newer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Ballot {
-    pub number: u64,
-    pub vote: Vec<u8>,
-}
+pub(super) type PendingCommit = Arc<Mutex<Option<Vec<u8>>>>;
 
 /// Where a frame ends, how long it is on disk, and its checksum for the next one's chain.
 #[derive(Debug, Clone, Copy)]
@@ -173,10 +145,10 @@ pub(super) struct Contents {
 
 impl Contents {
     /// What the sidecar may say once all of it is durable.
-    pub fn claim(&self) -> Claim {
+    pub fn durable_end(&self) -> DurableEnd {
         match self.frames.values().next_back() {
-            Some(extent) => Claim { next: extent.last + 1, crc: extent.crc },
-            None => Claim { next: self.begin, crc: 0 },
+            Some(extent) => DurableEnd { next: extent.last + 1, crc: extent.crc },
+            None => DurableEnd { next: self.begin, crc: 0 },
         }
     }
 }
@@ -188,10 +160,10 @@ struct Generation {
     chunks: u32,
 }
 
-pub(super) struct Writer<M: Medium> {
-    medium: M,
+pub(super) struct Writer<M: Backend> {
+    backend: M,
     disk: M::Disk,
-    sidecar: Sidecar,
+    manifest: Manifest,
     contents: Contents,
     /// Entries taken from the queue and not yet in a frame; they end just before `next`.
     pending: Vec<Bytes>,
@@ -199,7 +171,7 @@ pub(super) struct Writer<M: Medium> {
     /// Put behind the entries, with their barrier.
     committed: Option<Vec<u8>>,
     /// What comes as `committed` with the next append.
-    noted: Noted,
+    pending_commit: PendingCommit,
     /// The snapshot under way.
     saving: Option<Generation>,
     /// No number up to this one is used again.
@@ -212,19 +184,19 @@ pub(super) struct Writer<M: Medium> {
     promise: bool,
 }
 
-impl<M: Medium> Writer<M> {
+impl<M: Backend> Writer<M> {
     /// A writer for what was opened and verified.
-    pub fn new(medium: M, disk: M::Disk, sidecar: Sidecar, contents: Contents) -> Self {
+    pub fn new(backend: M, disk: M::Disk, manifest: Manifest, contents: Contents) -> Self {
         Self {
             last_generation: contents.snapshot_generation,
-            medium,
+            backend,
             disk,
-            sidecar,
+            manifest,
             contents,
             pending: Vec::new(),
             pending_bytes: 0,
             committed: None,
-            noted: Noted::default(),
+            pending_commit: PendingCommit::default(),
             saving: None,
             stale: Vec::new(),
             dirty: false,
@@ -233,12 +205,12 @@ impl<M: Medium> Writer<M> {
     }
 
     /// Where a mark is left for the next append.
-    pub fn noted(&self) -> Noted {
-        self.noted.clone()
+    pub fn pending_commit(&self) -> PendingCommit {
+        self.pending_commit.clone()
     }
 
     /// Bytes of the frames that reach further than the snapshot.
-    pub fn bytes_ahead(&self) -> u64 {
+    pub fn bytes_since_snapshot(&self) -> u64 {
         let Contents { frames, snapshot_index, .. } = &self.contents;
         let ahead = frames.values().filter(|extent| snapshot_index.is_none_or(|index| extent.last > index));
         ahead.map(|extent| extent.bytes as u64).sum()
@@ -250,13 +222,13 @@ impl<M: Medium> Writer<M> {
         mut self,
         mut queue: mpsc::Receiver<Job>,
         metrics: Arc<dyn FsyncObserver>,
-        pace: Pace,
+        fsync_latency: FsyncLatency,
         on_failure: impl FnOnce(&io::Error),
         mut latency: impl FnMut() -> Duration,
     ) {
         let mut jobs = Vec::with_capacity(BATCH);
         loop {
-            let due = self.sidecar.due();
+            let due = self.manifest.due();
             let taken = match due {
                 None => Some(queue.recv_many(&mut jobs, BATCH).await),
                 Some(due) => tokio::time::timeout_at(due, queue.recv_many(&mut jobs, BATCH)).await.ok(),
@@ -265,9 +237,9 @@ impl<M: Medium> Writer<M> {
             pause(latency()).await;
             let mut waiting = Vec::with_capacity(jobs.len());
             let mut left = jobs.drain(..);
-            let result = caught(|| match taken {
+            let result = catch_panic(|| match taken {
                 // A log that has stopped growing.
-                None => self.sidecar.sync(&mut self.medium),
+                None => self.manifest.sync(&mut self.backend),
                 Some(0) => self.end(),
                 Some(_) => self.turn(&mut left, &mut waiting),
             });
@@ -279,14 +251,14 @@ impl<M: Medium> Writer<M> {
                 while let Some(job) = queue.recv().await {
                     waiting.extend(job.done());
                 }
-                let failed = |done: Done| done(Err(io::Error::new(error.kind(), error.to_string())));
+                let failed = |done: Completion| done(Err(io::Error::new(error.kind(), error.to_string())));
                 return waiting.into_iter().for_each(failed);
             }
             pause(latency()).await;
             if !waiting.is_empty() {
                 let (now, took) = (Instant::now(), started.elapsed());
                 metrics.observe_fsync(took);
-                pace.note(now, took);
+                fsync_latency.note(now, took);
             }
             waiting.into_iter().for_each(|done| done(Ok(())));
             if taken == Some(0) {
@@ -297,13 +269,17 @@ impl<M: Medium> Writer<M> {
 
     /// One batch: everything is written, then durable, then claimed; only then is anyone told. A job that fails leaves those
     /// behind it where they are.
-    fn turn(&mut self, jobs: &mut impl Iterator<Item = Job>, waiting: &mut Vec<Done>) -> io::Result<()> {
+    fn turn(
+        &mut self,
+        jobs: &mut impl Iterator<Item = Job>,
+        waiting: &mut Vec<Completion>,
+    ) -> io::Result<()> {
         jobs.try_for_each(|job| self.execute(job, waiting))?;
-        self.barrier()?;
-        self.claim()
+        self.fsync()?;
+        self.durable_end()
     }
 
-    fn barrier(&mut self) -> io::Result<()> {
+    fn fsync(&mut self) -> io::Result<()> {
         self.write_pending()?;
         if !std::mem::take(&mut self.dirty) {
             return Ok(());
@@ -315,32 +291,32 @@ impl<M: Medium> Writer<M> {
 
     /// A clean stop.
     fn end(&mut self) -> io::Result<()> {
-        self.committed = self.noted.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.committed = self.pending_commit.lock().unwrap_or_else(PoisonError::into_inner).take();
         self.put_committed()?;
         self.disk.sync()?;
-        self.sidecar.sync(&mut self.medium)
+        self.manifest.sync(&mut self.backend)
     }
 
     fn put_committed(&mut self) -> io::Result<()> {
-        let mark = self.committed.take();
-        mark.map_or(Ok(()), |mark| self.disk.put(Tree::Meta, Slot::Committed.key(), &mark))
+        let committed = self.committed.take();
+        committed.map_or(Ok(()), |committed| self.disk.put(Tree::Meta, Slot::Committed.key(), &committed))
     }
 
     /// Tells the sidecar what is durable now.
-    fn claim(&mut self) -> io::Result<()> {
+    fn durable_end(&mut self) -> io::Result<()> {
         let Contents { snapshot_index, .. } = self.contents;
-        self.sidecar.record.log.clear();
-        self.sidecar.record.log.push(self.contents.claim());
-        self.sidecar.record.snapshot = snapshot_index.map_or(0, |index| index + 1);
-        let due = self.sidecar.due().is_some_and(|due| due <= Instant::now());
+        self.manifest.record.log.clear();
+        self.manifest.record.log.push(self.contents.durable_end());
+        self.manifest.record.snapshot = snapshot_index.map_or(0, |index| index + 1);
+        let due = self.manifest.due().is_some_and(|due| due <= Instant::now());
         if std::mem::take(&mut self.promise) || due {
-            self.sidecar.sync(&mut self.medium)
+            self.manifest.sync(&mut self.backend)
         } else {
-            self.sidecar.write(&mut self.medium)
+            self.manifest.write(&mut self.backend)
         }
     }
 
-    fn execute(&mut self, job: Job, waiting: &mut Vec<Done>) -> io::Result<()> {
+    fn execute(&mut self, job: Job, waiting: &mut Vec<Completion>) -> io::Result<()> {
         match job {
             Job::Append { first, entries, committed, done } => {
                 waiting.push(done);
@@ -374,7 +350,7 @@ impl<M: Medium> Writer<M> {
                 let _ = reply.send(more); // whoever stopped asking leaves the rest to the next one
             }
             Job::FindSnapshot { reply } => {
-                let found = opening::read_pointer(&self.disk).and_then(|found| found.map_err(invalid));
+                let found = read_pointer(&self.disk).and_then(|found| found.map_err(invalid_data));
                 let _ = reply.send(found); // a reader that gave up wants nothing
             }
             Job::LoadChunks { generation, first, reply } => {
@@ -384,9 +360,9 @@ impl<M: Medium> Writer<M> {
                 self.write_pending()?;
                 let _ = reply.send(self.read(range)); // a reader that gave up wants nothing
             }
-            Job::Condemn { why, done } => {
+            Job::MarkCorrupt { why, done } => {
                 waiting.push(done);
-                self.sidecar.record.state = State::Condemned { why: sidecar::bounded(why) };
+                self.manifest.record.state = State::Corrupt { why: manifest::bounded(why) };
                 self.promise = true;
             }
             Job::Rejoin { regardless, reply } => {
@@ -394,7 +370,7 @@ impl<M: Medium> Writer<M> {
                 let _ = reply.send(rejoined); // whoever asked will ask again
             }
             Job::Alone { alone } => {
-                self.sidecar.record.alone = alone;
+                self.manifest.record.alone = alone;
                 self.promise = true;
             }
         }
@@ -402,13 +378,13 @@ impl<M: Medium> Writer<M> {
     }
 
     fn put(&mut self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
-        let record = &mut self.sidecar.record;
+        let record = &mut self.manifest.record;
         let value = match slot {
             Slot::Committed => value,
             Slot::Vote => {
                 record.votes += 1;
                 record.vote = Some(value.clone());
-                seal(&Ballot { number: record.votes, vote: value })
+                seal(&VersionedVote { number: record.votes, vote: value })
             }
             Slot::Identity => {
                 record.identity = Some(value.clone());
@@ -422,16 +398,16 @@ impl<M: Medium> Writer<M> {
 
     /// Ends the quarantine if the log reaches as far as it ever did, or `regardless`.
     fn rejoin(&mut self, regardless: bool) -> io::Result<bool> {
-        self.barrier()?;
+        self.fsync()?;
         let end = self.contents.next.max(self.contents.snapshot_index.map_or(0, |index| index + 1));
-        let record = &mut self.sidecar.record;
+        let record = &mut self.manifest.record;
         let ready = matches!(record.state, State::Repairing { .. }) && (regardless || end >= record.floor);
         if ready {
-            record.state = State::Sound;
+            record.state = State::Intact;
             record.floor = 0;
             record.vote_before = None;
-            self.claim()?;
-            self.sidecar.sync(&mut self.medium)?;
+            self.durable_end()?;
+            self.manifest.sync(&mut self.backend)?;
         }
         Ok(ready)
     }
@@ -482,9 +458,9 @@ impl<M: Medium> Writer<M> {
             return Ok(());
         }
         self.dirty = true;
-        self.barrier()?;
-        self.sidecar.record.log = self.claims_across(from)?;
-        self.sidecar.sync(&mut self.medium)?;
+        self.fsync()?;
+        self.manifest.record.log = self.claims_across(from)?;
+        self.manifest.sync(&mut self.backend)?;
         self.dirty = true;
         while let Some((&first, &extent)) = self.contents.frames.last_key_value()
             && extent.last >= from
@@ -502,16 +478,16 @@ impl<M: Medium> Writer<M> {
     }
 
     /// What is true of the log at any moment of a truncation: the frame that is cut is still whole, or is cut.
-    fn claims_across(&self, from: u64) -> io::Result<Vec<Claim>> {
+    fn claims_across(&self, from: u64) -> io::Result<Vec<DurableEnd>> {
         let Some((&first, extent)) = self.contents.frames.range(..from).next_back() else {
-            return Ok(vec![Claim { next: self.contents.begin, crc: 0 }]);
+            return Ok(vec![DurableEnd { next: self.contents.begin, crc: 0 }]);
         };
-        let whole = Claim { next: extent.last + 1, crc: extent.crc };
+        let whole = DurableEnd { next: extent.last + 1, crc: extent.crc };
         if extent.last < from {
             return Ok(vec![whole]);
         }
         let (_, crc) = frame::encode(first, extent.previous, &self.read(first..from)?);
-        Ok(vec![Claim { next: from, crc }, whole])
+        Ok(vec![DurableEnd { next: from, crc }, whole])
     }
 
     /// Moves the mark first: frames behind it are dropped now or at the next opening.
@@ -556,7 +532,7 @@ impl<M: Medium> Writer<M> {
             return Ok(());
         }
         self.write_pending()?;
-        let pointer = Pointer { generation: saved.number, index, chunks: saved.chunks, crc, meta };
+        let pointer = SnapshotPointer { generation: saved.number, index, chunks: saved.chunks, crc, meta };
         self.disk.put(Tree::Meta, SNAPSHOT_KEY, &seal(&pointer))?;
         self.disk.sync()?;
         let contents = &mut self.contents;
@@ -576,7 +552,7 @@ impl<M: Medium> Writer<M> {
             let bytes = self.disk.get(Tree::Snapshot, &chunk_key(generation, number))?;
             bytes
                 .map(Bytes::from)
-                .ok_or_else(|| invalid(format!("the snapshot's chunk {number} has vanished")))
+                .ok_or_else(|| invalid_data(format!("the snapshot's chunk {number} has vanished")))
         };
         let to = snapshot_chunks.min(first.saturating_add(CHUNKS_AT_ONCE as u32));
         (first..to).map(chunk).collect::<io::Result<_>>().map(Some)
@@ -584,14 +560,14 @@ impl<M: Medium> Writer<M> {
 
     /// What a crash leaves of them is dropped at the next opening.
     fn drop_chunks(&mut self) -> io::Result<bool> {
-        let mut room = CHUNKS_AT_ONCE;
+        let mut budget = CHUNKS_AT_ONCE;
         while let Some(generation) = self.stale.last_mut() {
             if generation.chunks == 0 {
                 self.stale.pop();
-            } else if room == 0 {
+            } else if budget == 0 {
                 return Ok(true);
             } else {
-                room -= 1;
+                budget -= 1;
                 generation.chunks -= 1;
                 self.disk.remove(Tree::Snapshot, &chunk_key(generation.number, generation.chunks))?;
             }
@@ -605,8 +581,8 @@ impl<M: Medium> Writer<M> {
             self.contents.frames.range(..=range.start).next_back().map_or(range.start, |(first, _)| *first);
         for (&first, extent) in self.contents.frames.range(start..range.end) {
             let bytes = self.disk.get(Tree::Log, &first.to_be_bytes())?;
-            let bytes = bytes.ok_or_else(|| invalid(format!("frame {first} has vanished")))?;
-            let frame = frame::decode(first, &Bytes::from(bytes)).map_err(|e| invalid(e.to_string()))?;
+            let bytes = bytes.ok_or_else(|| invalid_data(format!("frame {first} has vanished")))?;
+            let frame = frame::decode(first, &Bytes::from(bytes)).map_err(|e| invalid_data(e.to_string()))?;
             let from = range.start.max(first) - first;
             let to = range.end.min(extent.last + 1) - first;
             entries.extend_from_slice(&frame.entries[from.min(to) as usize..to as usize]);
@@ -615,35 +591,8 @@ impl<M: Medium> Writer<M> {
     }
 }
 
-/// The last log index that the snapshot behind a pointer holds.
-pub fn snapshot_reach(pointer: &[u8]) -> Result<u64, String> {
-    super::unseal::<Pointer>(pointer).map(|pointer| pointer.index).map_err(|e| e.to_string())
-}
-
 async fn pause(latency: Duration) {
     if !latency.is_zero() {
         tokio::time::sleep(latency).await;
     }
-}
-
-/// Runs what may panic inside the database.
-pub(super) fn caught<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    // Whatever it left behind is not looked at again.
-    catch_unwind(AssertUnwindSafe(work))
-        .unwrap_or_else(|panic| Err(invalid(format!("the database panicked: {}", disk::panic_text(&*panic)))))
-}
-
-fn chunk_key(generation: u64, number: u32) -> [u8; 12] {
-    let mut key = [0; 12];
-    key[..8].copy_from_slice(&generation.to_be_bytes());
-    key[8..].copy_from_slice(&number.to_be_bytes());
-    key
-}
-
-pub(super) fn crc_of(chunks: &[Bytes]) -> u32 {
-    chunks.iter().fold(0, |crc, chunk| crc32c::crc32c_append(crc, chunk))
-}
-
-pub(super) fn invalid(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -297,7 +297,7 @@ fn base(name: &'static str) -> Base {
             let chunks = entries(6, 60_000, &mut Rng::with_seed(9));
             let snapshot = Snapshot { index, meta: b"of it all".to_vec(), chunks };
             store.run(store.store.save_snapshot(snapshot.clone())).expect("saved");
-            let purged = Purged { index, mark: b"up to here".to_vec() };
+            let purged = Purged { index, log_id: b"up to here".to_vec() };
             store.run(store.store.purge(purged.clone())).expect("purged");
             let gone = expected.entries.len().min((index + 1 - expected.begin) as usize);
             expected.entries.drain(..gone);
@@ -306,7 +306,7 @@ fn base(name: &'static str) -> Base {
             fill(&store, &mut expected, 5, 300);
         }
         "in quarantine" => {
-            store.run(store.store.condemn("a test says so")).expect("durable");
+            store.run(store.store.mark_corrupt("a test says so")).expect("durable");
             store.close();
             let found;
             (store, found) = open_when_unlocked(dir.path()).expect("set aside");
@@ -472,7 +472,7 @@ fn refused(dir: &Path, error: &Error) -> Verdict {
     let text = error.to_string();
     let helps = text.contains("--join") || text.contains("Remove sled.damaged-");
     match error {
-        Error::Damaged { .. } | Error::Foreign { .. } | Error::Aside { .. }
+        Error::Damaged { .. } | Error::Foreign { .. } | Error::TooManyDamaged { .. }
             if helps && text.contains(&*dir.to_string_lossy()) =>
         {
             Verdict::Refused

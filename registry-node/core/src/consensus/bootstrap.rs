@@ -19,8 +19,8 @@ use uuid::Uuid;
 use super::{
     codec,
     codec::Identity,
-    feature_level,
-    membership::spent,
+    error::removed_id_message,
+    metadata,
     peer_server::PeerServer,
     peers::{Dial, client_at},
     types::Address,
@@ -113,7 +113,7 @@ pub enum Error {
 
 /// A node's place.
 #[derive(Debug)]
-pub struct Place {
+pub struct Bootstrapped {
     /// The cluster.
     pub cluster_id: Arc<str>,
     /// The members to begin with, if this node founds the cluster.
@@ -121,12 +121,12 @@ pub struct Place {
 }
 
 /// Finds the place, waiting for peers as long as it takes.
-pub async fn find_place(
+pub async fn bootstrap(
     config: &Config,
     found: &Recovered,
     server: &PeerServer,
     dial: &Dial,
-) -> Result<Place, Error> {
+) -> Result<Bootstrapped, Error> {
     let known = server.identity();
     if let Some(Identity { node_id, .. }) = known.as_ref().filter(|identity| identity.node_id != config.id) {
         return Err(Error::OtherNode { dir: config.dir.clone(), found: *node_id, asked: config.id });
@@ -136,8 +136,12 @@ pub async fn find_place(
         || found.snapshot.is_some()
         || found.quarantine.is_some();
     match (&config.origin, known) {
-        (_, Some(known)) if running => Ok(Place { cluster_id: known.cluster_id.into(), found_with: None }),
-        (Origin::Join(_), Some(known)) => Ok(Place { cluster_id: known.cluster_id.into(), found_with: None }),
+        (_, Some(known)) if running => {
+            Ok(Bootstrapped { cluster_id: known.cluster_id.into(), found_with: None })
+        }
+        (Origin::Join(_), Some(known)) => {
+            Ok(Bootstrapped { cluster_id: known.cluster_id.into(), found_with: None })
+        }
         (Origin::Join(peer), None) => join(config, peer, server, dial).await,
         (Origin::Bootstrap(members), known) if members.keys().next() == Some(&config.id) => {
             found_cluster(config, members, known, server, dial).await
@@ -147,11 +151,11 @@ pub async fn find_place(
 }
 
 /// Takes the cluster's id from a member; the leader sends everything else once it has been told of this node.
-async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> Result<Place, Error> {
+async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> Result<Bootstrapped, Error> {
     let refused = |why: String| Error::Join { peer: peer.into(), why };
     let mut client = client_at(dial, peer);
     let mut question = tonic::Request::new(pb::IdentifyRequest { from: config.id, joining: true });
-    feature_level::say(question.metadata_mut(), config.feature_level);
+    metadata::set_feature_level(question.metadata_mut(), config.feature_level);
     let answer = tokio::time::timeout(JOIN_TIMEOUT, client.identify(question))
         .await
         .map_err(|_| refused("it does not answer".into()))?
@@ -161,7 +165,10 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
         return Err(refused("it belongs to no cluster yet".into()));
     }
     if let Some(revision) = answer.removed_at_revision {
-        return Err(Error::Removed { cluster: answer.cluster_id, why: spent(config.id, revision) });
+        return Err(Error::Removed {
+            cluster: answer.cluster_id,
+            why: removed_id_message(config.id, revision),
+        });
     }
     if answer.knows_you {
         return Err(Error::Wiped {
@@ -182,7 +189,7 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
          `cluster replace OLD {}`",
         answer.cluster_id, answer.rest, at.rest, at.rest
     );
-    Ok(Place { cluster_id: answer.cluster_id.into(), found_with: None })
+    Ok(Bootstrapped { cluster_id: answer.cluster_id.into(), found_with: None })
 }
 
 /// The founder's part.
@@ -192,7 +199,7 @@ async fn found_cluster(
     known: Option<Identity>,
     server: &PeerServer,
     dial: &Dial,
-) -> Result<Place, Error> {
+) -> Result<Bootstrapped, Error> {
     let mut reminder = Reminder::new();
     loop {
         let answers = ask(config, members, dial).await;
@@ -213,7 +220,7 @@ async fn found_cluster(
             server.adopt(Identity { cluster_id: cluster_id.clone(), node_id: config.id }).await?;
             if adopted_by_all(config, members, &cluster_id, dial).await {
                 info!(cluster = cluster_id, members = members.len(), "founding the cluster");
-                return Ok(Place { cluster_id: cluster_id.into(), found_with: Some(found_with) });
+                return Ok(Bootstrapped { cluster_id: cluster_id.into(), found_with: Some(found_with) });
             }
         }
         reminder.waits_for(config, members, &answers);
@@ -227,11 +234,11 @@ async fn await_founding(
     members: &BTreeMap<u64, String>,
     server: &PeerServer,
     dial: &Dial,
-) -> Result<Place, Error> {
+) -> Result<Bootstrapped, Error> {
     let mut reminder = Reminder::new();
     loop {
         if let Some(identity) = server.identity() {
-            return Ok(Place { cluster_id: identity.cluster_id.into(), found_with: None });
+            return Ok(Bootstrapped { cluster_id: identity.cluster_id.into(), found_with: None });
         }
         let answers = ask(config, members, dial).await;
         if server.identity().is_none() {
@@ -339,5 +346,5 @@ impl Reminder {
 
 /// What a directory says of itself.
 pub fn identity_in(found: &Recovered) -> Result<Option<Identity>, String> {
-    codec::kept("the node's identity", found.identity.as_deref(), codec::decode_identity)
+    codec::decode_stored("the node's identity", found.identity.as_deref(), codec::decode_identity)
 }

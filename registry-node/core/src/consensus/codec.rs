@@ -13,7 +13,7 @@ use registry_envelope::{self as envelope, Error, Kind};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
 
 use super::types::{
-    Address, Batch, Entry, LeaderId, LogId, Membership, Sealed, SnapshotMeta, StoredMembership, Vote,
+    Address, Batch, EncodedProposal, Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote,
 };
 
 /// The version this program writes of every kind here. A newer one of what nodes send each other is the next feature level:
@@ -136,7 +136,7 @@ fn open<'a, T: Deserialize<'a>>(bytes: &'a [u8], kind: Kind) -> Result<T, Error>
 }
 
 /// Reads what a store has kept, if it has; an error begins with `what` that was to be.
-pub fn kept<T>(
+pub fn decode_stored<T>(
     what: &str,
     bytes: Option<&[u8]>,
     decode: impl FnOnce(&[u8]) -> Result<T, Error>,
@@ -151,7 +151,7 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
     match &entry.payload {
         EntryPayload::Blank => seal(PayloadV1::Blank),
         EntryPayload::Normal(batch) => batch.entry_bytes(id, || {
-            seal(PayloadV1::Batch(batch.proposals().iter().map(|sealed| Blob(&sealed.bytes)).collect()))
+            seal(PayloadV1::Batch(batch.proposals().iter().map(|encoded| Blob(&encoded.bytes)).collect()))
         }),
         EntryPayload::Membership(membership) => seal(PayloadV1::Membership(membership.into())),
     }
@@ -163,11 +163,11 @@ pub fn decode_entry(bytes: &Bytes) -> Result<Entry, Error> {
     let log_id = entry.id.into();
     let payload = match entry.payload {
         PayloadV1::Blank => EntryPayload::Blank,
-        PayloadV1::Batch(sealed) => {
-            let open = |Blob(sealed)| {
-                Ok(Sealed { proposal: decode_proposal(sealed)?, bytes: bytes.slice_ref(sealed) })
+        PayloadV1::Batch(encoded) => {
+            let open = |Blob(encoded)| {
+                Ok(EncodedProposal { proposal: decode_proposal(encoded)?, bytes: bytes.slice_ref(encoded) })
             };
-            let proposals: Result<Vec<_>, Error> = sealed.into_iter().map(open).collect();
+            let proposals: Result<Vec<_>, Error> = encoded.into_iter().map(open).collect();
             let batch = Batch::new(proposals?);
             batch.entry_bytes(log_id, || bytes.clone());
             EntryPayload::Normal(batch)

@@ -8,36 +8,25 @@
 
 use registry_catalog::{Catalog, Command, Proposal};
 use tokio::time::Instant;
-use tonic::{Status, metadata::MetadataMap};
+use tonic::Status;
 use tracing::{info, warn};
 
-use super::{Consensus, Lead, provenance, types::Sealed};
-
-/// Where calls and answers name the level that their sender understands. Who names none understands the first, 0.
-const FIELD: &str = "feature-level";
-
-/// Says with a call or an answer which level its sender understands.
-pub fn say(metadata: &mut MetadataMap, level: u32) {
-    metadata.insert(FIELD, level.into());
-}
-
-/// The level that the sender of a call or an answer understands.
-pub fn said(metadata: &MetadataMap) -> u32 {
-    let level = metadata.get(FIELD).and_then(|level| level.to_str().ok());
-    level.and_then(|level| level.parse().ok()).unwrap_or(0)
-}
+use super::{
+    Consensus, provenance,
+    types::{EncodedProposal, LeaderState},
+};
 
 impl Consensus {
     /// Raises the cluster's level to what all its members understand, if that is more and this node leads. What fails is
     /// tried again after the next audit.
     pub(super) async fn raise_level(&self, understood: u32, deadline: Instant) {
-        let leads = matches!(self.lead(), Lead::Here { .. });
-        if !leads || understood <= self.0.hub.read(Catalog::feature_level) {
+        let leads = matches!(self.leader_state(), LeaderState::Here { .. });
+        if !leads || understood <= self.0.watchable.read(Catalog::feature_level) {
             return;
         }
         let cause = provenance("registry".into(), "every member understands it".into());
         let command = Command::SetFeatureLevel { level: understood };
-        match self.propose(Sealed::new(Proposal { command, cause, origin: None }), deadline).await {
+        match self.propose(EncodedProposal::new(Proposal { command, cause, origin: None }), deadline).await {
             Ok(_) => info!(feature_level = understood, "raised the cluster's feature level"),
             Err(error) => {
                 warn!(%error, feature_level = understood, "the cluster's feature level is not raised yet")
@@ -54,7 +43,7 @@ impl Consensus {
 
     /// Refuses the node `from` if it understands less than the cluster's level.
     pub(super) fn admit(&self, from: u64, understood: u32) -> Result<(), Status> {
-        let level = self.0.hub.read(Catalog::feature_level);
+        let level = self.0.watchable.read(Catalog::feature_level);
         if understood >= level {
             return Ok(());
         }

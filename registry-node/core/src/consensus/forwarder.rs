@@ -12,12 +12,12 @@ use tokio::{
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Error, Lead,
+    error::{Error, rejected_by_queue},
     peers::{MESSAGE_BYTES_MAX, Peers},
     proposer::Reply,
-    turned_away,
+    types::LeaderState,
 };
-use crate::{latest, scope::scoped};
+use crate::{ordered_watch, sim_context::scoped};
 
 /// What the leader may have to say of one proposal: a record of up to 24 KiB, who changed it, and room.
 const OUTCOME_BYTES_MAX: usize = 32 << 10;
@@ -44,7 +44,7 @@ pub struct Forwarder {
 
 impl Forwarder {
     /// Starts the forwarding task.
-    pub fn start(peers: Peers, lead: latest::Receiver<Lead>, tracker: &TaskTracker) -> Self {
+    pub fn start(peers: Peers, lead: ordered_watch::Receiver<LeaderState>, tracker: &TaskTracker) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
         tracker.spawn(scoped(forward_all(peers, lead, waiting, tracker.clone())));
         Self { queue }
@@ -54,7 +54,7 @@ impl Forwarder {
     /// Returns at once.
     pub fn submit(&self, bytes: Bytes, deadline: Instant, reply: Reply) {
         if let Err(refused) = self.queue.try_send(Forward { bytes, deadline, reply }) {
-            let (forward, error) = turned_away(refused, "proposals waiting for the leader");
+            let (forward, error) = rejected_by_queue(refused, "proposals waiting for the leader");
             forward.reply.send(Err(error));
         }
     }
@@ -62,13 +62,13 @@ impl Forwarder {
 
 async fn forward_all(
     peers: Peers,
-    lead: latest::Receiver<Lead>,
+    lead: ordered_watch::Receiver<LeaderState>,
     mut queue: mpsc::Receiver<Forward>,
     tracker: TaskTracker,
 ) {
-    let places = Arc::new(Semaphore::new(CALLS));
+    let permits = Arc::new(Semaphore::new(CALLS));
     while let Some(first) = queue.recv().await {
-        let place = places.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         let mut bytes = 0;
         let mut batch = Vec::new();
         let mut next = Some(first);
@@ -91,19 +91,19 @@ async fn forward_all(
             tokio::select! {
                 biased;
                 () = &mut call => return,
-                Ok(()) = lead.changed() => drop(place),
+                Ok(()) = lead.changed() => drop(permit),
             }
             call.await;
         }));
     }
 }
 
-async fn forward(peers: &Peers, lead: Lead, batch: Vec<Forward>) {
+async fn forward(peers: &Peers, lead: LeaderState, batch: Vec<Forward>) {
     // Each caller keeps its own deadline; the call may last as long as one of them waits.
     let deadline = batch.iter().map(|forward| forward.deadline).max().unwrap_or_else(Instant::now);
     let commands = batch.iter().map(|forward| forward.bytes.clone()).collect();
     let outcomes = match lead {
-        Lead::Elsewhere { id, address } => peers.propose(id, &address, commands, deadline).await,
+        LeaderState::Elsewhere { id, address } => peers.propose(id, &address, commands, deadline).await,
         _ => Err(Error::NoLeader),
     };
     match outcomes {

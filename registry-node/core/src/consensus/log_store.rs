@@ -52,10 +52,11 @@ struct Tail {
 impl LogStore {
     /// What was recovered must be decoded before anything runs: what cannot be decoded is damage.
     pub async fn open(store: Store, found: &Recovered) -> Result<Self, String> {
-        let vote = codec::kept("the vote", found.vote.as_deref(), codec::decode_vote)?;
-        let committed = codec::kept("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
-        let purged = found.purged.as_ref().map(|purged| &*purged.mark);
-        let purged = codec::kept("the purge mark", purged, codec::decode_log_id)?;
+        let vote = codec::decode_stored("the vote", found.vote.as_deref(), codec::decode_vote)?;
+        let committed =
+            codec::decode_stored("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
+        let purged = found.purged.as_ref().map(|purged| &*purged.log_id);
+        let purged = codec::decode_stored("the purge mark", purged, codec::decode_log_id)?;
         let mut last = purged;
         if !found.log.is_empty() {
             let bytes = store.read(found.log.end - 1..found.log.end).await.map_err(|e| e.to_string())?;
@@ -240,6 +241,6 @@ impl RaftLogStorage<Types> for LogStore {
             shared.purged = Some(upto);
             shared.last = shared.last.filter(|last| last.index > upto.index).or(Some(upto));
         }
-        self.store.purge(Purged { index: upto.index, mark: codec::encode_log_id(&upto) }).await
+        self.store.purge(Purged { index: upto.index, log_id: codec::encode_log_id(&upto) }).await
     }
 }

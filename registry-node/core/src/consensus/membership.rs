@@ -12,13 +12,13 @@ use openraft::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Consensus, Error, Lead,
-    machine_status::Member,
+    Consensus,
+    error::{Error, removed_id_message, stopping},
     reads::READ_INDEX_TIMEOUT,
-    stopping,
-    types::{Address, LogId, Types, Vote},
+    status::Member,
+    types::{Address, LeaderState, LogId, Types, Vote},
 };
-use crate::{config::MEMBERS_MAX, scope::scoped};
+use crate::{config::MEMBERS_MAX, sim_context::scoped};
 
 /// How long a leader that stops waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,9 +34,9 @@ impl Consensus {
     /// member whose name or address is another, and by a cluster that is full. Who is a member already stays what it is.
     pub async fn add_learner(&self, member: Member) -> Result<(), Error> {
         // What was removed before this call is known after it.
-        self.read_barrier(Instant::now() + READ_INDEX_TIMEOUT).await?;
+        self.wait_for_read_index(Instant::now() + READ_INDEX_TIMEOUT).await?;
         if let Some(revision) = self.retired_at(member.id) {
-            return Err(Error::Refused { why: spent(member.id, revision) });
+            return Err(Error::Refused { why: removed_id_message(member.id, revision) });
         }
         let members = self.members();
         match members.iter().find(|known| known.id == member.id) {
@@ -135,7 +135,7 @@ impl Consensus {
 
     /// The revision at which the node of this id was removed, if it was, as far as this node has applied.
     pub(super) fn retired_at(&self, id: u64) -> Option<u64> {
-        let revision = self.0.hub.read(|catalog| catalog.retired_node(id))?;
+        let revision = self.0.watchable.read(|catalog| catalog.retired_node(id))?;
         // Ids that are spent together with those before them may be those of members that never left.
         let is_member = self.members().iter().any(|member| member.id == id);
         (!is_member).then_some(revision)
@@ -165,7 +165,7 @@ impl Consensus {
     /// Refuses a set of voters of which no majority answers: the change could never be completed or undone. A leader
     /// that is new has heard nobody yet, so it listens for a while before it refuses.
     async fn would_work(&self, voters: &BTreeSet<u64>) -> Result<(), Error> {
-        let deadline = Instant::now() + self.lately();
+        let deadline = Instant::now() + self.liveness_window();
         loop {
             let answering = {
                 let metrics = self.0.raft.metrics();
@@ -190,39 +190,40 @@ impl Consensus {
     }
 
     /// Who was not heard for so long does not answer.
-    fn lately(&self) -> Duration {
+    fn liveness_window(&self) -> Duration {
         2 * self.0.timers.election_max
     }
 
     /// The nodes that this leader has heard lately, itself included.
     fn answering(&self, metrics: &RaftMetrics<Types>) -> BTreeSet<u64> {
-        let lately = self.lately();
+        let liveness_window = self.liveness_window();
         let heard = metrics.heartbeat.iter().flatten().filter_map(|(id, acked)| acked.map(|at| (*id, at)));
-        let fresh = heard.filter(|(_, at)| openraft::Instant::elapsed(&at.into_inner()) < lately);
+        let fresh = heard.filter(|(_, at)| openraft::Instant::elapsed(&at.into_inner()) < liveness_window);
         fresh.map(|(id, _)| id).chain([self.0.id]).collect()
     }
 
     /// Hands leadership over to a voter that answers, and waits until it is gone. The leader only.
     pub async fn transfer(&self, to: Option<u64>) -> Result<(), Error> {
-        let Lead::Here { term } = self.lead() else { return Err(Error::NoLeader) };
+        let LeaderState::Here { term } = self.leader_state() else { return Err(Error::NoLeader) };
         self.transfer_in(term, to).await
     }
 
     /// The same for the leader of `term`, whether it takes part any more or not.
     pub(super) async fn transfer_in(&self, term: u64, to: Option<u64>) -> Result<(), Error> {
-        let heir = self.heir(to)?;
+        let transfer_target = self.transfer_target(to)?;
         let trigger = self.0.raft.trigger();
-        trigger.transfer_leader(heir).await.map_err(|e| Error::Unknown { why: e.to_string() })?;
+        trigger.transfer_leader(transfer_target).await.map_err(|e| Error::Unknown { why: e.to_string() })?;
         // Goes on if the caller gives up.
-        let handed_over = self.0.tracker.spawn(scoped(self.clone().await_successor(term, heir))).await;
+        let handed_over =
+            self.0.tracker.spawn(scoped(self.clone().await_successor(term, transfer_target))).await;
         match handed_over {
             Ok(true) => Ok(()),
-            _ => Err(Error::Unknown { why: format!("node {heir} has not taken over") }),
+            _ => Err(Error::Unknown { why: format!("node {transfer_target} has not taken over") }),
         }
     }
 
     /// Who is to lead next: `to`, or who has most of the log.
-    fn heir(&self, to: Option<u64>) -> Result<u64, Error> {
+    fn transfer_target(&self, to: Option<u64>) -> Result<u64, Error> {
         let refused = |why: String| Err(Error::Refused { why });
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -251,9 +252,9 @@ impl Consensus {
     /// and sends no heartbeat, for ever if its heir cannot take over; and with the longest log of all it lets nobody
     /// else be elected. So it steps down then: it votes for its heir in the next term, as if that had asked for it,
     /// and takes part in elections again.
-    async fn await_successor(self, term: u64, heir: u64) -> bool {
+    async fn await_successor(self, term: u64, transfer_target: u64) -> bool {
         let mut lead = self.0.lead.clone();
-        let gone = lead.wait_for(|lead| *lead != Lead::Here { term });
+        let gone = lead.wait_for(|lead| *lead != LeaderState::Here { term });
         if tokio::time::timeout(TRANSFER_TIMEOUT, gone).await.is_ok() {
             return true;
         }
@@ -261,7 +262,7 @@ impl Consensus {
         // A leader's last entry is of its own term.
         let last = LogId { leader_id: RaftLeaderId::new(term, self.0.id), index: last };
         let vote = VoteRequest {
-            vote: Vote::new(term + 1, heir),
+            vote: Vote::new(term + 1, transfer_target),
             last_log_id: Some(last),
             leadership_transfer: true,
         };
@@ -273,20 +274,12 @@ impl Consensus {
 
     /// Hands leadership over, if this node has it and another can take it.
     pub async fn hand_over(&self) {
-        if matches!(self.lead(), Lead::Here { .. })
+        if matches!(self.leader_state(), LeaderState::Here { .. })
             && let Err(error) = self.transfer(None).await
         {
             tracing::info!(%error, "leadership was not handed over: the others elect");
         }
     }
-}
-
-/// What is said of a node whose id was removed.
-pub(super) fn spent(id: u64, revision: u64) -> String {
-    format!(
-        "node {id} was removed at revision {revision}, and its id is spent: it may have voted for what a new node under \
-         it would not know of. Use an id that no member ever had"
-    )
 }
 
 /// What is said of a member that is added again as another. openraft can replace an address, but its leader goes on

@@ -26,12 +26,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{
-    Error, codec,
-    disk_room::Refusals,
-    lane::{Lane, worth_sending},
+    append_stream::{AppendStream, coalesce_commits},
+    codec,
+    disk_space::Refusals,
+    error::Error,
     message::{self, to_log_id, to_vote},
     peers::{Peers, Purpose, Wire},
-    state_machine::Machine,
+    state_machine::StateMachine,
     types::{Address, Payload, Snapshot, Types, Vote},
 };
 use crate::config::{Config, Timers};
@@ -49,7 +50,7 @@ struct Inner {
     timers: Timers,
     peers: Peers,
     /// Ours, for what a peer's answer must change here when we lead.
-    raft: OnceLock<Raft<Types, Machine>>,
+    raft: OnceLock<Raft<Types, StateMachine>>,
     /// Peers that may fall back behind what they had acknowledged, because they said that they lost it.
     reverting: Mutex<BTreeSet<u64>>,
     refusals: Refusals,
@@ -62,12 +63,12 @@ impl Network {
     }
 
     /// From now on peers that have lost their log can be repaired from here.
-    pub fn leads_with(&self, raft: Raft<Types, Machine>) {
+    pub fn leads_with(&self, raft: Raft<Types, StateMachine>) {
         assert!(self.0.raft.set(raft).is_ok(), "consensus starts once");
     }
 
     /// Fails with [`Error::DiskFull`] while nothing can be committed from here because too few voters have room.
-    pub fn check_room(&self) -> Result<(), Error> {
+    pub fn check_quorum_space(&self) -> Result<(), Error> {
         self.0.raft.get().map_or(Ok(()), |raft| self.0.refusals.check(raft))
     }
 
@@ -75,7 +76,7 @@ impl Network {
         Link {
             client: self.0.peers.client(id, &address.peer, purpose),
             header: self.0.peers.header(id),
-            lane: Lane::default(),
+            append_stream: AppendStream::default(),
             network: self.clone(),
             id,
             purpose,
@@ -105,7 +106,7 @@ impl Network {
     /// Whether this node's log does not reach back to `index` any more. A stream of entries that was begun before
     /// would wait for them for ever: once it has failed, openraft sends a snapshot.
     fn has_purged(&self, index: u64) -> bool {
-        let purged = |raft: &Raft<Types, Machine>| raft.data_metrics().borrow_watched().purged;
+        let purged = |raft: &Raft<Types, StateMachine>| raft.data_metrics().borrow_watched().purged;
         self.0.raft.get().and_then(purged).is_some_and(|purged| purged.index >= index)
     }
 
@@ -165,7 +166,7 @@ type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Typ
 pub struct Link {
     client: RaftClient<Wire>,
     header: Option<pb::PeerHeader>,
-    lane: Lane,
+    append_stream: AppendStream,
     network: Network,
     id: u64,
     purpose: Purpose,
@@ -235,7 +236,7 @@ impl RaftNetworkV2<Types> for Link {
             leader_commit: request.leader_commit.as_ref().map(to_log_id),
         };
         let sent = async {
-            let answer = self.lane.append(&mut self.client, call).await;
+            let answer = self.append_stream.append(&mut self.client, call).await;
             if replicates {
                 self.network.0.refusals.note(self.id, &answer);
             }
@@ -260,7 +261,7 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, worth_sending(appends), option)
+        stream_append_sequential(self, coalesce_commits(appends), option)
     }
 
     async fn vote(

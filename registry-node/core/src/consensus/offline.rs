@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use openraft::{EntryPayload, vote::RaftLeaderId};
 use registry_catalog::{Applied, Catalog, Proposal};
-use registry_storage::{self as storage, Flaw, Purged, Slot, Snapshot, Store, Survey};
+use registry_storage::{self as storage, Corruption, Inspection, Purged, Slot, Snapshot, Store};
 
 use super::{
     codec::{self, Identity},
@@ -21,7 +21,7 @@ use crate::metrics::Metrics;
 
 /// Names an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Mark {
+pub struct EntryId {
     /// The term of the leader that made it.
     pub term: u64,
     /// That leader.
@@ -56,7 +56,7 @@ pub enum Content {
 #[derive(Debug)]
 pub struct LogEntry {
     /// Its name.
-    pub mark: Mark,
+    pub entry_id: EntryId,
     /// What it holds.
     pub content: Content,
 }
@@ -76,7 +76,7 @@ pub struct LastVote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotOutline {
     /// The last entry it holds.
-    pub last: Mark,
+    pub last: EntryId,
     /// The catalog's revision.
     pub revision: u64,
     /// Its instances.
@@ -89,15 +89,15 @@ pub struct SnapshotOutline {
 
 /// A store, understood as far as it can be.
 #[derive(Debug, Default)]
-pub struct Reading {
+pub struct StoreReport {
     /// Whose it is.
     pub identity: Option<Identity>,
     /// The last vote.
     pub vote: Option<LastVote>,
     /// The last entry that this node knew to be committed; more may be.
-    pub committed: Option<Mark>,
+    pub committed: Option<EntryId>,
     /// Entries up to here are gone.
-    pub purged: Option<Mark>,
+    pub purged: Option<EntryId>,
     /// The newest snapshot.
     pub snapshot: Option<SnapshotOutline>,
     /// All entries that are whole, in order.
@@ -105,38 +105,38 @@ pub struct Reading {
     /// The members, by the newest word there is, committed or not.
     pub members: Vec<Peer>,
     /// The catalog after the last entry that can be reached without a gap, and that entry. None if there is nothing to begin with.
-    pub catalog: Option<(Option<Mark>, Catalog)>,
+    pub catalog: Option<(Option<EntryId>, Catalog)>,
     /// Everything below this index was called durable once.
     pub promised: Option<u64>,
     /// Everything that is wrong, in the store and in what it holds.
-    pub flaws: Vec<Flaw>,
+    pub corruptions: Vec<Corruption>,
     /// What is worth knowing and nothing wrong.
-    pub notes: Vec<Flaw>,
+    pub notes: Vec<Corruption>,
 }
 
-impl Reading {
+impl StoreReport {
     /// Understands what was found.
-    pub fn of(survey: Survey) -> Self {
-        let Survey { flaws, notes, promised, .. } = survey;
-        let mut reading = Self { flaws, notes, promised, ..Self::default() };
-        reading.identity = reading.decoded("sled/meta identity", survey.identity, codec::decode_identity);
-        let vote = reading.decoded("sled/meta vote", survey.vote, codec::decode_vote);
+    pub fn of(inspection: Inspection) -> Self {
+        let Inspection { corruptions, notes, promised, .. } = inspection;
+        let mut reading = Self { corruptions, notes, promised, ..Self::default() };
+        reading.identity = reading.decoded("sled/meta identity", inspection.identity, codec::decode_identity);
+        let vote = reading.decoded("sled/meta vote", inspection.vote, codec::decode_vote);
         reading.vote = vote.map(|vote| LastVote {
             term: vote.leader_id.term,
             node: vote.leader_id.node_id,
             elected: vote.committed,
         });
-        let committed = reading.decoded("sled/meta committed", survey.committed, codec::decode_log_id);
-        reading.committed = committed.as_ref().map(Mark::from);
-        let purged_mark = survey.purged.map(|purged| purged.mark);
-        let purged = reading.decoded("sled/meta purged", purged_mark, codec::decode_log_id);
-        reading.purged = purged.as_ref().map(Mark::from);
-        if let Some(snapshot) = survey.snapshot {
+        let committed = reading.decoded("sled/meta committed", inspection.committed, codec::decode_log_id);
+        reading.committed = committed.as_ref().map(EntryId::from);
+        let purged_id = inspection.purged.map(|purged| purged.log_id);
+        let purged = reading.decoded("sled/meta purged", purged_id, codec::decode_log_id);
+        reading.purged = purged.as_ref().map(EntryId::from);
+        if let Some(snapshot) = inspection.snapshot {
             reading.take_snapshot(&snapshot);
         } else if reading.purged.is_none() {
             reading.catalog = Some((None, Catalog::default()));
         }
-        for (index, bytes) in survey.entries {
+        for (index, bytes) in inspection.entries {
             reading.take_entry(index, &bytes);
         }
         reading.compare();
@@ -144,48 +144,48 @@ impl Reading {
     }
 
     /// The last entry there is, in the log or under the snapshot.
-    pub fn last(&self) -> Option<Mark> {
-        let logged = self.log.last().map(|entry| entry.mark);
+    pub fn last(&self) -> Option<EntryId> {
+        let logged = self.log.last().map(|entry| entry.entry_id);
         logged.max_by_index(self.snapshot.map(|snapshot| snapshot.last)).max_by_index(self.purged)
     }
 
     /// The last entry that is certain to be committed: it was known to be, or a snapshot holds it.
-    pub fn certain(&self) -> Option<Mark> {
+    pub fn certain(&self) -> Option<EntryId> {
         self.committed.max_by_index(self.snapshot.map(|snapshot| snapshot.last))
     }
 
     fn decoded<T>(
         &mut self,
-        place: &str,
+        location: &str,
         bytes: Option<Vec<u8>>,
         decode: impl Fn(&[u8]) -> Result<T, registry_envelope::Error>,
     ) -> Option<T> {
         match bytes.map(|bytes| decode(&bytes)).transpose() {
             Ok(value) => value,
             Err(error) => {
-                self.flaw(place, error.to_string());
+                self.add_corruption(location, error.to_string());
                 None
             }
         }
     }
 
-    fn flaw(&mut self, place: impl Into<String>, what: impl Into<String>) {
-        self.flaws.push(Flaw { place: place.into(), what: what.into() });
+    fn add_corruption(&mut self, location: impl Into<String>, what: impl Into<String>) {
+        self.corruptions.push(Corruption { location: location.into(), what: what.into() });
     }
 
     fn take_snapshot(&mut self, snapshot: &Snapshot) {
-        let place = format!("sled/snapshot up to entry {}", snapshot.index);
+        let location = format!("sled/snapshot up to entry {}", snapshot.index);
         let meta = match codec::decode_snapshot_meta(&snapshot.meta) {
             Ok(meta) => meta,
-            Err(error) => return self.flaw(place, format!("its description: {error}")),
+            Err(error) => return self.add_corruption(location, format!("its description: {error}")),
         };
         self.members = peers(meta.last_membership.membership());
         let catalog = match Catalog::from_chunks(&snapshot.chunks) {
             Ok(catalog) => catalog,
-            Err(error) => return self.flaw(place, error.to_string()),
+            Err(error) => return self.add_corruption(location, error.to_string()),
         };
-        let Some(last) = meta.last_log_id.as_ref().map(Mark::from) else {
-            return self.flaw(place, "it holds no entry");
+        let Some(last) = meta.last_log_id.as_ref().map(EntryId::from) else {
+            return self.add_corruption(location, "it holds no entry");
         };
         self.snapshot = Some(SnapshotOutline {
             last,
@@ -198,15 +198,15 @@ impl Reading {
     }
 
     fn take_entry(&mut self, index: u64, bytes: &Bytes) {
-        let place = format!("sled/log entry {index}");
+        let location = format!("sled/log entry {index}");
         let entry = match codec::decode_entry(bytes) {
             Ok(entry) if entry.log_id.index == index => entry,
-            Ok(entry) => return self.flaw(place, format!("it is entry {}", entry.log_id.index)),
-            Err(error) => return self.flaw(place, error.to_string()),
+            Ok(entry) => return self.add_corruption(location, format!("it is entry {}", entry.log_id.index)),
+            Err(error) => return self.add_corruption(location, error.to_string()),
         };
-        let mark = Mark::from(&entry.log_id);
-        if self.log.last().is_some_and(|last| last.mark.term > mark.term) {
-            self.flaw(place, "its term is lower than that of the entry before it");
+        let entry_id = EntryId::from(&entry.log_id);
+        if self.log.last().is_some_and(|last| last.entry_id.term > entry_id.term) {
+            self.add_corruption(location, "its term is lower than that of the entry before it");
         }
         // The catalog follows only without a gap.
         let follows = self.catalog.as_ref().is_some_and(|(at, _)| at.map_or(0, |at| at.index + 1) == index);
@@ -220,38 +220,38 @@ impl Reading {
             EntryPayload::Normal(batch) => {
                 let catalog = self.catalog.as_mut().filter(|_| follows);
                 let mut apply =
-                    catalog.map(|(_, catalog)| |proposal: &Proposal| catalog.apply(mark.term, proposal));
-                let commands = batch.proposals().iter().map(|sealed| {
-                    let applied = apply.as_mut().map(|apply| apply(&sealed.proposal));
-                    (sealed.proposal.clone(), applied)
+                    catalog.map(|(_, catalog)| |proposal: &Proposal| catalog.apply(entry_id.term, proposal));
+                let commands = batch.proposals().iter().map(|encoded| {
+                    let applied = apply.as_mut().map(|apply| apply(&encoded.proposal));
+                    (encoded.proposal.clone(), applied)
                 });
                 Content::Commands(commands.collect())
             }
         };
         if let Some((at, _)) = self.catalog.as_mut().filter(|_| follows) {
-            *at = Some(mark);
+            *at = Some(entry_id);
         }
-        self.log.push(LogEntry { mark, content });
+        self.log.push(LogEntry { entry_id, content });
     }
 
     /// What the parts say of each other.
     fn compare(&mut self) {
-        let last = self.last().map(|mark| mark.index);
+        let last = self.last().map(|entry_id| entry_id.index);
         if let Some(committed) =
             self.committed.filter(|committed| last.is_none_or(|last| last < committed.index))
         {
             let what =
                 format!("entries up to {} were committed, and the log ends at {last:?}", committed.index);
-            self.flaw("sled/meta committed", what);
+            self.add_corruption("sled/meta committed", what);
         }
         let reach = self.snapshot.map(|snapshot| snapshot.last.index);
         if let Some(purged) = self.purged.filter(|purged| reach.is_none_or(|reach| reach < purged.index)) {
             let what =
                 format!("the log is purged up to {}, and the snapshot reaches to {reach:?}", purged.index);
-            self.flaw("sled/meta purged", what);
+            self.add_corruption("sled/meta purged", what);
         }
         if self.identity.is_none() && (self.vote.is_some() || last.is_some()) {
-            self.flaw("sled/meta identity", "it is missing");
+            self.add_corruption("sled/meta identity", "it is missing");
         }
     }
 }
@@ -260,13 +260,13 @@ trait Later {
     fn max_by_index(self, other: Self) -> Self;
 }
 
-impl Later for Option<Mark> {
+impl Later for Option<EntryId> {
     fn max_by_index(self, other: Self) -> Self {
-        [self, other].into_iter().flatten().max_by_key(|mark| mark.index)
+        [self, other].into_iter().flatten().max_by_key(|entry_id| entry_id.index)
     }
 }
 
-impl From<&LogId> for Mark {
+impl From<&LogId> for EntryId {
     fn from(id: &LogId) -> Self {
         Self { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
     }
@@ -284,13 +284,13 @@ fn peers(membership: &Membership) -> Vec<Peer> {
 
 /// What a cluster begins again with.
 #[derive(Debug, Clone)]
-pub struct Beginning {
+pub struct NewCluster {
     /// The new cluster, and its only node.
     pub identity: Identity,
     /// Where that node is.
     pub address: Address,
     /// The last entry that the catalog holds: the new log follows it.
-    pub last: Mark,
+    pub last: EntryId,
     /// Higher than any term that was.
     pub term: u64,
     /// Everything that is known.
@@ -299,12 +299,12 @@ pub struct Beginning {
 
 /// Writes the store of a cluster of one node into `dir`, which is empty. Everything is durable on return, and nobody
 /// has it open.
-pub fn begin_again(dir: &Path, beginning: &Beginning) -> io::Result<()> {
+pub fn force_new_cluster(dir: &Path, beginning: &NewCluster) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (store, _) = Store::open(dir, &super::sound, Arc::new(Metrics::new()), |_| ())
+    let (store, _) = Store::open(dir, &super::verify, Arc::new(Metrics::new()), |_| ())
         .map_err(|error| io::Error::other(format!("{error}")))?;
     runtime.block_on(async {
-        let Beginning { identity, address, last, term, catalog } = beginning;
+        let NewCluster { identity, address, last, term, catalog } = beginning;
         let id = identity.node_id;
         let last_id = LogId { leader_id: LeaderId::new(last.term, last.leader), index: last.index };
         let nodes: BTreeMap<u64, Address> = [(id, address.clone())].into();
@@ -315,7 +315,7 @@ pub fn begin_again(dir: &Path, beginning: &Beginning) -> io::Result<()> {
         let meta = codec::encode_snapshot_meta(&meta);
         store.put(Slot::Identity, codec::encode_identity(identity)).await?;
         store.save_snapshot(Snapshot { index: last.index, meta, chunks }).await?;
-        store.purge(Purged { index: last.index, mark: codec::encode_log_id(&last_id) }).await?;
+        store.purge(Purged { index: last.index, log_id: codec::encode_log_id(&last_id) }).await?;
         store.put(Slot::Committed, codec::encode_log_id(&last_id)).await?;
         let vote = Vote { leader_id: LeaderId::new(*term, id), committed: false };
         store.put(Slot::Vote, codec::encode_vote(&vote)).await

@@ -13,7 +13,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tracing::{debug, warn};
 
-use crate::{begun::Begun, config::Limits};
+use crate::{config::Limits, protocol_detect::DetectedConnection};
 
 /// Between two attempts to accept when descriptors or memory are short: others have to let go first.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -24,12 +24,12 @@ pub fn accept(
     limits: &Limits,
     tracker: &TaskTracker,
     stop: CancellationToken,
-) -> impl Stream<Item = io::Result<Begun>> + use<> {
+) -> impl Stream<Item = io::Result<DetectedConnection>> + use<> {
     let (ready, begun) = mpsc::channel(1);
     let (max, patience) = (limits.peer_connections_max, limits.head_timeout);
     let tasks = tracker.clone();
     tracker.spawn(async move {
-        let places = Arc::new(Semaphore::new(max));
+        let permits = Arc::new(Semaphore::new(max));
         while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
             let stream = match accepted {
                 Ok((stream, _)) => stream,
@@ -39,16 +39,16 @@ pub fn accept(
                     continue;
                 }
             };
-            let Ok(place) = places.clone().try_acquire_owned() else {
+            let Ok(permit) = permits.clone().try_acquire_owned() else {
                 warn!(max, "too many connections on the peers' port: one is closed (--peer-connections-max)");
                 continue;
             };
             let (ready, stop) = (ready.clone(), stop.clone());
             tasks.spawn(async move {
                 let _ = stream.set_nodelay(true); // slower without, not wrong
-                let Ok(Ok(peer)) = timeout(patience, Begun::new(stream)).await else { return };
+                let Ok(Ok(peer)) = timeout(patience, DetectedConnection::new(stream)).await else { return };
                 if peer.is_http2() {
-                    stop.run_until_cancelled(ready.send(Ok(peer.in_place(place)))).await;
+                    stop.run_until_cancelled(ready.send(Ok(peer.with_permit(permit)))).await;
                 }
             });
         }
@@ -56,7 +56,7 @@ pub fn accept(
     ReceiverStream::new(begun)
 }
 
-impl Connected for Begun {
+impl Connected for DetectedConnection {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {

@@ -28,18 +28,17 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     Consensus, codec,
     codec::Identity,
-    disk_room, feature_level,
-    membership::spent,
+    error::removed_id_message,
     message::{self, garbled, missing, to_log_id, to_vote},
-    peer_port,
+    metadata, peer_port,
     peers::{MESSAGE_BYTES_MAX, to_peer},
-    types::{Chunks, LogId, Payload, Sealed, Snapshot, Vote},
+    types::{Chunks, EncodedProposal, LogId, Payload, Snapshot, Vote},
 };
 use crate::config::{Config, Origin};
 
 /// Renews leases if this node leads; false where one is lost.
 pub type Renew = Box<
-    dyn Fn(Vec<(InstanceId, Option<u64>)>) -> BoxFuture<'static, Result<Vec<bool>, super::Error>>
+    dyn Fn(Vec<(InstanceId, Option<u64>)>) -> BoxFuture<'static, Result<Vec<bool>, super::error::Error>>
         + Send
         + Sync,
 >;
@@ -146,7 +145,7 @@ impl PeerServer {
     async fn knows(&self, asker: &pb::IdentifyRequest) -> Result<(bool, Option<u64>), Status> {
         let Some(consensus) = self.0.consensus.get() else { return Ok((false, None)) };
         if asker.joining {
-            let read = consensus.read_barrier(Instant::now() + KNOWS_TIMEOUT).await;
+            let read = consensus.wait_for_read_index(Instant::now() + KNOWS_TIMEOUT).await;
             read.map_err(|error| {
                 Status::unavailable(format!("whether your id is free cannot be said now: {error}"))
             })?;
@@ -185,7 +184,7 @@ impl PeerServer {
         let consensus = self.checked(header)?;
         let from = header.map_or(0, |header| header.from);
         match consensus.retired_at(from) {
-            Some(revision) => Err(Status::permission_denied(spent(from, revision))),
+            Some(revision) => Err(Status::permission_denied(removed_id_message(from, revision))),
             None => Ok(consensus),
         }
     }
@@ -222,7 +221,7 @@ impl PeerServer {
             AppendEntriesResponse::HigherVote(vote) => Answer::HigherVote(to_vote(&vote)),
         };
         if !matches!(result, Answer::HigherVote(_)) {
-            consensus.heard_leader();
+            consensus.record_leader_contact();
         }
         Ok(pb::AppendResponse { result: Some(result) })
     }
@@ -349,7 +348,7 @@ impl raft_server::Raft for PeerServer {
         if request.commands.len() > FORWARDED_MAX {
             return Err(Status::resource_exhausted(format!("at most {FORWARDED_MAX} proposals in one call")));
         }
-        let proposals: Result<Vec<_>, _> = request.commands.into_iter().map(Sealed::of).collect();
+        let proposals: Result<Vec<_>, _> = request.commands.into_iter().map(EncodedProposal::of).collect();
         let proposals = proposals.map_err(|e| garbled("a proposal", e))?;
         let effects = consensus.propose_all_here(proposals).await;
         use pb::propose_outcome::{Effect, Result as Answer};
@@ -400,15 +399,15 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<pb::CatalogMarksRequest>,
     ) -> Result<Response<pb::CatalogMarksResponse>, Status> {
-        let understood = feature_level::said(request.metadata());
+        let understood = metadata::feature_level(request.metadata());
         let header = request.into_inner().header;
         let consensus = self.member(header.as_ref())?;
         consensus.admit(header.map_or(0, |header| header.from), understood)?;
-        let marks = consensus.marks().into_iter();
+        let marks = consensus.checkpoints().into_iter();
         let marks = marks.map(|mark| pb::CatalogMark { index: mark.index, hash: mark.hash }).collect();
         let mut answer = Response::new(pb::CatalogMarksResponse { hash_version: HASH_VERSION, marks });
-        feature_level::say(answer.metadata_mut(), consensus.0.feature_level);
-        disk_room::say(answer.metadata_mut(), consensus.has_room_to_lead());
+        metadata::set_feature_level(answer.metadata_mut(), consensus.0.feature_level);
+        metadata::set_has_space(answer.metadata_mut(), consensus.has_space_to_lead());
         Ok(answer)
     }
 
@@ -417,7 +416,7 @@ impl raft_server::Raft for PeerServer {
         request: Request<pb::IdentifyRequest>,
     ) -> Result<Response<pb::IdentifyResponse>, Status> {
         let config = &self.0.config;
-        let understood = feature_level::said(request.metadata());
+        let understood = metadata::feature_level(request.metadata());
         let asker = request.into_inner();
         let (knows_you, removed_at_revision) = self.knows(&asker).await?;
         if let Some(consensus) = self.0.consensus.get().filter(|_| asker.joining) {

@@ -10,18 +10,18 @@ use std::{
 
 use bytes::Bytes;
 use proto::raft::v1::{self as pb, raft_client::RaftClient};
-use registry_catalog::{HASH_VERSION, InstanceId, decode_outcome};
+use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome};
 use tokio::time::Instant;
 use tonic::{Code, Status, body::Body, transport::Endpoint};
 use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
 use super::{
-    Error,
-    audit::{Answer, MARKS_MAX, Mark},
-    disk_room, feature_level,
+    error::Error,
+    hash_checkpoints::{CHECKPOINTS_MAX, HashCheckpoint, HashResponse},
+    metadata,
     types::Address,
 };
-use crate::{config::Config, watch::Effect};
+use crate::config::Config;
 
 /// A peer that does not answer a connection attempt within this is away; peers are near.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -139,23 +139,30 @@ impl Peers {
     }
 
     /// Asks a peer what its catalog hashed to, and tells it which feature level this program understands.
-    pub async fn catalog_marks(&self, id: u64, peer: &str, understood: u32, deadline: Instant) -> Answer {
+    pub async fn catalog_marks(
+        &self,
+        id: u64,
+        peer: &str,
+        understood: u32,
+        deadline: Instant,
+    ) -> HashResponse {
         let mut request = tonic::Request::new(pb::CatalogMarksRequest { header: self.header(id) });
-        feature_level::say(request.metadata_mut(), understood);
+        metadata::set_feature_level(request.metadata_mut(), understood);
         let mut client = self.client(id, peer, Purpose::Forward);
         match tokio::time::timeout_at(deadline, client.catalog_marks(request)).await {
             Ok(Ok(answer)) => {
-                let understands = feature_level::said(answer.metadata());
-                let has_room = disk_room::said(answer.metadata());
+                let understands = metadata::feature_level(answer.metadata());
+                let has_space = metadata::has_space(answer.metadata());
                 let pb::CatalogMarksResponse { hash_version, marks } = answer.into_inner();
-                let marks = marks.into_iter().map(|pb::CatalogMark { index, hash }| Mark { index, hash });
-                let comparable = if hash_version == HASH_VERSION { MARKS_MAX } else { 0 };
-                Answer::Marks { marks: marks.take(comparable).collect(), understands, has_room }
+                let marks =
+                    marks.into_iter().map(|pb::CatalogMark { index, hash }| HashCheckpoint { index, hash });
+                let comparable = if hash_version == HASH_VERSION { CHECKPOINTS_MAX } else { 0 };
+                HashResponse::Hashes { checkpoints: marks.take(comparable).collect(), understands, has_space }
             }
             Ok(Err(status)) if status.code() == Code::PermissionDenied => {
-                Answer::Refused(status.message().to_owned())
+                HashResponse::Refused(status.message().to_owned())
             }
-            _ => Answer::Silence,
+            _ => HashResponse::Silence,
         }
     }
 }

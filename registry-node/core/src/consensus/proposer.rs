@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::{Raft, errors::ClientWriteError, impls::ProgressResponder};
-use registry_catalog::{Proposal, decode_proposal, encode_proposal};
+use registry_catalog::{Effect, Proposal, decode_proposal, encode_proposal};
 use registry_envelope as envelope;
 use registry_storage::Space;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    Error,
+    error::{Error, rejected_by_queue, stopped, stopping},
     network::Network,
-    state_machine::Machine,
-    stopped, stopping, turned_away,
-    types::{Batch, Sealed, Types},
+    state_machine::StateMachine,
+    types::{Batch, EncodedProposal, Types},
 };
-use crate::{scope::scoped, watch::Effect};
+use crate::sim_context::scoped;
 
 /// Proposals of one entry, whichever bound comes first: a frame of the log holds 96 KiB.
 const BATCH_MAX: usize = 2_048;
@@ -62,14 +61,19 @@ impl Reply {
 /// A handle to the packing task. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposer {
-    queue: mpsc::Sender<(Sealed, Reply)>,
+    queue: mpsc::Sender<(EncodedProposal, Reply)>,
     space: Space,
     network: Network,
 }
 
 impl Proposer {
     /// Starts the packing task.
-    pub fn start(raft: Raft<Types, Machine>, space: Space, network: Network, tracker: &TaskTracker) -> Self {
+    pub fn start(
+        raft: Raft<Types, StateMachine>,
+        space: Space,
+        network: Network,
+        tracker: &TaskTracker,
+    ) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
         tracker.spawn(scoped(pack(raft, waiting, tracker.clone())));
         Self { queue, space, network }
@@ -78,26 +82,26 @@ impl Proposer {
     /// Replicates a proposal and answers by `reply`; [`Error::NoLeader`] if this node does not lead,
     /// [`Error::DiskFull`] if its disk has no room for more, which the store must not find out, or too few voters have,
     /// for whom it would wait. Returns at once. A reply that is dropped unanswered means that the node stopped.
-    pub fn submit(&self, sealed: Sealed, reply: Reply) {
-        if let Err(error) = sealed.check() {
+    pub fn submit(&self, encoded: EncodedProposal, reply: Reply) {
+        if let Err(error) = encoded.check() {
             return reply.send(Err(error));
         }
         if let Err(full) = self.space.for_proposals() {
             return reply.send(Err(Error::DiskFull { why: full.to_string() }));
         }
-        if let Err(full) = self.network.check_room() {
+        if let Err(full) = self.network.check_quorum_space() {
             return reply.send(Err(full));
         }
-        if let Err(refused) = self.queue.try_send((sealed, reply)) {
-            let ((_, reply), error) = turned_away(refused, "proposals waiting");
+        if let Err(refused) = self.queue.try_send((encoded, reply)) {
+            let ((_, reply), error) = rejected_by_queue(refused, "proposals waiting");
             reply.send(Err(error));
         }
     }
 }
 
 async fn pack(
-    raft: Raft<Types, Machine>,
-    mut waiting: mpsc::Receiver<(Sealed, Reply)>,
+    raft: Raft<Types, StateMachine>,
+    mut waiting: mpsc::Receiver<(EncodedProposal, Reply)>,
     tracker: TaskTracker,
 ) {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT));
@@ -115,15 +119,15 @@ async fn pack(
         let (mut batch, mut replies) = (Vec::new(), Vec::new());
         let mut bytes = 0;
         let mut next = Some(first);
-        while let Some((sealed, reply)) = next {
-            if batch.len() == BATCH_MAX || (bytes + sealed.weight() > BATCH_BYTES_MAX && !batch.is_empty()) {
-                carried = Some((sealed, reply));
+        while let Some((encoded, reply)) = next {
+            if batch.len() == BATCH_MAX || (bytes + encoded.weight() > BATCH_BYTES_MAX && !batch.is_empty()) {
+                carried = Some((encoded, reply));
                 break;
             }
             // Whoever gave up was told that the outcome is unknown; nobody waits for it any more.
             if !reply.is_closed() {
-                bytes += sealed.weight();
-                batch.push(sealed);
+                bytes += encoded.weight();
+                batch.push(encoded);
                 replies.push(reply);
             }
             next = waiting.try_recv().ok();
@@ -137,7 +141,7 @@ async fn pack(
 
 /// Hands the entry to Raft in order; its outcome is awaited apart.
 async fn submit(
-    raft: &Raft<Types, Machine>,
+    raft: &Raft<Types, StateMachine>,
     batch: Batch,
     replies: Vec<Reply>,
     slot: OwnedSemaphorePermit,
@@ -168,7 +172,7 @@ async fn submit(
 /// Room that the container of an entry needs for each proposal.
 const PER_PROPOSAL: usize = 8;
 
-impl Sealed {
+impl EncodedProposal {
     /// A proposal and its bytes.
     pub fn new(proposal: Proposal) -> Self {
         let bytes = Bytes::from(encode_proposal(&proposal));

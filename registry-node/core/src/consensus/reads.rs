@@ -22,8 +22,12 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Consensus, Error, Inner, Lead, stopping, turned_away};
-use crate::scope::scoped;
+use super::{
+    Consensus, Inner,
+    error::{Error, rejected_by_queue, stopping},
+    types::LeaderState,
+};
+use crate::sim_context::scoped;
 
 /// A read's confirmation by a quorum takes a round trip; longer means that there is none.
 pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,7 +48,7 @@ pub struct Reads {
 
 impl Reads {
     /// The asking ends, and the answering ones for [`Consensus::answer_reads`].
-    pub fn new() -> (Self, [Questions; 2]) {
+    pub fn new() -> (Self, [ReadRequests; 2]) {
         let (here, asked_here) = ReadPoints::new();
         let (elsewhere, asked_elsewhere) = ReadPoints::new();
         let reads = Self { here, elsewhere, rounds: Default::default(), caught_up: AtomicBool::new(false) };
@@ -59,7 +63,7 @@ impl Reads {
 
 impl Consensus {
     /// Returns once this node has applied everything that was committed when the call began, proven by a quorum.
-    pub async fn read_barrier(&self, deadline: Instant) -> Result<(), Error> {
+    pub async fn wait_for_read_index(&self, deadline: Instant) -> Result<(), Error> {
         self.0.quarantine.check()?;
         self.read_point(deadline).await
     }
@@ -68,11 +72,11 @@ impl Consensus {
     pub(super) async fn read_point(&self, deadline: Instant) -> Result<(), Error> {
         let since = Instant::now();
         loop {
-            self.takes_part()?;
-            let attempt = match self.lead() {
-                Lead::Here { .. } => self.read_index_here(deadline).await,
-                Lead::Elsewhere { .. } => self.0.reads.elsewhere.next_by(deadline).await,
-                Lead::Nowhere => Err(Error::NoLeader),
+            self.check_not_halted()?;
+            let attempt = match self.leader_state() {
+                LeaderState::Here { .. } => self.read_index_here(deadline).await,
+                LeaderState::Elsewhere { .. } => self.0.reads.elsewhere.next_by(deadline).await,
+                LeaderState::Nowhere => Err(Error::NoLeader),
             };
             // A read point is good for one attempt: a retry asks for a new one.
             match attempt {
@@ -81,7 +85,7 @@ impl Consensus {
                     self.0.reads.caught_up.store(true, Ordering::Release);
                     return Ok(());
                 }
-                Err(_) if Instant::now() < deadline && !self.is_in_vain(since) => {
+                Err(_) if Instant::now() < deadline && !self.is_isolated_leader(since) => {
                     self.await_change(deadline).await;
                 }
                 Err(error) => return Err(error),
@@ -106,7 +110,7 @@ impl Consensus {
 
     /// Whether this node has once been up to date since it started: before that it answers nothing.
     pub fn caught_up(&self) -> Result<(), Error> {
-        self.serves()?;
+        self.check_serving()?;
         if !self.0.reads.caught_up.load(Ordering::Acquire) {
             let why = "it has not caught up with the cluster since it started".into();
             return Err(Error::NotReady { why });
@@ -126,7 +130,7 @@ impl Consensus {
     }
 
     /// Takes rounds for whoever asks, as tasks. They end with the last handle, so they hold none.
-    pub(super) fn answer_reads(&self, [here, elsewhere]: [Questions; 2]) {
+    pub(super) fn answer_reads(&self, [here, elsewhere]: [ReadRequests; 2]) {
         let (asker, forwarder) = (Arc::downgrade(&self.0), Arc::downgrade(&self.0));
         let quorum = here.answer(async move || Self::upgraded(&asker)?.ask_quorum().await);
         let leader = elsewhere.answer(async move || Self::upgraded(&forwarder)?.ask_leader().await);
@@ -151,15 +155,15 @@ impl Consensus {
                 _ => Err(Error::NoLeader),
             }
         };
-        self.while_lead_stays(asked).await
+        self.until_leader_changes(asked).await
     }
 
     /// One question to the leader elsewhere.
     async fn ask_leader(&self) -> Result<u64, Error> {
-        let Lead::Elsewhere { id, address } = self.lead() else { return Err(Error::NoLeader) };
+        let LeaderState::Elsewhere { id, address } = self.leader_state() else { return Err(Error::NoLeader) };
         self.0.reads.rounds[1].fetch_add(1, Ordering::Relaxed);
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
-        let answer = self.while_lead_stays(self.0.peers.read_index(id, &address, deadline)).await;
+        let answer = self.until_leader_changes(self.0.peers.read_index(id, &address, deadline)).await;
         if let Err(Error::NotReady { why }) = &answer {
             // It knows that this node was removed.
             self.halt(why.clone()).await;
@@ -169,7 +173,7 @@ impl Consensus {
 
     /// The answer of the leader that is asked, or that there is none because the lead has changed. Only for what may be asked
     /// twice.
-    pub(super) async fn while_lead_stays<T>(
+    pub(super) async fn until_leader_changes<T>(
         &self,
         asked: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
@@ -189,19 +193,19 @@ type Waiting = oneshot::Sender<Result<u64, Error>>;
 struct ReadPoints(mpsc::Sender<Waiting>);
 
 /// Those who asked.
-pub struct Questions(mpsc::Receiver<Waiting>);
+pub struct ReadRequests(mpsc::Receiver<Waiting>);
 
 impl ReadPoints {
     /// The asking end and the answering one.
-    fn new() -> (Self, Questions) {
+    fn new() -> (Self, ReadRequests) {
         let (queue, waiting) = mpsc::channel(QUEUE);
-        (Self(queue), Questions(waiting))
+        (Self(queue), ReadRequests(waiting))
     }
 
     /// What a round that begins after this call finds.
     async fn next(&self) -> Result<u64, Error> {
         let (reply, answer) = oneshot::channel();
-        self.0.try_send(reply).map_err(|refused| turned_away(refused, "reads waiting").1)?;
+        self.0.try_send(reply).map_err(|refused| rejected_by_queue(refused, "reads waiting").1)?;
         answer.await.unwrap_or_else(|_| Err(stopping()))
     }
 
@@ -211,7 +215,7 @@ impl ReadPoints {
     }
 }
 
-impl Questions {
+impl ReadRequests {
     /// Answers all that wait with one `round`, again and again, until nobody can ask any more.
     async fn answer(mut self, mut round: impl AsyncFnMut() -> Result<u64, Error>) {
         let (mut waiting, mut last) = (Vec::new(), None);

@@ -11,8 +11,8 @@ use openraft::{
 use tokio::task::JoinHandle;
 
 use crate::{
-    latest,
-    scope::{dice, scoped},
+    ordered_watch,
+    sim_context::{rng, scoped},
 };
 
 type Tokio = TokioRuntime;
@@ -27,9 +27,9 @@ impl AsyncRuntime for Runtime {
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = SeededRng;
     type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
-    type Watch = Latest;
+    type Watch = OrderedWatch;
     type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
 
@@ -67,8 +67,8 @@ impl AsyncRuntime for Runtime {
         Tokio::is_panic(join_error)
     }
 
-    fn thread_rng() -> Dice {
-        Dice(dice())
+    fn thread_rng() -> SeededRng {
+        SeededRng(rng())
     }
 
     fn new(threads: usize) -> Self {
@@ -84,9 +84,9 @@ impl AsyncRuntime for Runtime {
 }
 
 /// Spreads election time-outs; nothing depends on their secrecy.
-pub struct Dice(fastrand::Rng);
+pub struct SeededRng(fastrand::Rng);
 
-impl rand_core::TryRng for Dice {
+impl rand_core::TryRng for SeededRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -103,47 +103,49 @@ impl rand_core::TryRng for Dice {
     }
 }
 
-/// [`latest`] as openraft's kind of watch.
-pub struct Latest;
+/// [`ordered_watch`] as openraft's kind of watch.
+pub struct OrderedWatch;
 
-impl watch::Watch for Latest {
-    type Sender<T: OptionalSend + OptionalSync> = latest::Sender<T>;
-    type Receiver<T: OptionalSend + OptionalSync> = latest::Receiver<T>;
-    type Ref<'a, T: OptionalSend + 'a> = latest::Ref<'a, T>;
+impl watch::Watch for OrderedWatch {
+    type Sender<T: OptionalSend + OptionalSync> = ordered_watch::Sender<T>;
+    type Receiver<T: OptionalSend + OptionalSync> = ordered_watch::Receiver<T>;
+    type Ref<'a, T: OptionalSend + 'a> = ordered_watch::Ref<'a, T>;
 
-    fn channel<T: OptionalSend + OptionalSync>(init: T) -> (latest::Sender<T>, latest::Receiver<T>) {
-        latest::channel(init)
+    fn channel<T: OptionalSend + OptionalSync>(
+        init: T,
+    ) -> (ordered_watch::Sender<T>, ordered_watch::Receiver<T>) {
+        ordered_watch::channel(init)
     }
 }
 
-impl<T: OptionalSend + OptionalSync> watch::WatchSender<Latest, T> for latest::Sender<T> {
+impl<T: OptionalSend + OptionalSync> watch::WatchSender<OrderedWatch, T> for ordered_watch::Sender<T> {
     fn send(&self, value: T) -> Result<(), watch::SendError<T>> {
-        latest::Sender::send(self, value).map_err(watch::SendError)
+        ordered_watch::Sender::send(self, value).map_err(watch::SendError)
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        latest::Sender::send_if_modified(self, modify)
+        ordered_watch::Sender::send_if_modified(self, modify)
     }
 
-    fn borrow_watched(&self) -> latest::Ref<'_, T> {
+    fn borrow_watched(&self) -> ordered_watch::Ref<'_, T> {
         self.borrow()
     }
 
-    fn subscribe(&self) -> latest::Receiver<T> {
-        latest::Sender::subscribe(self)
+    fn subscribe(&self) -> ordered_watch::Receiver<T> {
+        ordered_watch::Sender::subscribe(self)
     }
 }
 
-impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Latest, T> for latest::Receiver<T> {
+impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<OrderedWatch, T> for ordered_watch::Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        latest::Receiver::changed(self).await.map_err(|latest::Closed| RecvError(()))
+        ordered_watch::Receiver::changed(self).await.map_err(|ordered_watch::Closed| RecvError(()))
     }
 
-    fn borrow_watched(&self) -> latest::Ref<'_, T> {
+    fn borrow_watched(&self) -> ordered_watch::Ref<'_, T> {
         self.borrow()
     }
 
-    fn borrow_and_update(&mut self) -> latest::Ref<'_, T> {
-        latest::Receiver::borrow_and_update(self)
+    fn borrow_and_update(&mut self) -> ordered_watch::Ref<'_, T> {
+        ordered_watch::Receiver::borrow_and_update(self)
     }
 }

@@ -14,39 +14,44 @@ use registry_storage::{self as storage, Full, Store};
 use tracing::{info, warn};
 
 use super::{
-    audit::{MARK_EVERY, Marks},
     codec,
+    hash_checkpoints::{CHECKPOINT_INTERVAL, HashCheckpoints},
     types::{Chunks, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types},
 };
-use crate::{latest, watch::Hub};
+use crate::{ordered_watch, watch::WatchableStore};
 
 /// What a record usually takes in a snapshot, generously.
 const RECORD_BYTES: u64 = 1 << 10;
 /// With so much room besides, that is all that need be known.
 const AMPLE: u64 = 1 << 30;
 
-pub struct Machine {
-    hub: Hub,
+pub struct StateMachine {
+    watchable: WatchableStore,
     store: Store,
-    applied: latest::Sender<Option<LogId>>,
+    applied: ordered_watch::Sender<Option<LogId>>,
     membership: StoredMembership,
-    marks: Marks,
-    no_room: latest::Sender<String>,
+    checkpoints: HashCheckpoints,
+    snapshot_disk_full: ordered_watch::Sender<String>,
     /// Entries before this one change nothing: always 0 but where [`Bug::AppliedIndexApart`] is planted.
     skipped: u64,
 }
 
-impl Machine {
+impl StateMachine {
     /// Begins with the newest snapshot, if there is one.
-    pub fn open(hub: Hub, store: Store, snapshot: Option<storage::Snapshot>) -> Result<Self, String> {
-        let ((applied, _), (no_room, _)) = (latest::channel(None), latest::channel(String::new()));
+    pub fn open(
+        watchable: WatchableStore,
+        store: Store,
+        snapshot: Option<storage::Snapshot>,
+    ) -> Result<Self, String> {
+        let ((applied, _), (snapshot_disk_full, _)) =
+            (ordered_watch::channel(None), ordered_watch::channel(String::new()));
         let mut machine = Self {
-            hub,
+            watchable,
             store,
             applied,
             membership: StoredMembership::default(),
-            marks: Marks::default(),
-            no_room,
+            checkpoints: HashCheckpoints::default(),
+            snapshot_disk_full,
             skipped: 0,
         };
         if let Some(snapshot) = snapshot {
@@ -58,37 +63,37 @@ impl Machine {
         Ok(machine)
     }
 
-    /// A planted bug: believes that the catalog holds all up to `committed`, whatever it holds.
-    pub fn take_for_applied(&mut self, committed: Option<LogId>) {
+    /// For [`Bug::AppliedIndexApart`]: treats the entries up to `committed` as applied, although the catalog lacks them.
+    pub fn skip_entries_through(&mut self, committed: Option<LogId>) {
         self.skipped = committed.map_or(0, |id| id.index + 1);
     }
 
     /// The last entry that is applied, as it moves.
-    pub fn applied(&self) -> latest::Receiver<Option<LogId>> {
+    pub fn applied(&self) -> ordered_watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
     }
 
     /// What the catalog hashed to on the way.
-    pub fn marks(&self) -> Marks {
-        self.marks.clone()
+    pub fn checkpoints(&self) -> HashCheckpoints {
+        self.checkpoints.clone()
     }
 
     /// Why no snapshot was taken, each time that one was due and had no room.
-    pub fn no_room(&self) -> latest::Receiver<String> {
-        self.no_room.subscribe()
+    pub fn snapshot_disk_full(&self) -> ordered_watch::Receiver<String> {
+        self.snapshot_disk_full.subscribe()
     }
 
     /// Moves on to another membership; who is no longer in it never comes back.
     fn change_members(&mut self, index: u64, membership: StoredMembership) {
         let members: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
         let gone = self.membership.nodes().map(|(id, _)| *id).filter(|id| !members.contains(id));
-        self.hub.retire_nodes(index, gone);
+        self.watchable.retire_nodes(index, gone);
         self.membership = membership;
     }
 
     fn adopt(&mut self, meta: &SnapshotMeta, catalog: Catalog) {
-        self.marks.restart(index_of(meta), catalog.hash());
-        self.hub.install(index_of(meta), catalog);
+        self.checkpoints.restart(index_of(meta), catalog.hash());
+        self.watchable.install(index_of(meta), catalog);
         self.membership = meta.last_membership.clone();
         self.applied.send_replace(meta.last_log_id);
     }
@@ -96,19 +101,19 @@ impl Machine {
 
 /// Whether the disk has room for a snapshot. What it takes is counted where there is little: records, and the outcomes that
 /// are remembered with them, may be many times larger than usual.
-async fn room_for_snapshot(hub: &Hub, store: &Store) -> Result<(), Full> {
-    let usual = hub.read(Catalog::len) as u64 * RECORD_BYTES;
+async fn check_snapshot_space(watchable: &WatchableStore, store: &Store) -> Result<(), Full> {
+    let usual = watchable.read(Catalog::len) as u64 * RECORD_BYTES;
     if store.space().for_replication(usual + AMPLE).is_ok() {
         return Ok(());
     }
-    let catalog = hub.catalog();
+    let catalog = watchable.catalog();
     // The database writes some of it twice.
     let count = move || 2 * catalog.to_chunks().iter().map(|chunk| chunk.len() as u64).sum::<u64>();
     let bytes = tokio::task::spawn_blocking(count).await.unwrap_or(u64::MAX);
     store.space().for_replication(bytes)
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Payload;
     type SnapshotBuilder = Builder;
 
@@ -123,23 +128,23 @@ impl RaftStateMachine<Types> for Machine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let id = entry.log_id;
             let effects = match entry.payload {
-                EntryPayload::Blank => self.hub.apply(id.leader_id.term, id.index, []),
+                EntryPayload::Blank => self.watchable.apply(id.leader_id.term, id.index, []),
                 EntryPayload::Normal(_)
                     if failpoints::is(Bug::AppliedIndexApart) && id.index < self.skipped =>
                 {
                     Vec::new()
                 }
                 EntryPayload::Normal(batch) => {
-                    let proposals = batch.proposals().iter().map(|sealed| &sealed.proposal);
-                    self.hub.apply(id.leader_id.term, id.index, proposals)
+                    let proposals = batch.proposals().iter().map(|encoded| &encoded.proposal);
+                    self.watchable.apply(id.leader_id.term, id.index, proposals)
                 }
                 EntryPayload::Membership(membership) => {
                     self.change_members(id.index, StoredMembership::new(Some(id), membership));
                     Vec::new()
                 }
             };
-            if id.index.is_multiple_of(MARK_EVERY) {
-                self.marks.note(id.index, self.hub.read(Catalog::hash));
+            if id.index.is_multiple_of(CHECKPOINT_INTERVAL) {
+                self.checkpoints.note(id.index, self.watchable.read(Catalog::hash));
             }
             self.applied.send_replace(Some(id));
             if let Some(responder) = responder {
@@ -147,31 +152,31 @@ impl RaftStateMachine<Types> for Machine {
             }
         }
         if let Some(id) = *self.applied.borrow() {
-            self.marks.note(id.index, self.hub.read(Catalog::hash));
+            self.checkpoints.note(id.index, self.watchable.read(Catalog::hash));
         }
         Ok(())
     }
 
     /// None while there is no room for a snapshot: a failed one would end the node, a later one does no harm.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        let room = room_for_snapshot(&self.hub, &self.store).await;
-        if let Err(full) = &room {
+        let space = check_snapshot_space(&self.watchable, &self.store).await;
+        if let Err(full) = &space {
             warn!(%full, "no snapshot is taken");
-            self.no_room.send_replace(full.to_string());
+            self.snapshot_disk_full.send_replace(full.to_string());
         }
-        (force || room.is_ok()).then_some(self.get_snapshot_builder().await)
+        (force || space.is_ok()).then_some(self.get_snapshot_builder().await)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let meta =
             SnapshotMeta { last_log_id: *self.applied.borrow(), last_membership: self.membership.clone() };
-        Builder { meta, catalog: self.hub.catalog(), store: self.store.clone() }
+        Builder { meta, catalog: self.watchable.catalog(), store: self.store.clone() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, payload: Payload) -> io::Result<()> {
         let (catalog, chunks) = match payload {
             Payload::Received(catalog, chunks) => (catalog, chunks),
-            Payload::Kept(..) => {
+            Payload::Stored(..) => {
                 let chunks = payload.chunks().await?.ok_or_else(|| invalid("it was replaced"))?;
                 (Catalog::from_chunks(&chunks).map_err(invalid)?, chunks)
             }
@@ -185,7 +190,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let Some(kept) = self.store.snapshot() else { return Ok(None) };
         let meta = codec::decode_snapshot_meta(&kept.meta).map_err(invalid)?;
-        Ok(Some(Snapshot { meta, snapshot: Payload::Kept(self.store.clone(), kept) }))
+        Ok(Some(Snapshot { meta, snapshot: Payload::Stored(self.store.clone(), kept) }))
     }
 }
 
@@ -230,6 +235,6 @@ impl RaftSnapshotBuilder<Types> for Builder {
             "took a snapshot"
         );
         let kept = self.store.snapshot().expect("one has just been saved");
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: Payload::Kept(self.store.clone(), kept) })
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: Payload::Stored(self.store.clone(), kept) })
     }
 }

@@ -1,7 +1,7 @@
 //! Helpers for tests: decoders for stored log entries and votes, a single-node cluster and an example store.
 
 pub mod example_store;
-mod sole_member;
+mod single_node;
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use registry_catalog::Proposal;
 
-pub use self::sole_member::SoleMember;
+pub use self::single_node::SingleNode;
 use super::codec;
 
 /// A log entry.

@@ -15,26 +15,26 @@ use registry_storage::{NoMetrics, Store};
 use super::{
     codec::{self, Identity},
     log_store::LogStore,
-    state_machine::Machine,
+    state_machine::StateMachine,
     types::{
-        Address, Batch, Entry, LeaderId, LogId, Membership, Sealed, SnapshotMeta, StoredMembership, Types,
-        Vote,
+        Address, Batch, EncodedProposal, Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership,
+        Types, Vote,
     },
 };
-use crate::watch::Hub;
+use crate::watch::WatchableStore;
 
 mod channels;
 mod crash;
-mod deaf;
-mod disk_room;
+mod disk_space;
 mod elections;
 mod fan_out;
 mod feature_level;
 mod forwarding;
 mod founding;
-mod garbled;
 mod leases;
+mod malformed_messages;
 mod membership;
+mod one_way_partition;
 mod packing;
 mod quarantine;
 mod slow_disk;
@@ -42,17 +42,17 @@ mod snapshots;
 mod status;
 mod trio;
 
-use super::test_support::SoleMember;
+use super::test_support::SingleNode;
 
 struct OnSled;
 
-impl StoreBuilder<Types, LogStore, Machine, tempfile::TempDir> for OnSled {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<Types>> {
+impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for OnSled {
+    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a directory");
-        let (store, found) = Store::open(dir.path(), &super::sound, Arc::new(NoMetrics), |e| panic!("{e}"))
+        let (store, found) = Store::open(dir.path(), &super::verify, Arc::new(NoMetrics), |e| panic!("{e}"))
             .expect("an empty store");
         let log = LogStore::open(store.clone(), &found).await.expect("an empty log");
-        let machine = Machine::open(Hub::new(8), store, None).expect("no snapshot");
+        let machine = StateMachine::open(WatchableStore::new(8), store, None).expect("no snapshot");
         Ok((dir, log, machine))
     }
 }
@@ -67,10 +67,10 @@ fn id(term: u64, node: u64, index: u64) -> LogId {
     LogId { leader_id: LeaderId::new(term, node), index }
 }
 
-fn deregister(name: &str) -> Sealed {
+fn deregister(name: &str) -> EncodedProposal {
     let cause = Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: 5 });
     let command = Command::Deregister { id: InstanceId::new(name).expect("valid"), reg_rev: Some(7) };
-    Sealed::new(Proposal { command, cause, origin: None })
+    EncodedProposal::new(Proposal { command, cause, origin: None })
 }
 
 fn membership() -> Membership {
@@ -175,13 +175,14 @@ fn entries_older_than_the_tail_are_read_from_disk() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let dir = tempfile::tempdir().expect("a directory");
-        let (store, found) = Store::open(dir.path(), &super::sound, Arc::new(NoMetrics), |e| panic!("{e}"))
+        let (store, found) = Store::open(dir.path(), &super::verify, Arc::new(NoMetrics), |e| panic!("{e}"))
             .expect("an empty store");
         let mut log = LogStore::open(store.clone(), &found).await.expect("an empty log");
         // 64 KiB each: the first of 600 have left the 16 MiB that stay in memory.
         let big = "x".repeat(200);
         for index in 0..600 {
-            let batch: Vec<Sealed> = (0..180).map(|n| deregister(&format!("{index}-{n}-{big}"))).collect();
+            let batch: Vec<EncodedProposal> =
+                (0..180).map(|n| deregister(&format!("{index}-{n}-{big}"))).collect();
             let entry = Entry { log_id: id(1, 1, index), payload: EntryPayload::Normal(Batch::new(batch)) };
             openraft::storage::RaftLogStorageExt::blocking_append(&mut log, [entry]).await.expect("appended");
         }
@@ -196,7 +197,7 @@ fn entries_older_than_the_tail_are_read_from_disk() {
 /// A node whose consensus has ended still answers; it must not spend its processor on asking itself why.
 #[tokio::test]
 async fn a_lead_that_nobody_follows_any_more_is_waited_for_all_the_same() {
-    let (sender, mut lead) = crate::latest::channel(super::Lead::Nowhere);
+    let (sender, mut lead) = crate::ordered_watch::channel(super::LeaderState::Nowhere);
     drop(sender);
     let until = tokio::time::Instant::now() + std::time::Duration::from_millis(20);
     super::changed_or(until, &mut lead).await;

@@ -6,15 +6,34 @@ use std::{
 };
 
 use bytes::Bytes;
-use registry_catalog::{Catalog, Invalid, Proposal, check_address, check_label};
-use registry_storage::{Kept, Store};
+use registry_catalog::{Catalog, Effect, Invalid, Proposal, check_address, check_label};
+use registry_storage::{SnapshotHandle, Store};
 
 use super::runtime::Runtime;
-use crate::{config::Config, watch::Effect};
+use crate::config::Config;
+
+/// Who leads, as far as this node knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LeaderState {
+    /// This node.
+    Here {
+        /// Its term.
+        term: u64,
+    },
+    /// Another member.
+    Elsewhere {
+        /// Its id.
+        id: u64,
+        /// Where it is.
+        address: Address,
+    },
+    /// Nobody known.
+    Nowhere,
+}
 
 /// A proposal and the bytes it has on disk and between nodes; encoded once.
 #[derive(Debug, Clone)]
-pub struct Sealed {
+pub struct EncodedProposal {
     /// What is proposed.
     pub proposal: Proposal,
     /// In its envelope.
@@ -27,19 +46,19 @@ pub struct Sealed {
 pub struct Batch(Arc<Shared>);
 
 struct Shared {
-    proposals: Box<[Sealed]>,
+    proposals: Box<[EncodedProposal]>,
     /// The entry in its envelope, and which one it is; unknown until somebody needs it.
     entry: OnceLock<(LogId, Bytes)>,
 }
 
 impl Batch {
     /// The proposals of an entry that nobody has encoded yet.
-    pub fn new(proposals: impl Into<Box<[Sealed]>>) -> Self {
+    pub fn new(proposals: impl Into<Box<[EncodedProposal]>>) -> Self {
         Self(Arc::new(Shared { proposals: proposals.into(), entry: OnceLock::new() }))
     }
 
     /// What is proposed, in order.
-    pub fn proposals(&self) -> &[Sealed] {
+    pub fn proposals(&self) -> &[EncodedProposal] {
         &self.0.proposals
     }
 
@@ -117,7 +136,7 @@ pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Payload>;
 pub enum Payload {
     /// What this node has saved, still on its disk: openraft asks for it between two entries that it applies, and again
     /// whenever a peer has not taken it. Only who needs the chunks reads them.
-    Kept(Store, Kept),
+    Stored(Store, SnapshotHandle),
     /// What a leader has sent, and the catalog that it holds.
     Received(Catalog, Chunks),
 }
@@ -126,7 +145,7 @@ impl Payload {
     /// Bytes of all chunks together.
     pub fn bytes(&self) -> u64 {
         match self {
-            Self::Kept(_, kept) => kept.bytes,
+            Self::Stored(_, kept) => kept.bytes,
             Self::Received(_, chunks) => chunks.iter().map(|chunk| chunk.len() as u64).sum(),
         }
     }
@@ -134,7 +153,7 @@ impl Payload {
     /// The chunks; none if a newer snapshot has taken the place of this one.
     pub async fn chunks(self) -> io::Result<Option<Chunks>> {
         match self {
-            Self::Kept(store, kept) => store.load_snapshot(&kept).await,
+            Self::Stored(store, kept) => store.load_snapshot(&kept).await,
             Self::Received(_, chunks) => Ok(Some(chunks)),
         }
     }

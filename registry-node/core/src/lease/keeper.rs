@@ -18,7 +18,7 @@ use futures_util::{
     future::{BoxFuture, join_all},
 };
 use registry_catalog::{
-    Command, EventKind, InstanceId, Outcome, Proposal, Record,
+    Command, Effect, EventKind, InstanceId, Outcome, Proposal, Record,
     lessor::{BRAKE_PERCENT, BrakeState, Lessor, Renewal},
 };
 use tokio::{
@@ -29,10 +29,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 
 use crate::{
-    consensus::{self, Consensus, Error, Lead},
+    consensus::{self, Consensus, Error, LeaderState},
     metrics::Metrics,
-    scope::scoped,
-    watch::{Changes, Effect, Hub},
+    sim_context::scoped,
+    watch::{Changes, WatchableStore},
 };
 
 /// A lease's owner and incarnation; none renews whichever is registered.
@@ -66,18 +66,18 @@ const FORWARD_QUEUE: usize = 1_024;
 
 /// The leases of a node's cluster: kept here while this node leads. Cheap to clone.
 #[derive(Clone)]
-pub struct Keeper(Arc<Inner>);
+pub struct LeaseKeeper(Arc<Inner>);
 
 struct Inner {
     consensus: Consensus,
-    hub: Hub,
+    watchable: WatchableStore,
     metrics: Arc<Metrics>,
-    ledger: Mutex<Ledger>,
+    ledger: Mutex<LeaseTable>,
     forward: mpsc::Sender<Forward>,
 }
 
 #[derive(Default)]
-struct Ledger {
+struct LeaseTable {
     /// The term it was armed for; none while this node does not lead.
     term: Option<u64>,
     lessor: Lessor,
@@ -92,11 +92,15 @@ struct Forward {
     reply: oneshot::Sender<Result<Vec<bool>, Error>>,
 }
 
-impl Keeper {
-    /// A keeper and the queue that [`Keeper::run`] works off.
-    pub fn new(consensus: Consensus, hub: Hub, metrics: Arc<Metrics>) -> (Self, ForwardQueue) {
+impl LeaseKeeper {
+    /// A keeper and the queue that [`LeaseKeeper::run`] works off.
+    pub fn new(
+        consensus: Consensus,
+        watchable: WatchableStore,
+        metrics: Arc<Metrics>,
+    ) -> (Self, ForwardQueue) {
         let (forward, queue) = mpsc::channel(FORWARD_QUEUE);
-        let inner = Inner { consensus, hub, metrics, ledger: Mutex::default(), forward };
+        let inner = Inner { consensus, watchable, metrics, ledger: Mutex::default(), forward };
         (Self(Arc::new(inner)), ForwardQueue(queue))
     }
 
@@ -105,16 +109,16 @@ impl Keeper {
     pub async fn renew(&self, beats: &[Beat], deadline: Instant) -> Result<Vec<bool>, Error> {
         let since = Instant::now();
         loop {
-            self.0.consensus.serves()?;
-            let attempt = match self.0.consensus.lead() {
-                Lead::Here { .. } => self.renew_here(beats, deadline).await,
-                Lead::Elsewhere { .. } => self.forward(beats.to_vec(), deadline).await,
-                Lead::Nowhere => Err(Error::NoLeader),
+            self.0.consensus.check_serving()?;
+            let attempt = match self.0.consensus.leader_state() {
+                LeaderState::Here { .. } => self.renew_here(beats, deadline).await,
+                LeaderState::Elsewhere { .. } => self.forward(beats.to_vec(), deadline).await,
+                LeaderState::Nowhere => Err(Error::NoLeader),
             };
             match attempt {
                 // Of no use here, however often it is tried: there is time yet to ask another node.
                 Err(Error::NotReady { .. }) => return attempt,
-                Err(_) if Instant::now() < deadline && !self.0.consensus.is_in_vain(since) => {
+                Err(_) if Instant::now() < deadline && !self.0.consensus.is_isolated_leader(since) => {
                     self.0.consensus.await_change(deadline).await;
                 }
                 done => return done,
@@ -150,12 +154,12 @@ impl Keeper {
                 return Ok(renewed);
             }
             // Their expiry is proposed: its outcome decides, and moves the revision or re-arms at a tick.
-            let _ = tokio::time::timeout(TICK, inner.hub.moved_from(revision)).await; // either is reason to look again
+            let _ = tokio::time::timeout(TICK, inner.watchable.wait_for_change_from(revision)).await; // either is reason to look again
         }
     }
 
     /// Renews leases if that can be said at once: none if this node cannot prove that it leads, or the expiry of
-    /// one is being decided. Then [`Keeper::renew`] waits for what can be said.
+    /// one is being decided. Then [`LeaseKeeper::renew`] waits for what can be said.
     pub fn renew_now(&self, beats: &[Beat]) -> Option<Vec<bool>> {
         let inner = &self.0;
         let term = inner.consensus.confirmed_term()?;
@@ -253,15 +257,18 @@ impl Keeper {
 pub struct ForwardQueue(mpsc::Receiver<Forward>);
 
 impl Inner {
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+    fn ledger(&self) -> MutexGuard<'_, LeaseTable> {
         self.ledger.lock().expect("no panic while it is held")
     }
 
     /// The ledger of `term`, following the catalog as it is now.
-    fn up_to_date(&self, term: u64) -> MutexGuard<'_, Ledger> {
+    fn up_to_date(&self, term: u64) -> MutexGuard<'_, LeaseTable> {
         let mut ledger = self.ledger();
-        let changes =
-            if ledger.term >= Some(term) { self.hub.since(ledger.revision) } else { Changes::Compacted };
+        let changes = if ledger.term >= Some(term) {
+            self.watchable.since(ledger.revision)
+        } else {
+            Changes::Compacted
+        };
         match changes {
             Changes::Compacted => self.arm(&mut ledger, term),
             Changes::Batches(batches) => {
@@ -291,11 +298,11 @@ impl Inner {
 
     /// Grants every registered instance its whole time and the longest that its heartbeat may have been on the
     /// way: an election and a third of it. What this leader registered itself has waited for no election.
-    fn arm(&self, ledger: &mut Ledger, term: u64) {
+    fn arm(&self, ledger: &mut LeaseTable, term: u64) {
         // A caller that was held up may still speak of an earlier term. Armed for that, the ledger would forget what expires.
         let term = ledger.term.map_or(term, |armed| armed.max(term));
         // Copied out: a catalog that is held while it changes is copied whole.
-        let (revision, mut leases): (u64, Vec<_>) = self.hub.read(|catalog| {
+        let (revision, mut leases): (u64, Vec<_>) = self.watchable.read(|catalog| {
             let lease = |record: &Arc<Record>| {
                 (record.spec.id.clone(), record.reg_rev, Duration::from_millis(record.spec.ttl_ms.into()))
             };
@@ -305,7 +312,7 @@ impl Inner {
         if ledger.term == Some(term) {
             ledger.lessor.rearm_all(leases, now, grace);
         } else {
-            let found = self.hub.revision_before(term);
+            let found = self.watchable.revision_before(term);
             let own: Vec<_> = leases.extract_if(.., |(_, reg_rev, _)| *reg_rev > found).collect();
             ledger.lessor.arm_all(leases, now, grace);
             own.into_iter().for_each(|(id, reg_rev, ttl)| ledger.lessor.grant(id, reg_rev, ttl, now));
@@ -333,7 +340,7 @@ impl Inner {
         victims
     }
 
-    fn compensate(&self, ledger: &mut Ledger, late: Duration, term: u64) {
+    fn compensate(&self, ledger: &mut LeaseTable, late: Duration, term: u64) {
         if late > self.consensus.election_max() {
             warn!(late_ms = late.as_millis() as u64, "leases were not looked after: arming them anew");
             self.arm(ledger, term);
@@ -349,7 +356,7 @@ impl Inner {
 
     /// Drops the ledger unless this node leads; says whether it does not.
     fn give_up_if_deposed(&self) -> bool {
-        let deposed = !matches!(self.consensus.lead(), Lead::Here { .. });
+        let deposed = !matches!(self.consensus.leader_state(), LeaderState::Here { .. });
         let mut ledger = self.ledger();
         if deposed && ledger.term.take().is_some() {
             ledger.lessor.clear();
@@ -371,7 +378,7 @@ impl Inner {
                 Err(error) => error,
             };
             in_doubt |= matches!(error, Error::Unknown { .. });
-            match after(in_doubt, self.consensus.lead() == Lead::Here { term }) {
+            match after(in_doubt, self.consensus.leader_state() == LeaderState::Here { term }) {
                 After::Again => self.consensus.await_change(Instant::now() + TICK).await,
                 After::Rearm => {
                     warn!(%error, "leases could not be expired");
@@ -433,15 +440,15 @@ fn tell_brake(before: BrakeState, lessor: &Lessor) {
 
 /// Takes heartbeats to the leader, many in one call.
 async fn forward_all(consensus: Consensus, mut queue: mpsc::Receiver<Forward>, tracker: TaskTracker) {
-    let places = Arc::new(Semaphore::new(FORWARD_CALLS));
+    let permits = Arc::new(Semaphore::new(FORWARD_CALLS));
     while let Some(batch) = gather(&mut queue).await {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let consensus = consensus.clone();
         tracker.spawn(scoped(async move {
             let beats = batch.iter().flat_map(|forward| forward.beats.iter().cloned()).collect();
             let result = consensus.forward_heartbeats(beats, batch[0].deadline).await;
             share(batch, result);
-            drop(place);
+            drop(permit);
         }));
     }
 }

@@ -4,17 +4,20 @@
 use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use registry_catalog::{Command, InstanceId, Outcome, Record, Spec, Status};
+use registry_catalog::{Command, Effect, InstanceId, Outcome, Record, Spec, Status};
 use tokio::{
     sync::mpsc,
     time::{Instant, Sleep, sleep_until},
 };
 
-use super::{BEATS_MAX, Caller, Error, Header, Registry, refusal, seal};
+use super::{
+    Header, Registry,
+    error::Error,
+    writes::{BEATS_MAX, Caller, encode_command, refusal},
+};
 use crate::{
-    consensus::{self, Reply, Sealed},
+    consensus::{self, EncodedProposal, Reply},
     lease::Beat,
-    watch::Effect,
 };
 
 /// Bytes of a pipeline's writes that are not answered; the greatest take 30 KiB each.
@@ -129,7 +132,7 @@ impl Pipeline {
     }
 
     /// Whether another call may begin: else its caller waits. What is answered and not taken yet counts as well.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         let calls = self.window.calls.len() + self.parts.len() + self.answers.len();
         calls < self.registry.limits.calls_in_flight_max
             && self.window.bytes < BYTES_IN_FLIGHT_MAX
@@ -172,7 +175,7 @@ impl Pipeline {
     pub fn heartbeat(&mut self, seq: u64, beats: impl ExactSizeIterator<Item = Result<Beat, Error>>) {
         let count = beats.len();
         if count > BEATS_MAX {
-            return self.refuse(seq, "heartbeat", super::too_many_beats(count));
+            return self.refuse(seq, "heartbeat", super::writes::too_many_beats(count));
         }
         let before = self.beats.len();
         for beat in beats {
@@ -219,15 +222,15 @@ impl Pipeline {
     fn write(&mut self, seq: u64, operation: &'static str, id: InstanceId, command: Command, caller: Caller) {
         let deadline = Instant::now() + self.registry.limits.call_timeout;
         let repeats = caller.repeats;
-        let sealed = seal(command, caller);
-        let bytes = sealed.bytes.clone();
+        let encoded = encode_command(command, caller);
+        let bytes = encoded.bytes.clone();
         let pending = Pending { seq, operation, id, bytes, deadline, repeats, doubt: None, said: None };
         let number = self.window.push(pending);
-        self.submit(number, sealed, deadline);
+        self.submit(number, encoded, deadline);
     }
 
-    fn submit(&self, number: u64, sealed: Sealed, deadline: Instant) {
-        self.registry.consensus.submit(sealed, deadline, Reply::Many(number, self.replies.clone()));
+    fn submit(&self, number: u64, encoded: EncodedProposal, deadline: Instant) {
+        self.registry.consensus.submit(encoded, deadline, Reply::Many(number, self.replies.clone()));
     }
 
     /// Takes in what became of writes: an answer, or a reason to send them once more.
@@ -240,7 +243,8 @@ impl Pipeline {
             let Some(pending) = self.window.get(number) else { continue };
             match outcome {
                 Err(error @ consensus::Error::NoLeader)
-                    if now < pending.deadline && !registry.consensus.is_in_vain(pending.deadline - limit) =>
+                    if now < pending.deadline
+                        && !registry.consensus.is_isolated_leader(pending.deadline - limit) =>
                 {
                     pending.said = Some(error);
                     self.again.push(number);
@@ -270,8 +274,8 @@ impl Pipeline {
         for number in std::mem::take(&mut self.again) {
             let Some(pending) = self.window.get(number) else { continue };
             pending.said = None;
-            let (sealed, deadline) = (Sealed::again(&pending.bytes), pending.deadline);
-            self.submit(number, sealed, deadline);
+            let (encoded, deadline) = (EncodedProposal::again(&pending.bytes), pending.deadline);
+            self.submit(number, encoded, deadline);
         }
     }
 
@@ -376,13 +380,13 @@ impl Window {
     }
 
     fn get(&mut self, number: u64) -> Option<&mut Pending> {
-        let place = number.checked_sub(self.first)?;
-        self.calls.get_mut(usize::try_from(place).ok()?)?.as_mut()
+        let offset = number.checked_sub(self.first)?;
+        self.calls.get_mut(usize::try_from(offset).ok()?)?.as_mut()
     }
 
     fn take(&mut self, number: u64) -> Option<Pending> {
-        let place = number.checked_sub(self.first)?;
-        let pending = self.calls.get_mut(usize::try_from(place).ok()?)?.take()?;
+        let offset = number.checked_sub(self.first)?;
+        let pending = self.calls.get_mut(usize::try_from(offset).ok()?)?.take()?;
         self.bytes -= pending.bytes.len();
         while matches!(self.calls.front(), Some(None)) {
             self.calls.pop_front();
@@ -409,33 +413,33 @@ mod tests {
     use super::*;
     use crate::{
         config::{Config, Limits},
-        consensus::test_support::SoleMember,
-        lease::Keeper,
+        consensus::test_support::SingleNode,
+        lease::LeaseKeeper,
     };
 
     /// Calls that wait for nobody are bounded as well: what is answered and not taken has its place.
     #[tokio::test]
     async fn answers_that_nobody_takes_fill_a_pipeline() {
-        let SoleMember { config, consensus, hub, metrics, dir: _dir, .. } = SoleMember::lead(Config {
+        let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } = SingleNode::start(Config {
             limits: Limits { calls_in_flight_max: 8, ..Limits::default() },
             ..Config::default()
         })
         .await;
-        let (keeper, _queue) = Keeper::new(consensus.clone(), hub.clone(), metrics);
+        let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics);
         let limits = Arc::new(config.limits);
-        let mut calls = Registry::new(consensus, hub, keeper, limits).pipeline();
+        let mut calls = Registry::new(consensus, watchable, keeper, limits).pipeline();
         let begin: [fn(&mut Pipeline, u64); 2] = [
             |calls, seq| calls.refuse(seq, "pipeline", Error::Unsupported { what: "this".into() }),
             |calls, seq| calls.heartbeat(seq, std::iter::empty()),
         ];
         for begin in begin {
             for seq in 0..8 {
-                assert!(calls.has_room());
+                assert!(calls.has_capacity());
                 begin(&mut calls, seq);
             }
-            assert!(!calls.has_room());
+            assert!(!calls.has_capacity());
             assert_eq!(calls.next().await.len(), 8);
-            assert!(calls.has_room() && calls.is_idle());
+            assert!(calls.has_capacity() && calls.is_idle());
         }
     }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use registry_catalog::{Event, Record, ServiceName};
 
 use super::{Batch, Slice};
-use crate::latest;
+use crate::ordered_watch;
 
 /// Changes that a topic keeps at hand. A watcher further behind reads the ring itself, and what it is sent is
 /// encoded for it alone.
@@ -77,7 +77,7 @@ impl Snapshot {
     }
 
     /// Whether a part is the first, and whether others follow it.
-    pub fn place(&self, part: usize) -> (bool, bool) {
+    pub fn part_flags(&self, part: usize) -> (bool, bool) {
         (part == 0, part + 1 < self.parts())
     }
 
@@ -100,7 +100,7 @@ pub struct Topic {
     after: u64,
     /// By revision, strictly rising.
     recent: VecDeque<Arc<Shared>>,
-    wake: latest::Sender<u64>,
+    wake: ordered_watch::Sender<u64>,
     /// Who follows it.
     pub watchers: usize,
     /// The one that is being sent.
@@ -110,7 +110,7 @@ pub struct Topic {
 impl Topic {
     /// A topic of which nothing is known up to `revision`.
     pub fn new(service: Option<ServiceName>, revision: u64) -> Self {
-        let (wake, _) = latest::channel(revision);
+        let (wake, _) = ordered_watch::channel(revision);
         Self {
             service,
             after: revision,
@@ -122,7 +122,7 @@ impl Topic {
     }
 
     /// Calls its watchers.
-    pub fn bell(&self) -> &latest::Sender<u64> {
+    pub fn notifier(&self) -> &ordered_watch::Sender<u64> {
         &self.wake
     }
 

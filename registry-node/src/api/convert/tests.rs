@@ -9,18 +9,18 @@ use crate::api::observe;
 fn every_error() -> Vec<Error> {
     let text = || "x".to_owned();
     vec![
-        Error::NotReady { why: text() },
-        Error::NoLeader,
-        Error::Unknown { why: text() },
+        Error::Consensus(consensus::Error::NotReady { why: text() }),
+        Error::Consensus(consensus::Error::NoLeader),
+        Error::Consensus(consensus::Error::Unknown { why: text() }),
         Error::NotFound { id: text() },
         Error::Precondition { current: None },
         Error::Superseded { id: text(), current: 7 },
         Error::StaleSequence,
         Error::Compacted { asked: 1, oldest: 2 },
-        Error::Refused { why: text() },
+        Error::Consensus(consensus::Error::Refused { why: text() }),
         Error::Invalid { field: text(), why: text() },
-        Error::Overloaded { what: text() },
-        Error::DiskFull { why: text() },
+        Error::Consensus(consensus::Error::Overloaded { what: text() }),
+        Error::Consensus(consensus::Error::DiskFull { why: text() }),
         Error::Unsupported { what: text() },
     ]
 }
@@ -81,7 +81,8 @@ fn unavailable_promises_that_nothing_happened() {
 fn a_status_says_what_to_do_and_where_to_go() {
     let [peer, grpc, rest] = ["http://p", "http://g", "http://r"].map(str::to_owned);
     let leader = Member { id: 2, name: "node-2".to_owned(), peer, grpc, rest, role: Role::Leader };
-    let status = status(&Error::NotReady { why: "it starts".to_owned() }, Some(&leader));
+    let status =
+        status(&Error::Consensus(consensus::Error::NotReady { why: "it starts".to_owned() }), Some(&leader));
     let info = status.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((info.reason.as_str(), info.domain.as_str()), ("NOT_READY", "registry.v1"));
     assert_eq!(

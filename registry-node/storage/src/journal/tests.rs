@@ -52,13 +52,13 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// Takes sectors of the last write back, as if they had never reached the disk.
 fn tear(path: &Path, written: Range<u64>, seed: u64) {
-    let mut dice = fastrand::Rng::with_seed(seed);
+    let mut rng = fastrand::Rng::with_seed(seed);
     let mut bytes = fs::read(path).expect("readable");
     let (from, to) = (written.start as usize, written.end as usize);
     let mut at = from;
     while at < to {
         let next = (at / SECTOR + 1) * SECTOR;
-        if dice.bool() {
+        if rng.bool() {
             bytes[at..next.min(to)].fill(0);
         }
         at = next;

@@ -59,7 +59,7 @@ impl Op {
         match self {
             Op::Vote(vote) => store.put(Slot::Vote, vec![vote]).await,
             Op::Append(from, to) => append(store, from..to).await,
-            Op::Purge(index) => store.purge(Purged { index, mark: b"mark".to_vec() }).await,
+            Op::Purge(index) => store.purge(Purged { index, log_id: b"mark".to_vec() }).await,
         }
     }
 }
@@ -79,11 +79,11 @@ fn held(count: usize) -> (Option<Vec<u8>>, Range<u64>) {
 
 /// Opens a directory, and lets a task of this thread work for it.
 fn open(dir: &Path, failed: &Arc<AtomicBool>) -> Result<(Store, Recovered, JoinHandle<()>), Error> {
-    let medium = Directory::open(dir).map_err(|source| Error::Io { dir: dir.into(), source })?;
+    let backend = Directory::open(dir).map_err(|source| Error::Io { dir: dir.into(), source })?;
     let failed = failed.clone();
     let on_failure = move |_: &io::Error| failed.store(true, Ordering::Release);
     let (store, found, work) =
-        Store::in_task(medium, dir, &|_| Ok(()), Arc::new(NoMetrics), on_failure, || Duration::ZERO)?;
+        Store::in_task(backend, dir, &|_| Ok(()), Arc::new(NoMetrics), on_failure, || Duration::ZERO)?;
     Ok((store, found, tokio::spawn(work)))
 }
 

@@ -48,7 +48,7 @@ fn taken(index: u64) -> Snapshot {
 }
 
 fn purged(index: u64) -> Purged {
-    Purged { index, mark: b"mark".to_vec() }
+    Purged { index, log_id: b"mark".to_vec() }
 }
 
 fn installed(found: &Recovered, purge: bool) -> bool {

@@ -12,16 +12,17 @@ use registry_storage::{self as storage, Purged, Recovered, Slot, Snapshot, Store
 use crate::{
     consensus::{
         codec::{self, Identity},
-        sound,
         types::{
-            Address, Batch, Entry, LeaderId, LogId, Membership, Sealed, SnapshotMeta, StoredMembership, Vote,
+            Address, Batch, EncodedProposal, Entry, LeaderId, LogId, Membership, SnapshotMeta,
+            StoredMembership, Vote,
         },
+        verify,
     },
     metrics::Metrics,
 };
 
 pub fn open(dir: &Path) -> (Store, Recovered) {
-    Store::open(dir, &sound, Arc::new(Metrics::new()), |_| ()).expect("it opens")
+    Store::open(dir, &verify, Arc::new(Metrics::new()), |_| ()).expect("it opens")
 }
 
 /// Returns once it is closed.
@@ -37,10 +38,10 @@ pub fn write_example(dir: &Path, snapshot: bool) {
     let membership =
         Membership::new(vec![members.keys().copied().collect()], members).expect("three members");
     let batch = |proposals: Vec<Proposal>| {
-        let sealed = proposals
+        let encoded = proposals
             .into_iter()
-            .map(|proposal| Sealed { bytes: encode_proposal(&proposal).into(), proposal });
-        EntryPayload::Normal(Batch::new(sealed.collect::<Vec<_>>()))
+            .map(|proposal| EncodedProposal { bytes: encode_proposal(&proposal).into(), proposal });
+        EntryPayload::Normal(Batch::new(encoded.collect::<Vec<_>>()))
     };
     let gone = Command::Deregister { id: InstanceId::new("a").expect("valid"), reg_rev: None };
     let entries = [
@@ -74,8 +75,8 @@ pub fn write_example(dir: &Path, snapshot: bool) {
             let mut catalog = Catalog::default();
             for entry in &entries[..4] {
                 if let EntryPayload::Normal(batch) = &entry.payload {
-                    for sealed in batch.proposals().iter() {
-                        catalog.apply(1, &sealed.proposal);
+                    for encoded in batch.proposals().iter() {
+                        catalog.apply(1, &encoded.proposal);
                     }
                 }
             }
@@ -85,7 +86,7 @@ pub fn write_example(dir: &Path, snapshot: bool) {
             let meta = codec::encode_snapshot_meta(&meta);
             store.save_snapshot(Snapshot { index: 3, meta, chunks }).await.expect("written");
             let mark = codec::encode_log_id(&committed);
-            store.purge(Purged { index: 3, mark }).await.expect("written");
+            store.purge(Purged { index: 3, log_id: mark }).await.expect("written");
         }
     });
     close(store, dir);

@@ -24,7 +24,7 @@ async fn entries_heartbeats_and_snapshots_have_lasting_channels_of_their_own() {
     until("only a snapshot can bring it back", || channels("InstallSnapshot") > 0).await;
     trio.cut(away.id, false);
     let effect = leader.register("after").await.expect("a quorum");
-    away.hub.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows again");
+    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows again");
 
     // Opened once each, whatever broke meanwhile.
     let all = trio.channels(leader.id, away.id);

@@ -25,13 +25,13 @@ use super::{
     super::{
         codec,
         log_store::LogStore,
-        sound,
-        state_machine::Machine,
-        types::{Batch, Entry, LogId, Payload, Sealed, SnapshotMeta, StoredMembership, Vote},
+        state_machine::StateMachine,
+        types::{Batch, EncodedProposal, Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
+        verify,
     },
     id, membership,
 };
-use crate::watch::Hub;
+use crate::watch::WatchableStore;
 
 /// What consensus asks of its store, one after the other, as in the life of a node: it votes, leads, takes
 /// snapshots, loses the end of its log to another leader, is far behind and gets a snapshot, and votes again.
@@ -135,19 +135,19 @@ fn entry(term: u64, index: u64) -> Entry {
 }
 
 /// Registers one of a few instances anew: what comes later is seen, and an entry too many or too few as well.
-fn register(term: u64, index: u64) -> Sealed {
+fn register(term: u64, index: u64) -> EncodedProposal {
     let name = format!("i{}", index % 5);
     let instance = InstanceId::new(name).expect("valid");
     let spec = Spec::new(instance, ServiceName::new("web").expect("valid"), format!("http://{term}.{index}"));
     let cause = Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: index });
     let command = Command::Register { spec: Arc::new(spec), expected: None };
-    Sealed::new(Proposal { command, cause, origin: None })
+    EncodedProposal::new(Proposal { command, cause, origin: None })
 }
 
 fn apply(catalog: &mut Catalog, entry: &Entry) {
     if let EntryPayload::Normal(batch) = &entry.payload {
-        for sealed in batch.proposals().iter() {
-            catalog.apply(entry.log_id.leader_id.term, &sealed.proposal);
+        for encoded in batch.proposals().iter() {
+            catalog.apply(entry.log_id.leader_id.term, &encoded.proposal);
         }
     }
 }
@@ -155,31 +155,32 @@ fn apply(catalog: &mut Catalog, entry: &Entry) {
 /// A node's log and machine on a medium, and the task that writes.
 struct Node {
     log: LogStore,
-    machine: Machine,
-    hub: Hub,
+    machine: StateMachine,
+    watchable: WatchableStore,
     failed: Arc<AtomicBool>,
     work: JoinHandle<()>,
 }
 
 impl Node {
-    async fn open(medium: &Memory) -> Result<Node, Error> {
+    async fn open(backend: &Memory) -> Result<Node, Error> {
         let failed = Arc::new(AtomicBool::new(false));
         let told = failed.clone();
         let on_failure = move |_: &io::Error| told.store(true, Ordering::Release);
         let (store, found, work) = Store::in_task(
-            medium.clone(),
+            backend.clone(),
             Path::new("memory"),
-            &sound,
+            &verify,
             Arc::new(NoMetrics),
             on_failure,
             || Duration::ZERO,
         )?;
         assert_eq!(found.quarantine, None, "a crash is no damage");
         let work = tokio::spawn(work);
-        let hub = Hub::new(8);
+        let watchable = WatchableStore::new(8);
         let log = LogStore::open(store.clone(), &found).await.expect("what was opened can be read");
-        let machine = Machine::open(hub.clone(), store, found.snapshot).expect("what was opened can be read");
-        Ok(Node { log, machine, hub, failed, work })
+        let machine = StateMachine::open(watchable.clone(), store, found.snapshot)
+            .expect("what was opened can be read");
+        Ok(Node { log, machine, watchable, failed, work })
     }
 
     async fn close(self) {
@@ -229,8 +230,8 @@ impl Node {
 }
 
 /// Lives until the disk fails. How many operations were acknowledged.
-async fn live(medium: &Memory, models: &[Model]) -> usize {
-    let Ok(mut node) = Node::open(medium).await else { return 0 };
+async fn live(backend: &Memory, models: &[Model]) -> usize {
+    let Ok(mut node) = Node::open(backend).await else { return 0 };
     let mut acknowledged = 0;
     for (op, states) in LIFE.into_iter().zip(models.windows(2)) {
         if node.act(op, &states[0], &states[1]).await.is_err() {
@@ -272,13 +273,17 @@ async fn check(left: &Memory, before: &Model, after: &Model, catalogs: &BTreeMap
     let reach = node.machine.applied_state().await.expect("read").0;
     assert!(reach == before.snapshot || reach == after.snapshot, "{at}: the snapshot reaches to {reach:?}");
     let catalog_at = |id: Option<LogId>| id.map_or_else(Catalog::default, |id| catalogs[&id.index].clone());
-    assert_eq!(*node.hub.catalog(), catalog_at(reach), "{at}: the snapshot's catalog");
+    assert_eq!(*node.watchable.catalog(), catalog_at(reach), "{at}: the snapshot's catalog");
     // As openraft does at start: up to the mark; and then up to what had been acknowledged.
     let mark = node.log.read_committed().await.expect("read");
     assert!(mark <= after.committed, "{at}: {mark:?} was never committed");
     for to in [mark, before.committed].into_iter().flatten() {
         node.apply(&found, to.index).await.unwrap_or_else(|error| panic!("{at}: up to {to}: {error}"));
-        assert_eq!(*node.hub.catalog(), catalog_at(reach.max(Some(to)).max(mark)), "{at}: applied to {to}");
+        assert_eq!(
+            *node.watchable.catalog(),
+            catalog_at(reach.max(Some(to)).max(mark)),
+            "{at}: applied to {to}"
+        );
     }
     node.close().await;
 }
@@ -310,23 +315,23 @@ async fn consensus_survives_a_crash_and_an_error_at_every_step() {
 
     let mut crashes = 0;
     for step in 0..=steps {
-        let medium = Memory::default();
-        medium.fail_after(step);
-        let acknowledged = live(&medium, &models).await;
+        let backend = Memory::default();
+        backend.fail_after(step);
+        let acknowledged = live(&backend, &models).await;
         let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(LIFE.len())]);
         let at = format!("step {step} of {steps}, in {:?}", LIFE.get(acknowledged));
-        check(&medium.killed(), before, after, &catalogs, &format!("killed at {at}")).await;
-        for (left, torn) in medium.power_cuts() {
+        check(&backend.killed(), before, after, &catalogs, &format!("killed at {at}")).await;
+        for (left, torn) in backend.power_cuts() {
             check(&left, before, after, &catalogs, &format!("power cut at {at}, torn {torn}")).await;
             crashes += 1;
         }
 
-        let medium = Memory::default();
-        medium.fail_once_after(step);
-        let acknowledged = live(&medium, &models).await;
+        let backend = Memory::default();
+        backend.fail_once_after(step);
+        let acknowledged = live(&backend, &models).await;
         let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(LIFE.len())]);
         let at = format!("an error at step {step} of {steps}, in {:?}", LIFE.get(acknowledged));
-        check(&medium.killed(), before, after, &catalogs, &at).await;
+        check(&backend.killed(), before, after, &catalogs, &at).await;
     }
     assert!(crashes > steps, "{crashes} power cuts at {steps} steps");
 }

@@ -23,7 +23,7 @@ async fn a_follower_that_was_cut_off_comes_back_unnoticed() {
     sleep_until(Instant::now() + Duration::from_secs(5)).await;
     trio.cut(away.id, false);
     let effect = leader.register("after").await.expect("a quorum");
-    away.hub.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows again");
+    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows again");
     sleep_until(Instant::now() + 3 * leader.consensus.election_max()).await;
     assert_eq!(trio.leader().await.id, leader.id);
     assert!(trio.nodes().all(|node| node.consensus.status().term == term), "a term was begun for nothing");

@@ -29,9 +29,9 @@ async fn hears(watcher: &mut Watcher, revision: u64, by: Instant) {
 #[tokio::test(start_paused = true)]
 async fn every_nodes_watchers_hear_of_a_change_within_200_ms() {
     let trio = Trio::start().await;
-    let start = trio.leader().await.hub.revision();
+    let start = trio.leader().await.watchable.revision();
     let mut watchers: Vec<Watcher> =
-        trio.nodes().map(|node| node.hub.watcher(None, Some(start)).expect("room for one")).collect();
+        trio.nodes().map(|node| node.watchable.watcher(None, Some(start)).expect("room for one")).collect();
     for number in 0..40 {
         // Through each node, at any moment between two heartbeats.
         let through = trio.nodes().nth(number % 3).expect("three nodes");
@@ -49,10 +49,12 @@ async fn every_nodes_watchers_hear_of_a_change_within_200_ms() {
 async fn an_idle_watch_hears_of_its_revision_every_second() {
     let trio = Trio::start().await;
     let quiet = Some(ServiceName::new("quiet").expect("valid"));
-    let start = trio.leader().await.hub.revision();
+    let start = trio.leader().await.watchable.revision();
     let mut idle: Vec<(Watcher, Instant)> = trio
         .nodes()
-        .map(|node| (node.hub.watcher(quiet.clone(), Some(start)).expect("room for one"), Instant::now()))
+        .map(|node| {
+            (node.watchable.watcher(quiet.clone(), Some(start)).expect("room for one"), Instant::now())
+        })
         .collect();
     for number in 0..20 {
         let through = trio.nodes().nth(number % 3).expect("three nodes");

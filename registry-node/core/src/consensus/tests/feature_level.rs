@@ -12,20 +12,21 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    super::{Error, Reply, Sealed},
+    super::{EncodedProposal, Error, Reply},
     trio::{Node, PATIENCE, Trio, registration, until},
 };
 
 /// The cluster's level, as each node has applied it.
 fn levels(trio: &Trio) -> Vec<u32> {
-    trio.nodes().map(|node| node.hub.read(Catalog::feature_level)).collect()
+    trio.nodes().map(|node| node.watchable.read(Catalog::feature_level)).collect()
 }
 
 /// Raises the cluster's level to 1, whatever its members understand.
 async fn raise(leader: &Node) {
     let command = Command::SetFeatureLevel { level: 1 };
-    let sealed = Sealed::new(Proposal { command, cause: Provenance::default().into(), origin: None });
-    leader.consensus.propose(sealed, Instant::now() + PATIENCE).await.expect("a quorum");
+    let encoded =
+        EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None });
+    leader.consensus.propose(encoded, Instant::now() + PATIENCE).await.expect("a quorum");
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,7 +55,7 @@ async fn a_program_that_understands_less_than_the_cluster_takes_no_part() {
     // As if the third had understood it, too, and were started again with an older program.
     raise(trio.leader().await).await;
     let older = &trio.node(3).consensus;
-    until("it is told", || older.takes_part().is_err()).await;
+    until("it is told", || older.check_not_halted().is_err()).await;
     let why = older.alarm().expect("it says why");
     assert!(why.contains("feature level 1, and node 3 understands 0"), "{why}");
     // A write of a pipeline, too, is sent away for good: tried again here it would only be late elsewhere.
@@ -66,7 +67,7 @@ async fn a_program_that_understands_less_than_the_cluster_takes_no_part() {
     // The others go on, and let no such program join.
     let leader = trio.leader_among(&[1, 2]).await;
     leader.register_again("after").await;
-    assert!([1, 2].iter().all(|id| trio.node(*id).consensus.takes_part().is_ok()));
+    assert!([1, 2].iter().all(|id| trio.node(*id).consensus.check_not_halted().is_ok()));
     let question = pb::IdentifyRequest { from: 4, joining: true };
     let refused = RaftClient::new(leader.server.service()).identify(question).await;
     let why = refused.expect_err("it names no level");
@@ -99,16 +100,16 @@ async fn a_leader_that_takes_no_part_any_more_hands_over() {
 #[tokio::test(start_paused = true)]
 async fn a_node_alone_refuses_itself() {
     let newer = Node::alone(1, Memory::default()).await;
-    until("the level rises", || newer.hub.read(Catalog::feature_level) == 1).await;
+    until("the level rises", || newer.watchable.read(Catalog::feature_level) == 1).await;
     // What is committed is noted on disk with the next entry.
     newer.register("before").await.expect("it leads");
     let older = Node::alone(0, newer.disk.killed()).await;
-    let why = older.consensus.takes_part().expect_err("it has read the level").to_string();
+    let why = older.consensus.check_not_halted().expect_err("it has read the level").to_string();
     assert!(why.contains("feature level 1, and node 1 understands 0"), "{why}");
     assert_eq!(older.leads(), None);
 
     // As if the level were in the last entry, which is committed only once the node leads again.
     let older = Node::alone(0, Memory::default()).await;
     raise(&older).await;
-    until("it looks again", || older.consensus.takes_part().is_err()).await;
+    until("it looks again", || older.consensus.check_not_halted().is_err()).await;
 }

@@ -14,8 +14,8 @@ use super::{
 const SOON: Duration = Duration::from_secs(10);
 
 fn register(node: &Node, name: &str, within: Duration) -> JoinHandle<Outcome> {
-    let (consensus, sealed) = (node.consensus.clone(), registration(name));
-    tokio::spawn(async move { consensus.propose(sealed, Instant::now() + within).await })
+    let (consensus, encoded) = (node.consensus.clone(), registration(name));
+    tokio::spawn(async move { consensus.propose(encoded, Instant::now() + within).await })
 }
 
 /// A leader that hangs answers none of the calls that it was sent, and nobody knows what became of them. Whatever waits
@@ -37,7 +37,7 @@ async fn a_write_that_waits_behind_a_leader_that_hangs_goes_to_the_next_one() {
     for outcome in join_all(sent).await {
         assert!(matches!(outcome, Ok(Err(Error::Unknown { .. }))), "{outcome:?}");
     }
-    assert_eq!(follower.hub.read(|catalog| catalog.len()), 1, "one was sent twice");
+    assert_eq!(follower.watchable.read(|catalog| catalog.len()), 1, "one was sent twice");
 }
 
 /// It hands over, and until it has the others still take it for their leader.

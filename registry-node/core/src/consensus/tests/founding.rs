@@ -9,8 +9,8 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use super::super::{
     Dial, Identity, PeerServer, WireError,
-    bootstrap::{Error, Place, find_place},
-    over_tcp, sound,
+    bootstrap::{Bootstrapped, Error, bootstrap},
+    over_tcp, verify,
 };
 use crate::config::{Config, MEMBERS_MAX, Origin};
 
@@ -30,14 +30,14 @@ fn config(id: u64) -> Config {
 fn server(config: &Config, identity: Option<Identity>) -> PeerServer {
     let (path, none) = (Path::new("memory"), || Duration::ZERO);
     let disk = Memory::default();
-    let opened = Store::in_task(disk, path, &sound, Arc::new(NoMetrics), |error| panic!("{error}"), none);
+    let opened = Store::in_task(disk, path, &verify, Arc::new(NoMetrics), |error| panic!("{error}"), none);
     let (store, _, writing) = opened.expect("an empty disk");
     tokio::spawn(writing);
     PeerServer::new(config, store, identity, false)
 }
 
 /// What becomes of an empty node whose calls all reach `peer`.
-async fn placed(config: &Config, peer: &PeerServer) -> Result<Place, Error> {
+async fn placed(config: &Config, peer: &PeerServer) -> Result<Bootstrapped, Error> {
     let service = peer.service();
     let dial: Dial = Arc::new(move |_: &str| {
         let service = service.clone();
@@ -46,7 +46,7 @@ async fn placed(config: &Config, peer: &PeerServer) -> Result<Place, Error> {
             async move { called.await.map_err(|never| -> WireError { match never {} }) }
         }))
     });
-    find_place(config, &Recovered::default(), &server(config, None), &dial).await
+    bootstrap(config, &Recovered::default(), &server(config, None), &dial).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,6 +93,6 @@ async fn no_cluster_is_founded_with_too_many_members_and_one_that_has_them_goes_
     let config = Config { origin, ..config(1) };
     let server = server(&config, Some(Identity { cluster_id: "ours".into(), node_id: 1 }));
     let found = Recovered { vote: Some(Vec::new()), ..Recovered::default() };
-    let place = find_place(&config, &found, &server, &over_tcp()).await.expect("it has one");
-    assert_eq!(&*place.cluster_id, "ours");
+    let bootstrapped = bootstrap(&config, &found, &server, &over_tcp()).await.expect("it has one");
+    assert_eq!(&*bootstrapped.cluster_id, "ours");
 }

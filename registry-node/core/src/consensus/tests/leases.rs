@@ -7,14 +7,15 @@ use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::trio::{Node, PATIENCE, Trio};
-use crate::{consensus::Error, lease::Keeper, metrics::Metrics};
+use crate::{consensus::Error, lease::LeaseKeeper, metrics::Metrics};
 
 /// Leaders after each other, each for half a lease.
 const LEADERS: u64 = 12;
 
 /// Looks after the leases of a node while that leads, as in a server.
-fn keeper(node: &Node) -> Keeper {
-    let (keeper, queue) = Keeper::new(node.consensus.clone(), node.hub.clone(), Arc::new(Metrics::new()));
+fn keeper(node: &Node) -> LeaseKeeper {
+    let (keeper, queue) =
+        LeaseKeeper::new(node.consensus.clone(), node.watchable.clone(), Arc::new(Metrics::new()));
     tokio::spawn(keeper.clone().run(queue, CancellationToken::new(), TaskTracker::new()));
     keeper
 }
@@ -24,7 +25,7 @@ fn keeper(node: &Node) -> Keeper {
 #[tokio::test(start_paused = true)]
 async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
     let trio = Trio::start().await;
-    let keepers: BTreeMap<u64, Keeper> = trio.nodes().map(|node| (node.id, keeper(node))).collect();
+    let keepers: BTreeMap<u64, LeaseKeeper> = trio.nodes().map(|node| (node.id, keeper(node))).collect();
     let first = trio.leader().await;
     let term = first.consensus.status().term;
     first.register("silent").await.expect("a quorum");
@@ -59,8 +60,9 @@ async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
         sleep(gone / 4).await;
     }
     for node in trio.nodes() {
-        let there: Vec<String> =
-            node.hub.read(|catalog| catalog.records().map(|record| record.spec.id.to_string()).collect());
+        let there: Vec<String> = node
+            .watchable
+            .read(|catalog| catalog.records().map(|record| record.spec.id.to_string()).collect());
         assert_eq!(there, ["beats"], "on node {}", node.id);
     }
 }

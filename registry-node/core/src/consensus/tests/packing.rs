@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    super::{Error, Outcome, Reply, Sealed},
+    super::{EncodedProposal, Error, Outcome, Reply},
     trio::{Node, PATIENCE, Trio, registration, registration_at},
 };
 
@@ -24,10 +24,10 @@ async fn submit_at_once(node: &Node, count: u64) -> Vec<Outcome> {
 }
 
 /// The same of any proposals.
-async fn submit_all(node: &Node, proposals: impl Iterator<Item = Sealed>) -> Vec<Outcome> {
+async fn submit_all(node: &Node, proposals: impl Iterator<Item = EncodedProposal>) -> Vec<Outcome> {
     let (replies, mut answers) = mpsc::unbounded_channel();
-    for (number, sealed) in (0..).zip(proposals) {
-        node.consensus.submit(sealed, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+    for (number, encoded) in (0..).zip(proposals) {
+        node.consensus.submit(encoded, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
     }
     drop(replies);
     let mut outcomes = Vec::new();
@@ -79,8 +79,8 @@ async fn four_entries_are_on_their_way_at_once_and_no_more() {
     trio.delay(Duration::from_millis(40));
     let (replies, mut answers) = mpsc::unbounded_channel();
     for number in 0..PROPOSALS {
-        let sealed = registration(&format!("i{number}"));
-        leader.consensus.submit(sealed, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+        let encoded = registration(&format!("i{number}"));
+        leader.consensus.submit(encoded, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
         // Time passes only once everybody has done what there was to do: no two of them come together.
         sleep(Duration::from_millis(1)).await;
     }
@@ -119,7 +119,8 @@ async fn answers_to_what_is_forwarded_together_fit_into_a_message() {
     follower.consensus.propose(largest, Instant::now() + PATIENCE).await.expect("a quorum");
     let id = InstanceId::new("largest").expect("valid");
     let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
-    let change = Sealed::new(Proposal { command, cause: Provenance::default().into(), origin: None });
+    let change =
+        EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None });
     let outcomes = submit_all(follower, std::iter::repeat_n(change, 1_024)).await;
     let failed: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).collect();
     assert!(outcomes.len() == 1_024 && failed.is_empty(), "{failed:?}");
@@ -139,7 +140,8 @@ async fn reads_that_wait_share_a_round() {
             if node.id == leader { status.quorum_rounds } else { status.leader_rounds }
         };
         let before = rounds();
-        let reads = join_all((0..256).map(|_| node.consensus.read_barrier(Instant::now() + PATIENCE))).await;
+        let reads =
+            join_all((0..256).map(|_| node.consensus.wait_for_read_index(Instant::now() + PATIENCE))).await;
         assert!(reads.iter().all(Result::is_ok), "{reads:?}");
         let taken = rounds() - before;
         assert!((1..=2).contains(&taken), "256 reads at once took {taken} rounds on node {}", node.id);

@@ -15,10 +15,10 @@ use tonic::Code;
 use super::{
     super::{
         Error,
-        audit::MARK_EVERY,
+        hash_checkpoints::CHECKPOINT_INTERVAL,
         message::{to_log_id, to_vote},
-        sound,
         types::{LeaderId, LogId, Vote},
+        verify,
     },
     trio::{PATIENCE, Trio},
 };
@@ -36,7 +36,7 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
     let rest: Vec<u64> = trio.others(odd.id).map(|node| node.id).collect();
     let leader = trio.leader_among(&rest).await;
     let effect = leader.register("after").await.expect("a quorum");
-    odd.hub
+    odd.watchable
         .reached(effect.revision, Instant::now() + PATIENCE)
         .await
         .expect("it takes entries like any other");
@@ -45,7 +45,7 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
     let soon = Instant::now() + Duration::from_secs(1);
     let refusals = [
         odd.register("through-it").await.err(),
-        odd.consensus.read_barrier(soon).await.err(),
+        odd.consensus.wait_for_read_index(soon).await.err(),
         odd.consensus.caught_up().err(),
         odd.consensus.forward_heartbeats(Vec::new(), soon).await.err(),
     ];
@@ -98,7 +98,7 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
     let opened = Store::in_task(
         disk,
         Path::new("/trio"),
-        &sound,
+        &verify,
         Arc::new(NoMetrics),
         |e| panic!("{e}"),
         || Duration::ZERO,
@@ -118,7 +118,7 @@ async fn a_leader_whose_disk_hangs_hands_over_before_it_is_condemned() {
     odd.disk_ms.store(1_000 * PATIENCE.as_millis() as u64, Ordering::Relaxed);
     // Its audit finds it outvoted.
     for node in trio.nodes() {
-        node.consensus.0.marks.note(MARK_EVERY, u64::from(node.id == odd.id));
+        node.consensus.0.checkpoints.note(CHECKPOINT_INTERVAL, u64::from(node.id == odd.id));
     }
     let rest: Vec<u64> = trio.others(odd.id).map(|node| node.id).collect();
     trio.leader_among(&rest).await.register("after").await.expect("a quorum");

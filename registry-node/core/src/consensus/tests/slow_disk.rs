@@ -20,7 +20,7 @@ async fn a_disk_too_slow_for_elections_is_told_and_forgotten() {
     slow.disk_ms.store(150, Ordering::Relaxed);
     for number in 0..5 {
         let effect = leader.register(&format!("slow-{number}")).await.expect("a quorum of two");
-        slow.hub.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows, slowly");
+        slow.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows, slowly");
     }
     let why = slow.consensus.status().disk_slow.expect("it is slow");
     for part in ["150 ms", "--election-min-ms 600 --election-max-ms 1200"] {

@@ -23,8 +23,8 @@ use super::{
         peer_server::receive,
         types::{Payload, Snapshot, SnapshotMeta, Types, Vote},
     },
-    SoleMember,
-    garbled::{answered, network_to},
+    SingleNode,
+    malformed_messages::{answered, network_to},
     trio::{PATIENCE, Trio, registration},
 };
 use crate::config::Config;
@@ -77,7 +77,7 @@ async fn who_asks_while_the_last_room_is_taken_hears_that_there_is_none() {
 async fn a_snapshot_for_which_there_is_no_room_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let none = Space::of(dir.path(), u64::MAX, 0).expect("it is there");
-    let SoleMember { consensus, dir: _dir, .. } = SoleMember::lead_within(none, Config::default()).await;
+    let SingleNode { consensus, dir: _dir, .. } = SingleNode::start_within(none, Config::default()).await;
     let refused = consensus.snapshot().await;
     assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
 }

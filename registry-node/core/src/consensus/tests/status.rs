@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::{SoleMember, trio::Trio};
+use super::{SingleNode, trio::Trio};
 use crate::config::Config;
 
 /// Scrapes come from other threads than that on which the leader reports its state. It hung for good when it reported between
@@ -49,7 +49,7 @@ fn a_leader_goes_on_while_others_look_at_it() {
 /// A node without consensus that stays is of no use to anybody, and nobody starts it anew.
 #[tokio::test]
 async fn a_panic_within_consensus_is_a_failure() {
-    let SoleMember { consensus, dir: _dir, .. } = SoleMember::lead(Config::default()).await;
+    let SingleNode { consensus, dir: _dir, .. } = SingleNode::start(Config::default()).await;
     let failed = tokio::spawn({
         let consensus = consensus.clone();
         async move { consensus.failed().await }

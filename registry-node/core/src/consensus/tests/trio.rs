@@ -13,7 +13,7 @@ use std::{
 use futures_util::{StreamExt, future::join_all};
 use http_body_util::{BodyStream, StreamBody};
 use proto::raft::v1 as pb;
-use registry_catalog::{Command, FEATURE_LEVEL, InstanceId, Proposal, Provenance, ServiceName, Spec};
+use registry_catalog::{Command, Effect, FEATURE_LEVEL, InstanceId, Proposal, Provenance, ServiceName, Spec};
 use registry_storage::{NoMetrics, Space, Store, memory::Memory};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -21,12 +21,12 @@ use tonic::body::Body;
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use super::super::{
-    Consensus, Dial, Lead, NoConnection, Outcome, Parts, PeerServer, PeerService, Sealed, WireError,
-    identity_in, sound,
+    Consensus, Dial, EncodedProposal, LeaderState, NoConnection, Outcome, Parts, PeerServer, PeerService,
+    WireError, identity_in, verify,
 };
 use crate::{
     config::{Config, Origin},
-    watch::{Effect, Hub},
+    watch::WatchableStore,
 };
 
 /// What is not bounded by a promise takes this long at most, in simulated time.
@@ -69,7 +69,7 @@ pub struct Trio {
 pub struct Node {
     pub id: u64,
     pub consensus: Consensus,
-    pub hub: Hub,
+    pub watchable: WatchableStore,
     pub server: PeerServer,
     pub disk: Memory,
     /// How long its disk takes to make a batch durable, in milliseconds.
@@ -210,7 +210,7 @@ impl Node {
         let (store, recovered, writing) = Store::in_task(
             disk.clone(),
             &config.dir,
-            &sound,
+            &verify,
             Arc::new(NoMetrics),
             |error| panic!("{error}"),
             latency,
@@ -223,27 +223,27 @@ impl Node {
         let server = PeerServer::new(&config, store.clone(), identity, recovered.vote.is_some());
         let at = (id, server.service());
         net.lock().expect("no panic while it is held").services.insert(config.advertise.peer.clone(), at);
-        let hub = Hub::new(8);
+        let watchable = WatchableStore::new(8);
         let parts = Parts {
             config: &config,
             store,
             recovered,
-            hub: hub.clone(),
+            watchable: watchable.clone(),
             dial: dial(id, net),
             server: &server,
             tracker: &TaskTracker::new(),
         };
         let consensus = Consensus::start(parts).await.expect("it founds a cluster, or has one");
         server.open_leases(Box::new(|beats| Box::pin(async move { Ok(vec![true; beats.len()]) })));
-        Self { id, consensus, hub, server, disk, disk_ms, space }
+        Self { id, consensus, watchable, server, disk, disk_ms, space }
     }
 
     /// Who leads, as it knows.
     pub fn leads(&self) -> Option<u64> {
-        match self.consensus.lead() {
-            Lead::Here { .. } => Some(self.id),
-            Lead::Elsewhere { id, .. } => Some(id),
-            Lead::Nowhere => None,
+        match self.consensus.leader_state() {
+            LeaderState::Here { .. } => Some(self.id),
+            LeaderState::Elsewhere { id, .. } => Some(id),
+            LeaderState::Nowhere => None,
         }
     }
 
@@ -270,16 +270,16 @@ impl Node {
 }
 
 /// A proposal that registers an instance.
-pub fn registration(name: &str) -> Sealed {
+pub fn registration(name: &str) -> EncodedProposal {
     registration_at(name, "http://127.0.0.1:1")
 }
 
 /// The same with an address of one's own.
-pub fn registration_at(name: &str, url: &str) -> Sealed {
+pub fn registration_at(name: &str, url: &str) -> EncodedProposal {
     let id = InstanceId::new(name).expect("valid");
     let spec = Spec::new(id, ServiceName::new("web").expect("valid"), url);
     let command = Command::Register { spec: spec.into(), expected: None };
-    Sealed::new(Proposal { command, cause: Provenance::default().into(), origin: None })
+    EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None })
 }
 
 /// Waits until `done` says so.

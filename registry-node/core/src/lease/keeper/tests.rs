@@ -3,7 +3,7 @@ use registry_catalog::{ServiceName, Spec};
 use super::*;
 use crate::{
     config::Config,
-    consensus::{Sealed, test_support::SoleMember},
+    consensus::{EncodedProposal, test_support::SingleNode},
 };
 
 const TTL: Duration = Duration::from_secs(10);
@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A node that leads itself, and its keeper, whose ticks are the test's.
 struct Alone {
-    keeper: Keeper,
+    keeper: LeaseKeeper,
     term: u64,
     _dir: tempfile::TempDir,
 }
@@ -25,8 +25,8 @@ impl Alone {
     async fn lead() -> Alone {
         let mut config = Config::default();
         config.timers.election_max = ELECTION_MAX;
-        let SoleMember { consensus, hub, metrics, term, dir, .. } = SoleMember::lead(config).await;
-        let (keeper, _queue) = Keeper::new(consensus, hub, metrics);
+        let SingleNode { consensus, watchable, metrics, term, dir, .. } = SingleNode::start(config).await;
+        let (keeper, _queue) = LeaseKeeper::new(consensus, watchable, metrics);
         Alone { keeper, term, _dir: dir }
     }
 
@@ -35,8 +35,8 @@ impl Alone {
         let mut spec = Spec::new(instance(id), service, "http://127.0.0.1:1");
         spec.ttl_ms = TTL.as_millis() as u32;
         let command = Command::Register { spec: spec.into(), expected: None };
-        let sealed = Sealed::new(Proposal { command, cause: Arc::default(), origin: None });
-        let done = self.keeper.0.consensus.propose(sealed, Instant::now() + PATIENCE).await;
+        let encoded = EncodedProposal::new(Proposal { command, cause: Arc::default(), origin: None });
+        let done = self.keeper.0.consensus.propose(encoded, Instant::now() + PATIENCE).await;
         let Outcome::Registered(record) = done.expect("it leads").outcome else { panic!("not registered") };
         (instance(id), Some(record.reg_rev))
     }

@@ -1,0 +1,303 @@
+//! Do all nodes hold the same catalog? Each notes what its own hashes to at certain log indices, and asks the others
+//! every second what theirs did.
+//!
+//! Applying is deterministic: at one index there is one hash. A node that differs was changed by something else
+//! than the log: memory that flipped a bit, damage that nothing noticed, a bug. Who stands against a majority of
+//! the voters knows that it is wrong, and goes into quarantine: it stops voting and answering, and its peers repair it
+//! at its next start. Where no majority agrees nobody can know who is right, and
+//! stopping would only take away what is left: then all say so and none stops.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Mutex,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::{
+    Consensus,
+    hash_checkpoints::{HashCheckpoint, HashResponse},
+    low_disk_transfer::LowDiskTransfer,
+    status::Member,
+};
+
+/// Between two rounds of asking, and how long an answer may take.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// What the marks of all nodes say, from one node's place.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// Nobody differs where they can be compared.
+    Agreed,
+    /// Somebody differs, and it is not known to be this node.
+    Disputed(Difference),
+    /// A majority of the voters agrees on something else than this node.
+    Outvoted(Difference),
+}
+
+/// Who holds what at a log index.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Difference {
+    index: u64,
+    /// The nodes behind each hash; at least two hashes.
+    groups: BTreeMap<u64, BTreeSet<u64>>,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "after log index {} the catalog hashes to", self.index)?;
+        for (at, (hash, nodes)) in self.groups.iter().enumerate() {
+            let comma = if at == 0 { "" } else { "," };
+            write!(f, "{comma} {hash:016x} on {nodes:?}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Compares the marks of node `own` with those of others. What outvotes it counts more than any other difference,
+/// a newer index more than an older one.
+pub fn compare_hashes(
+    own: u64,
+    checkpoints: &BTreeMap<u64, Vec<HashCheckpoint>>,
+    voters: &BTreeSet<u64>,
+) -> Verdict {
+    let mut groups: BTreeMap<u64, BTreeMap<u64, BTreeSet<u64>>> = BTreeMap::new();
+    for (node, checkpoints) in checkpoints {
+        for HashCheckpoint { index, hash } in checkpoints {
+            groups.entry(*index).or_default().entry(*hash).or_default().insert(*node);
+        }
+    }
+    let differences = groups.into_iter().rev().filter(|(_, groups)| groups.len() > 1);
+    let mut verdict = Verdict::Agreed;
+    for (index, groups) in differences {
+        let majority = |nodes: &BTreeSet<u64>| nodes.intersection(voters).count() > voters.len() / 2;
+        let compared = groups.values().any(|nodes| nodes.contains(&own));
+        let outvoted = compared && groups.values().any(|nodes| majority(nodes) && !nodes.contains(&own));
+        let difference = Difference { index, groups };
+        if outvoted {
+            return Verdict::Outvoted(difference);
+        }
+        if verdict == Verdict::Agreed {
+            verdict = Verdict::Disputed(difference);
+        }
+    }
+    verdict
+}
+
+/// The background task that compares catalog hashes. The peers' responses also drive feature level upgrades and
+/// [`LowDiskTransfer`].
+pub(super) struct CorruptionCheck {
+    consensus: Consensus,
+    low_disk: LowDiskTransfer,
+}
+
+impl CorruptionCheck {
+    pub fn new(consensus: Consensus) -> Self {
+        Self { consensus, low_disk: LowDiskTransfer::new() }
+    }
+
+    /// Runs one check every [`ROUND`] until the node stops.
+    pub async fn run(mut self) {
+        let mut rounds = tokio::time::interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !self.consensus.stopped() {
+            rounds.tick().await;
+            self.check().await;
+        }
+    }
+
+    async fn check(&mut self) {
+        let consensus = &self.consensus;
+        consensus.halt_if_outdated().await;
+        if consensus.check_not_halted().is_err() {
+            return;
+        }
+        if consensus.0.quarantine.is_on() {
+            // Once may not have been enough: the heir was slow, or there was none.
+            consensus.hand_over().await;
+        }
+        let own = consensus.0.id;
+        let members = consensus.members();
+        let others = members.iter().filter(|member| member.id != own);
+        let asked = others.map(async |Member { id, peer, .. }| {
+            let deadline = Instant::now() + ROUND;
+            (*id, consensus.0.peers.catalog_marks(*id, peer, consensus.0.feature_level, deadline).await)
+        });
+        let mut checkpoints = BTreeMap::from([(own, consensus.checkpoints())]);
+        // By every member: none as long as one of them does not say.
+        let mut understood = Some(consensus.0.feature_level);
+        let mut with_space = BTreeSet::new();
+        for (id, answer) in join_all(asked).await {
+            match answer {
+                HashResponse::Hashes { checkpoints: theirs, understands, has_space } => {
+                    checkpoints.insert(id, theirs);
+                    understood = understood.min(Some(understands));
+                    with_space.extend(has_space.then_some(id));
+                }
+                HashResponse::Refused(why) => return consensus.halt(why).await,
+                HashResponse::Silence => understood = None,
+            }
+        }
+        if let Some(level) = understood {
+            consensus.raise_level(level, Instant::now() + ROUND).await;
+        }
+        self.low_disk.check(consensus, &with_space).await;
+        match compare_hashes(own, &checkpoints, &consensus.voters()) {
+            Verdict::Agreed => consensus.0.alarm.set(own, None),
+            Verdict::Disputed(difference) => consensus.0.alarm.set(own, Some(format!(
+                "nodes disagree about the catalog: {difference}. Compare `List` on each of them, and replace those \
+                 that are wrong"
+            ))),
+            Verdict::Outvoted(difference) => {
+                let why = format!("a majority of the voters holds another catalog than this node: {difference}");
+                if let Err(error) = consensus.quarantine(&why).await {
+                    tracing::error!(%error, "the database cannot be condemned: a restart would not repair it");
+                }
+            }
+        }
+    }
+}
+
+impl Consensus {
+    /// Returns this node's hash checkpoints. A quarantined node has none: its catalog is known to be wrong or incomplete.
+    pub(super) fn checkpoints(&self) -> Vec<HashCheckpoint> {
+        if self.0.quarantine.is_on() { Vec::new() } else { self.0.checkpoints.all() }
+    }
+}
+
+/// Describes an unresolved hash mismatch, which needs an operator.
+#[derive(Default)]
+pub(super) struct Alarm(Mutex<Option<String>>);
+
+impl Alarm {
+    pub fn get(&self) -> Option<String> {
+        self.0.lock().expect("the lock is not poisoned").clone()
+    }
+
+    /// Sets or clears the alarm. Logs only those two transitions, because the text changes with the log index.
+    fn set(&self, node: u64, alarm: Option<String>) {
+        let mut current = self.0.lock().expect("the lock is not poisoned");
+        match (&alarm, current.is_some()) {
+            (Some(alarm), false) => tracing::error!(node, "{alarm}"),
+            (None, true) => tracing::info!(node, "nodes agree about the catalog again"),
+            _ => {}
+        }
+        *current = alarm;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::{Expect, expect};
+
+    use super::*;
+
+    /// One node a line, `ID: INDEX=HASH ...`; seen from node 1 where `voters` have a vote.
+    fn check(voters: &[u64], nodes: &str, expected: Expect) {
+        let checkpoint = |word: &str| {
+            let (index, hash) = word.split_once('=').expect("INDEX=HASH");
+            HashCheckpoint {
+                index: index.parse().expect("a number"),
+                hash: u64::from_str_radix(hash, 16).expect("a hash"),
+            }
+        };
+        let node = |line: &str| {
+            let (id, checkpoints) = line.trim().split_once(':').expect("ID: ...");
+            (id.parse().expect("an id"), checkpoints.split_whitespace().map(checkpoint).collect())
+        };
+        let checkpoints = nodes.lines().filter(|line| !line.trim().is_empty()).map(node).collect();
+        let verdict = match compare_hashes(1, &checkpoints, &voters.iter().copied().collect()) {
+            Verdict::Agreed => "agreed".to_owned(),
+            Verdict::Disputed(difference) => format!("disputed: {difference}"),
+            Verdict::Outvoted(difference) => format!("outvoted: {difference}"),
+        };
+        expected.assert_eq(&verdict);
+    }
+
+    #[test]
+    fn equal_hashes_agree_and_different_indices_say_nothing() {
+        check(&[1, 2, 3], "1: 1024=a 2048=b\n2: 1024=a\n3: 2048=b 3072=c", expect!["agreed"]);
+        check(&[1, 2, 3], "1: 1024=a\n2: 1025=b\n3:", expect!["agreed"]);
+        check(&[1], "1: 1024=a", expect!["agreed"]);
+    }
+
+    #[test]
+    fn who_stands_against_a_majority_is_wrong() {
+        check(
+            &[1, 2, 3],
+            "1: 1024=a\n2: 1024=b\n3: 1024=b",
+            expect![
+                "outvoted: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2, 3}"
+            ],
+        );
+        // An older index outvotes too: what differed once was never repaired by the log.
+        check(
+            &[1, 2, 3],
+            "1: 1024=a 2048=a\n2: 1024=b 2048=a\n3: 1024=b 2048=a",
+            expect![
+                "outvoted: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2, 3}"
+            ],
+        );
+        // A learner is outvoted by the voters.
+        check(
+            &[2, 3, 4],
+            "1: 1024=a\n2: 1024=b\n3: 1024=b",
+            expect![
+                "outvoted: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2, 3}"
+            ],
+        );
+    }
+
+    #[test]
+    fn without_a_majority_against_it_no_node_stops() {
+        // Somebody else is wrong.
+        check(
+            &[1, 2, 3],
+            "1: 1024=a\n2: 1024=a\n3: 1024=b",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1, 2}, 000000000000000b on {3}"
+            ],
+        );
+        // One against one, the third away; three opinions; two of four.
+        check(
+            &[1, 2, 3],
+            "1: 1024=a\n2: 1024=b",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2}"
+            ],
+        );
+        check(
+            &[1, 2, 3],
+            "1: 1024=a\n2: 1024=b\n3: 1024=c",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2}, 000000000000000c on {3}"
+            ],
+        );
+        check(
+            &[1, 2, 3, 4],
+            "1: 1024=a\n2: 1024=b\n3: 1024=b\n4: 1024=a",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1, 4}, 000000000000000b on {2, 3}"
+            ],
+        );
+        // Learners have no vote, however many.
+        check(
+            &[1, 2],
+            "1: 1024=a\n2: 1024=a\n3: 1024=b\n4: 1024=b\n5: 1024=b",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1, 2}, 000000000000000b on {3, 4, 5}"
+            ],
+        );
+        // Others differ where this node cannot be compared.
+        check(
+            &[1, 2, 3, 4, 5],
+            "1: 2048=a\n2: 1024=a\n3: 1024=b\n4: 1024=b\n5: 1024=b",
+            expect![
+                "disputed: after log index 1024 the catalog hashes to 000000000000000a on {2}, 000000000000000b on {3, 4, 5}"
+            ],
+        );
+    }
+}

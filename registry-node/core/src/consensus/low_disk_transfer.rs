@@ -1,0 +1,58 @@
+//! Transfers leadership away from a node whose disk is nearly full, because such a leader rejects every write.
+//!
+//! Each node reports in its response to the corruption check, once a second, whether it has enough space to lead. A node that
+//! reports nothing counts as full. The leader transfers only if a majority of the voters has space. A single node with space
+//! would accept writes until the other disks were full. No later leader could then commit anything, so reads and heartbeats
+//! would fail too.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::Consensus;
+
+/// Minimum interval between two transfers by one node. Each transfer delays heartbeats briefly and restarts the grace period
+/// of every lease.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Decides when to transfer leadership because of low disk space.
+pub(super) struct LowDiskTransfer {
+    not_before: Instant,
+}
+
+impl LowDiskTransfer {
+    pub fn new() -> Self {
+        Self { not_before: Instant::now() }
+    }
+
+    /// Transfers leadership to a voter in `with_space`, if this node is a leader that rejects writes for lack of space and
+    /// `with_space` holds a majority of the voters.
+    pub async fn check(&mut self, consensus: &Consensus, with_space: &BTreeSet<u64>) {
+        if consensus.0.store.space().for_proposals().is_ok() || Instant::now() < self.not_before {
+            return;
+        }
+        let voters = consensus.voters();
+        if voters.intersection(with_space).count() <= voters.len() / 2 {
+            return;
+        }
+        let caught_up = |id: &&u64| consensus.has_caught_up(**id).is_ok();
+        let Some(&target) = voters.intersection(with_space).find(caught_up) else { return };
+        self.not_before = Instant::now() + TRANSFER_INTERVAL;
+        info!(
+            node = consensus.0.id,
+            heir = target,
+            "the disk is nearly full: handing the lead over to a node with room"
+        );
+        if let Err(error) = consensus.transfer(Some(target)).await {
+            warn!(%error, heir = target, "the lead was not handed over, and writes are refused for want of room");
+        }
+    }
+}
+
+impl Consensus {
+    /// Returns whether this node could accept writes for a while as the leader.
+    pub(super) fn has_space_to_lead(&self) -> bool {
+        !self.0.quarantine.is_on() && self.0.store.space().for_leadership().is_ok()
+    }
+}

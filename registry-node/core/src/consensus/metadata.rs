@@ -1,0 +1,29 @@
+//! The gRPC metadata that nodes attach to peer requests and responses.
+
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+/// The newest feature level that the sender supports.
+const FEATURE_LEVEL: &str = "feature-level";
+/// Present if the sender has enough free disk space to be the leader.
+const HAS_SPACE: &str = "has-room";
+
+pub fn set_feature_level(metadata: &mut MetadataMap, level: u32) {
+    metadata.insert(FEATURE_LEVEL, level.into());
+}
+
+/// Returns the sender's feature level, or 0 if it sent none.
+pub fn feature_level(metadata: &MetadataMap) -> u32 {
+    let level = metadata.get(FEATURE_LEVEL).and_then(|level| level.to_str().ok());
+    level.and_then(|level| level.parse().ok()).unwrap_or(0)
+}
+
+pub fn set_has_space(metadata: &mut MetadataMap, has_space: bool) {
+    if has_space {
+        metadata.insert(HAS_SPACE, MetadataValue::from_static("yes"));
+    }
+}
+
+/// Returns whether the sender has enough free disk space to be the leader.
+pub fn has_space(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(HAS_SPACE)
+}

@@ -1,0 +1,109 @@
+//! The error type of the use cases.
+
+use registry_catalog::Invalid;
+
+use crate::consensus;
+
+/// Why a call failed, in terms its caller can act on.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    /// The node or the cluster cannot serve the call: not ready, no leader, overloaded and so on.
+    #[error("{}", client_message(.0))]
+    Consensus(consensus::Error),
+    /// No such instance.
+    #[error("instance {id} is not registered")]
+    NotFound {
+        /// The id asked for.
+        id: String,
+    },
+    /// The precondition on the revision does not hold.
+    #[error("the precondition does not hold: {}", match .current { Some(r) => format!("the instance is at revision {r}"), None => "the instance is not registered".into() })]
+    Precondition {
+        /// The record's `mod_rev`, if it is registered.
+        current: Option<u64>,
+    },
+    /// The call names an incarnation that has been replaced.
+    #[error("instance {id} has been registered again, at revision {current}")]
+    Superseded {
+        /// The instance.
+        id: String,
+        /// The incarnation that is registered.
+        current: u64,
+    },
+    /// The request's number is older than what is remembered of its client: it may have happened, once.
+    #[error("the client's sequence number is older than those still remembered")]
+    StaleSequence,
+    /// The request says something that cannot be.
+    #[error("{field}: {why}")]
+    Invalid {
+        /// Where.
+        field: String,
+        /// What and what would be right.
+        why: String,
+    },
+    /// The past asked for is forgotten.
+    #[error("revision {asked} is no longer remembered: {oldest} is the oldest that this node can show")]
+    Compacted {
+        /// The revision.
+        asked: u64,
+        /// The oldest that can be asked for.
+        oldest: u64,
+    },
+    /// Not served.
+    #[error("{what} is not supported")]
+    Unsupported {
+        /// What.
+        what: String,
+    },
+}
+
+impl Error {
+    /// A stable name: `reason` of ErrorInfo, `code` of problem+json.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Consensus(consensus::Error::NotReady { .. }) => "NOT_READY",
+            Self::Consensus(consensus::Error::NoLeader) => "NO_LEADER",
+            Self::Consensus(consensus::Error::Unknown { .. }) => "UNKNOWN_OUTCOME",
+            Self::NotFound { .. } => "NOT_FOUND",
+            Self::Precondition { .. } => "PRECONDITION",
+            Self::Superseded { .. } => "SUPERSEDED",
+            Self::StaleSequence => "STALE_SEQUENCE",
+            Self::Invalid { .. } => "INVALID",
+            Self::Compacted { .. } => "COMPACTED",
+            Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",
+            Self::Consensus(consensus::Error::Overloaded { .. }) => "OVERLOADED",
+            Self::Consensus(consensus::Error::DiskFull { .. }) => "DISK_FULL",
+            Self::Unsupported { .. } => "UNSUPPORTED",
+        }
+    }
+
+    /// Whether the same call can succeed later.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Consensus(error) if !matches!(error, consensus::Error::Refused { .. }))
+    }
+
+    /// Whether it is certain that nothing changed.
+    pub fn had_no_effect(&self) -> bool {
+        !matches!(self, Self::Consensus(consensus::Error::Unknown { .. }) | Self::StaleSequence)
+    }
+}
+
+impl From<consensus::Error> for Error {
+    fn from(error: consensus::Error) -> Self {
+        Self::Consensus(error)
+    }
+}
+
+impl From<Invalid> for Error {
+    fn from(invalid: Invalid) -> Self {
+        Self::Invalid { field: invalid.field.into(), why: invalid.why }
+    }
+}
+
+/// Clients receive the reason for a refusal without the `refused:` prefix.
+fn client_message(error: &consensus::Error) -> String {
+    match error {
+        consensus::Error::Refused { why } => why.clone(),
+        other => other.to_string(),
+    }
+}

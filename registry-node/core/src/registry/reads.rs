@@ -1,0 +1,81 @@
+//! Queries of the catalog, now and in the past.
+
+use std::sync::Arc;
+
+use registry_catalog::{Catalog, InstanceId, Record, ServiceName, ServiceSummary};
+
+use super::{Answer, Consistency, Registry, error::Error};
+use crate::watch::InstanceHistory;
+
+impl Registry {
+    /// The instances of a service, or of all, in order of their ids.
+    pub async fn list(
+        &self,
+        service: Option<ServiceName>,
+        consistency: Consistency,
+        min_revision: u64,
+    ) -> Result<Answer<Vec<Arc<Record>>>, Error> {
+        self.fresh(consistency, min_revision).await?;
+        Ok(self.read(|catalog| catalog.list(service.as_ref())))
+    }
+
+    /// The instances of a service, or of all, as they were right after `revision`, in order of their ids.
+    pub async fn list_at(
+        &self,
+        service: Option<ServiceName>,
+        revision: u64,
+    ) -> Result<Answer<Vec<Arc<Record>>>, Error> {
+        self.fresh(Consistency::Linearizable, 0).await?;
+        let now = self.watchable.revision();
+        if revision > now {
+            let why = format!("is {revision}: the catalog is at revision {now}");
+            return Err(Error::Invalid { field: "at_revision".into(), why });
+        }
+        let watchable = self.watchable.clone();
+        match self.run_blocking(move || watchable.at(service.as_ref(), revision)).await? {
+            Ok(records) => Ok(self.answer_at(revision, records)),
+            Err(oldest) => Err(Error::Compacted { asked: revision, oldest }),
+        }
+    }
+
+    /// The newest changes of an instance that this node remembers, `limit` at most.
+    pub async fn history(
+        &self,
+        id: InstanceId,
+        limit: usize,
+        consistency: Consistency,
+        min_revision: u64,
+    ) -> Result<Answer<InstanceHistory>, Error> {
+        self.fresh(consistency, min_revision).await?;
+        let watchable = self.watchable.clone();
+        let past = self.run_blocking(move || watchable.past(&id, limit)).await?;
+        Ok(self.answer_at(past.revision, past))
+    }
+
+    /// All instances that this node has applied, by id, if it may answer. Works through all of them: for [`Registry::run_blocking`].
+    pub fn applied(&self) -> Result<Vec<Arc<Record>>, Error> {
+        self.consensus.caught_up()?;
+        Ok(self.watchable.read(|catalog| catalog.list(None)))
+    }
+
+    /// One instance.
+    pub async fn get(
+        &self,
+        id: InstanceId,
+        consistency: Consistency,
+        min_revision: u64,
+    ) -> Result<Answer<Option<Arc<Record>>>, Error> {
+        self.fresh(consistency, min_revision).await?;
+        Ok(self.read(|catalog| catalog.get(&id).cloned()))
+    }
+
+    /// Services in order of their names.
+    pub async fn services(
+        &self,
+        consistency: Consistency,
+        min_revision: u64,
+    ) -> Result<Answer<Vec<ServiceSummary>>, Error> {
+        self.fresh(consistency, min_revision).await?;
+        Ok(self.read(Catalog::services))
+    }
+}

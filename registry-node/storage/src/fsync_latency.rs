@@ -1,0 +1,94 @@
+//! How long the disk takes to make a batch of writes durable, lately.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+/// Receives fsync latencies, so that this crate needs no metrics library.
+pub trait FsyncObserver: Send + Sync {
+    /// Records how long a batch of writes took to become durable.
+    fn observe_fsync(&self, took: Duration);
+}
+
+/// An [`FsyncObserver`] that discards its observations.
+#[derive(Debug)]
+pub struct NoMetrics;
+
+impl FsyncObserver for NoMetrics {
+    fn observe_fsync(&self, _: Duration) {}
+}
+
+/// What is older says nothing about the disk as it is now.
+const WINDOW: Duration = Duration::from_secs(60);
+/// Barriers remembered; a disk that is fast has more of them in a minute, and then the newest tell.
+const SAMPLES_MAX: usize = 1_000;
+/// A disk is as slow as this many of its barriers, at least: one that carried a snapshot is no rule.
+const SAMPLES_MIN: usize = 3;
+
+/// The last barriers. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct FsyncLatency(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
+
+impl FsyncLatency {
+    /// Notes a barrier that ended at `now`.
+    pub(super) fn note(&self, now: Instant, took: Duration) {
+        let mut fsyncs = self.0.lock().expect("no panic while it is held");
+        if fsyncs.len() == SAMPLES_MAX {
+            fsyncs.pop_front();
+        }
+        fsyncs.push_back((now, took));
+    }
+
+    /// What one barrier in a hundred of the last minute took at least, and three of them; none if there were no
+    /// three.
+    pub fn p99(&self, now: Instant) -> Option<Duration> {
+        let mut fsyncs = self.0.lock().expect("no panic while it is held");
+        while fsyncs.front().is_some_and(|(at, _)| now.duration_since(*at) > WINDOW) {
+            fsyncs.pop_front();
+        }
+        let mut took: Vec<Duration> = fsyncs.iter().map(|(_, took)| *took).collect();
+        drop(fsyncs);
+        let rank = took.len().div_ceil(100).max(SAMPLES_MIN);
+        let index = took.len().checked_sub(rank)?;
+        Some(*took.select_nth_unstable(index).1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn fsync_latency(start: Instant, took: impl IntoIterator<Item = u32>) -> FsyncLatency {
+        let fsync_latency = FsyncLatency::default();
+        took.into_iter().for_each(|took| fsync_latency.note(start, took * MS));
+        fsync_latency
+    }
+
+    #[test]
+    fn a_few_slow_barriers_are_no_rule_and_one_in_a_hundred_is() {
+        let start = Instant::now();
+        assert_eq!(fsync_latency(start, []).p99(start), None);
+        assert_eq!(fsync_latency(start, [900, 900]).p99(start), None);
+        assert_eq!(fsync_latency(start, [2, 900, 2, 900, 2]).p99(start), Some(2 * MS));
+        assert_eq!(fsync_latency(start, [2, 900, 700, 900, 2]).p99(start), Some(700 * MS));
+        // Of a thousand the tenth slowest.
+        assert_eq!(fsync_latency(start, (1..=1_000).rev()).p99(start), Some(991 * MS));
+    }
+
+    #[test]
+    fn what_was_long_ago_is_forgotten() {
+        let start = Instant::now();
+        let old = fsync_latency(start, [900; 20]);
+        assert_eq!(old.p99(start + WINDOW), Some(900 * MS));
+        assert_eq!(old.p99(start + WINDOW + MS), None);
+        let busy = fsync_latency(start, [900; 20]);
+        (0..SAMPLES_MAX).for_each(|_| busy.note(start, 2 * MS));
+        assert_eq!(busy.p99(start), Some(2 * MS));
+    }
+}
