@@ -1,19 +1,14 @@
-//! Feeds the HTTP/1 codec whatever leads it along new paths: as requests, and as a response. The first byte says where the
-//! bytes are cut into two arrivals; what must hold is in `reading`.
+//! Fuzzes the HTTP/1 codec. Each input is decoded both as requests and as a response, and its first byte selects where
+//! the rest is split into two reads. The checked properties are in `balancer_http1::differential`.
 
 #![no_main]
 
+use balancer_http1::differential;
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../src/proxy/http1/mod.rs"]
-#[allow(dead_code, unused_imports)]
-mod codec;
-#[path = "../src/proxy/http1/tests/reading.rs"]
-mod reading;
-
 fuzz_target!(|bytes: &[u8]| {
-    if let Some((&cut, bytes)) = bytes.split_first() {
-        reading::check_requests(bytes, usize::from(cut));
-        reading::check_response(bytes, usize::from(cut));
+    if let Some((&split, bytes)) = bytes.split_first() {
+        differential::check_requests(bytes, usize::from(split));
+        differential::check_response(bytes, usize::from(split));
     }
 });

@@ -1,33 +1,56 @@
-//! An HTTP load balancer that follows the service registry through flux.
+//! An HTTP load balancer that follows the service registry through `flux`.
 //!
 //! ```text
-//!                 run (composition root) ── config ── metrics ── admin
-//!                  │                  │
-//!    control: discovery, probes,   proxy: workers: accept, route, pick, send, retry
-//!    outliers → one Table             │
-//!                  │    Arc<Table>    │
-//!                  └──── table ─▶─────┤ route, picker
-//!                  ◀──── report ──────┘
+//!                     run (startup) ── config, admin
+//!                      │           │
+//!    control plane:  control      server ─▶ http ─▶ upstream ─▶ net       :data path
+//!                      │                     ├─▶ route, picker, pool
+//!                      ├─────── table ──────▶┼─▶ telemetry
+//!                      ◀─────── report ──────┘
 //! ```
 //!
-//! `control` and `proxy` never import each other: an immutable [`table::Table`] is swapped in going down, and
-//! [`report::Report`]s go up through a bounded, lossy channel.
+//! The control plane and the data path never import each other. The control plane publishes an immutable
+//! [`table::Table`], and the data path sends [`report::Report`]s back through a bounded, lossy channel.
+//!
+//! Only [`main`] and [`Args`] are a stable API. Other public modules exist for this package's tests and benchmarks.
 
+#[doc(hidden)]
 pub mod access;
+#[doc(hidden)]
 pub mod admin;
+mod clock;
+#[doc(hidden)]
 pub mod config;
+#[doc(hidden)]
 pub mod control;
+mod free_list;
+mod grpc;
+mod header_map;
+#[doc(hidden)]
+pub mod http;
+#[doc(hidden)]
 pub mod metrics;
+#[doc(hidden)]
+pub mod net;
+#[doc(hidden)]
 pub mod picker;
+#[doc(hidden)]
 pub mod pool;
-pub mod proxy;
+#[doc(hidden)]
 pub mod report;
+#[doc(hidden)]
 pub mod route;
 mod run;
+mod server;
+#[doc(hidden)]
 pub mod table;
+#[doc(hidden)]
+pub mod telemetry;
 #[cfg(test)]
 mod tidy;
+#[doc(hidden)]
 pub mod trace;
+mod upstream;
 
 pub use config::Args;
 pub use run::main;

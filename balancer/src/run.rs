@@ -24,11 +24,14 @@ use crate::config::{self, Args, Limits, Loaded, Reloader, Task};
 use crate::control::probe::Prober;
 use crate::control::store::Store;
 use crate::control::{Control, Parts};
+use crate::http::Shared;
 use crate::metrics::Metrics;
+use crate::net::listeners::{self, Listeners};
 use crate::pool::PendingQueue;
 use crate::table::Table;
+use crate::telemetry::exposition::Exposition;
 use crate::trace::export::Exporter;
-use crate::{proxy, report, trace};
+use crate::{report, server, trace};
 
 /// A configuration that cannot be used, as sysexits(3) has it.
 const EXIT_CONFIG: u8 = 78;
@@ -56,7 +59,7 @@ pub fn main(args: Args) -> ExitCode {
     let loaded = match args.task() {
         Ok(Task::Run(loaded)) => loaded,
         Ok(Task::Checked(file, config)) => {
-            if let Err(error) = config.listeners.iter().try_for_each(proxy::check) {
+            if let Err(error) = config.listeners.iter().try_for_each(listeners::check) {
                 eprintln!("error: {:#}", anyhow::Error::from(error));
                 return ExitCode::from(EXIT_CONFIG);
             }
@@ -108,7 +111,7 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
     let config = &loaded.config;
     let mut signals = Signals::new()?;
     let limits = within_descriptors(config.limits.clone());
-    let listeners = Arc::new(proxy::Listeners::new(config.workers));
+    let listeners = Arc::new(Listeners::new(config.workers));
     listeners.change(&config.listeners)?;
     let admin_listener = tokio::net::TcpListener::bind(config.admin)
         .await
@@ -186,21 +189,21 @@ async fn control_thread(loaded: &Loaded) -> anyhow::Result<ExitCode> {
         }
         let _ = tokio::time::timeout(PROBED_WITHIN, first.probed()).await;
     });
-    let shared = proxy::Shared {
+    let shared = Shared {
         open,
         table,
         pending_queue,
         limits,
         reporter,
         metrics: metrics.clone(),
-        exposition: proxy::Exposition::new(move || exposition.exposition()),
+        exposition: Exposition::new(move || exposition.exposition()),
         debug_config: config.debug_config,
         age: Arc::new(move || catalog.age()),
         access: log.as_ref().map(AccessLog::handle),
         tracer,
         io_uring: config.io_uring,
     };
-    let workers = Workers::new(proxy::spawn(&listeners, config.workers, &shared, &stop, &cut)?);
+    let workers = Workers::new(server::spawn(&listeners, config.workers, &shared, &stop, &cut)?);
     let done = CancellationToken::new();
     let mut control = tokio::spawn(control.run(done.clone()));
     tokio::spawn(admin.clone().serve(admin_listener));
@@ -299,7 +302,7 @@ fn reopen_on_hangup(log: &AccessLog) -> std::io::Result<tokio::task::JoinHandle<
 }
 
 /// The configuration was read anew: from now on requests arrive at `wanted`. If they cannot, nothing changes.
-fn listen(listeners: &proxy::Listeners, wanted: &[Listener]) -> Result<(), config::Error> {
+fn listen(listeners: &Listeners, wanted: &[Listener]) -> Result<(), config::Error> {
     let changed = listeners.change(wanted);
     let changed = changed.map_err(|e| config::Error::Value(format!("{:#}", anyhow::Error::from(e))))?;
     changed.opened.iter().for_each(|url| info!(%url, "listening there, too"));
@@ -308,12 +311,12 @@ fn listen(listeners: &proxy::Listeners, wanted: &[Listener]) -> Result<(), confi
 }
 
 /// Loads certificates anew when their files change. Never returns.
-async fn keep_up(listeners: Arc<proxy::Listeners>, metrics: Arc<Metrics>) {
+async fn keep_up(listeners: Arc<Listeners>, metrics: Arc<Metrics>) {
     let mut ticks = tokio::time::interval(CERTIFICATES_LOOKED_AT);
     loop {
         ticks.tick().await;
         for certificates in listeners.certificates() {
-            let result = match certificates.keep_up() {
+            let result = match certificates.reload_if_changed() {
                 None => continue,
                 Some(Ok(())) => {
                     info!("certificates loaded anew");

@@ -11,6 +11,8 @@ use crate::picker::Strategy;
 use crate::pool::{Entry, Pool};
 use crate::route::{Limits, Routes, Selector};
 
+pub(crate) mod local;
+
 #[cfg(test)]
 mod tests;
 

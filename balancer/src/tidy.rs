@@ -1,35 +1,109 @@
-//! Who may name whom: the map in README.md, held by a test.
+//! Tests that enforce the direction of imports between modules.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// They meet in [`crate::table`] and [`crate::report`] alone.
+/// A module path below the crate root, such as `["http", "h1"]`.
+type Module = Vec<String>;
+
+const DATA_PATH: [&str; 4] = ["http", "net", "server", "upstream"];
+
+/// They communicate only through [`crate::table`] and [`crate::report`].
 #[test]
-fn control_and_proxy_never_import_each_other() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for (room, other) in [("control", "proxy"), ("proxy", "control")] {
-        for (path, text) in files(&root.join(room)) {
-            let stray = text.lines().find(|line| words(line).any(|word| word == other));
-            assert_eq!(stray, None, "{} names {other}", path.display());
-        }
+fn control_plane_and_data_path_do_not_import_each_other() {
+    for (from, to) in imports() {
+        let crosses = |a: &Module, b: &Module| a[0] == "control" && DATA_PATH.contains(&&*b[0]);
+        assert!(!crosses(&from, &to) && !crosses(&to, &from), "{from:?} imports {to:?}");
     }
 }
 
-/// The words of a line, without those of comments and texts.
-fn words(line: &str) -> impl Iterator<Item = &str> {
-    let code = line.split("//").next().unwrap_or_default();
-    code.split('"').step_by(2).flat_map(|code| code.split(|c: char| !c.is_alphanumeric() && c != '_'))
+#[test]
+fn data_path_modules_form_no_import_cycle() {
+    let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
+    for (from, to) in
+        imports().into_iter().filter(|(from, _)| !from.iter().any(|name| name.ends_with("tests")))
+    {
+        if !DATA_PATH.contains(&&*from[0]) && from[0] != "telemetry" {
+            continue;
+        }
+        // An import joins the two siblings at which the paths diverge.
+        if let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) {
+            edges.entry(from[..=depth].to_vec()).or_default().insert(to[..=depth].to_vec());
+        }
+    }
+    // Remove modules that import no remaining module. Only cycles and their importers survive.
+    while let Some(leaf) =
+        edges.keys().find(|from| edges[*from].iter().all(|to| !edges.contains_key(to))).cloned()
+    {
+        edges.remove(&leaf);
+    }
+    assert!(edges.is_empty(), "these modules are in an import cycle or depend on one: {:?}", edges.keys());
 }
 
-/// Every file below `folder`, with its text.
-fn files(folder: &Path) -> Vec<(PathBuf, String)> {
-    let paths = fs::read_dir(folder).expect("readable").map(|entry| entry.expect("readable").path());
-    let read = |path: PathBuf| match path.is_dir() {
-        true => files(&path),
-        false => {
-            let text = fs::read_to_string(&path).expect("readable");
-            vec![(path, text)]
+/// Returns every pair of a module and another module that it names with a `crate::` or `super::` path.
+fn imports() -> Vec<(Module, Module)> {
+    let mut sources = BTreeMap::new();
+    read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &[], &mut sources);
+    let mut imports = Vec::new();
+    for (from, text) in &sources {
+        for path in relative_paths(text) {
+            let mut to = from.clone();
+            for segment in path {
+                match segment {
+                    "crate" => to.clear(),
+                    "super" => drop(to.pop()),
+                    name => to.push(name.to_owned()),
+                }
+            }
+            // Strip the names of items.
+            while !sources.contains_key(&to) && to.pop().is_some() {}
+            if !to.is_empty() {
+                imports.push((from.clone(), to));
+            }
         }
-    };
-    paths.flat_map(read).collect()
+    }
+    assert!(
+        imports.iter().any(|(from, to)| from[0] == "http" && to[0] == "upstream"),
+        "the scan missed a known import"
+    );
+    imports
+}
+
+/// Returns the paths in `text` that start with `crate` or `super`, with `{a, b}` groups expanded. Ignores comments.
+fn relative_paths(text: &str) -> Vec<Vec<&str>> {
+    let comment_or_path =
+        regex::Regex::new(r"//.*|\b(?:crate|super)(?:::\w+)*::(?:\{[^;]*\}|\w+)").expect("valid");
+    let token = regex::Regex::new(r"\w+|[{},]").expect("valid");
+    let mut paths = Vec::new();
+    for found in comment_or_path.find_iter(text).filter(|found| !found.as_str().starts_with("//")) {
+        let (mut path, mut groups) = (Vec::new(), Vec::new());
+        for token in token.find_iter(found.as_str()).map(|token| token.as_str()) {
+            match token {
+                "{" => groups.push(path.len()),
+                "," | "}" => {
+                    paths.push(path.clone());
+                    let prefix = if token == "}" { groups.pop() } else { groups.last().copied() };
+                    path.truncate(prefix.unwrap_or_default());
+                }
+                name => path.push(name),
+            }
+        }
+        paths.push(path);
+    }
+    paths
+}
+
+/// Reads every Rust file below `directory`, which holds the children of `parent`.
+fn read_sources(directory: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>) {
+    for entry in fs::read_dir(directory).expect("the source directory is readable") {
+        let path = entry.expect("the source directory is readable").path();
+        let name = path.file_stem().expect("entries have names").to_string_lossy().into_owned();
+        let module = if name == "mod" { parent.to_vec() } else { [parent, &[name]].concat() };
+        if path.is_dir() {
+            read_sources(&path, &module, sources);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            sources.insert(module, fs::read_to_string(&path).expect("source files are readable"));
+        }
+    }
 }

@@ -13,7 +13,7 @@ use tracing::info;
 use super::problem::Problem;
 use super::views::{Endpoints, Overview, Routes};
 use super::{Admin, origin, query};
-use crate::proxy::explain;
+use crate::http::explain;
 
 /// An answer.
 pub type Reply = Response<Full<Bytes>>;

@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::proxy::explain::Question;
+use crate::http::explain::Question;
 
 /// What `/v1/explain` is asked, with what is not said filled in. Fails with what is wrong, and what to do.
 pub fn question(query: &str) -> Result<Question, String> {

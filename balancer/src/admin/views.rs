@@ -8,9 +8,9 @@ use prometheus::IntCounterVec;
 use serde::Serialize;
 
 use super::Admin;
+use crate::http::explain::named;
 use crate::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
-use crate::proxy::explain::named;
 use crate::route::{Action, Mirror};
 use crate::table::Table;
 

@@ -93,7 +93,11 @@ async fn access_log_records_the_outcome_of_each_request() {
     eventually("the endpoint is removed", async || lb.endpoint("b0", "id").await.is_null()).await;
     assert_eq!(client::get(lb.http, "/nobody").await.unwrap().status, 503);
     let unserved = line(&log, "/nobody").await;
-    assert_eq!((&unserved["reason"], &unserved["endpoint"]), (&"no_endpoint".into(), &Value::Null), "{unserved}");
+    assert_eq!(
+        (&unserved["reason"], &unserved["endpoint"]),
+        (&"no_endpoint".into(), &Value::Null),
+        "{unserved}"
+    );
     drop(backends);
 }
 

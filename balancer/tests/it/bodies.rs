@@ -115,12 +115,12 @@ async fn upgrade_must_be_allowed_and_match_the_requested_protocol() {
     );
     let lb = Balancer::spawn(&[], &config).await;
     lb.wait_for_rotation(&["tape"]).await;
-    let bad = "Bad gateway: backend tape switched protocols ";
+    let bad = "Bad gateway: backend tape switched ";
     let cases = [
-        ("/", "chat/2", format!("{bad}unasked")),
-        ("/chat", "other", format!("{bad}unasked")),
-        ("/", "websocket", format!("{bad}to what was not asked for")),
-        ("/chat", "websocket", format!("{bad}to what was not asked for")),
+        ("/", "chat/2", format!("{bad}protocols without an upgrade request")),
+        ("/chat", "other", format!("{bad}protocols without an upgrade request")),
+        ("/", "websocket", format!("{bad}to a protocol that was not requested")),
+        ("/chat", "websocket", format!("{bad}to a protocol that was not requested")),
     ];
     for (path, protocol, text) in cases {
         let headers = [("connection", "upgrade"), ("upgrade", protocol)];
@@ -282,7 +282,7 @@ async fn stalled_request_body_gets_408() {
     let half = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nsome";
     let answer = client::raw(lb.http, half).await;
     assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
-    assert!(answer.ends_with("\r\n\r\nThe request's body stopped coming"), "{answer}");
+    assert!(answer.ends_with("\r\n\r\nTimed out waiting for the request body"), "{answer}");
     assert_eq!(lb.endpoint("b0", "in_flight").await, 0);
 }
 

@@ -570,7 +570,7 @@ async fn refused_streams_do_not_eject_the_endpoint() {
     for _ in 0..10 {
         let answer = client::post(lb.http, "/refuse", "one book").await.unwrap();
         let text = answer.text();
-        assert_eq!((answer.status, &*text), (502, "Bad gateway: backend g0 did not take the request"));
+        assert_eq!((answer.status, &*text), (502, "Bad gateway: backend g0 refused the stream"));
     }
     assert_eq!(lb.endpoint("g0", "state").await, "up");
 }

@@ -453,7 +453,7 @@ routes:
     let answer = get(&mut sender, "/slow?ms=60000").await;
     assert_eq!(
         (answer.status, answer.text().as_str()),
-        (504, "Gateway timeout: backend b0 did not answer within 300ms")
+        (504, "Gateway timeout: backend b0 did not respond within 300ms")
     );
     let late =
         with_timeout(sender.send_request(grpc_request("/never", Full::from(EMPTY_MESSAGE)))).await.unwrap();
@@ -462,7 +462,7 @@ routes:
     let mut sender = connect(lb.http).await;
     let silent = with_timeout(sender.send_request(request(Method::POST, "/", stream))).await.unwrap();
     let (silent, _) = whole(silent).await;
-    assert_eq!((silent.status, silent.text().as_str()), (408, "The request's body stopped coming"));
+    assert_eq!((silent.status, silent.text().as_str()), (408, "Timed out waiting for the request body"));
     wait_until_idle(&lb).await;
 }
 

@@ -52,7 +52,7 @@ routes:
     for method in [Method::GET, Method::POST] {
         let late = client::send(lb.http, client::request(method, "/short", &[], "")).await.unwrap();
         assert_eq!(late.status, 504);
-        assert_eq!(late.text(), "Gateway timeout: no backend was free in time");
+        assert_eq!(late.text(), "Gateway timeout: no backend became available in time");
     }
     holds.abort();
     eventually("the slot is free", async || lb.endpoint("b0", "in_flight").await == 0).await;
@@ -95,7 +95,7 @@ routes:
     lb.wait_for_rotation(&["b0", "b1", "b2"]).await;
 
     let silent = client::get(lb.http, "/never").await.unwrap();
-    assert!(silent.text().ends_with("did not answer within 4s"), "{}", silent.text());
+    assert!(silent.text().ends_with("did not respond within 4s"), "{}", silent.text());
     eventually("the endpoint that had the full timeout is ejected", async || {
         lb.metrics().await.contains("balancer_ejections_total 1\n")
     })
@@ -146,7 +146,7 @@ async fn unterminated_response_head_fails_only_its_own_request() {
     static OVERSIZED: LazyLock<Vec<u8>> = LazyLock::new(|| [STALLED, &b"X: y\r\n".repeat(100_000)].concat());
     let cases: [(&'static [u8], u16, &str); 2] = [
         (&OVERSIZED, 502, "Bad gateway: backend tape sent what is not HTTP: the head is too long"),
-        (STALLED, 504, "Gateway timeout: backend tape did not answer within 1s"),
+        (STALLED, 504, "Gateway timeout: backend tape did not respond within 1s"),
     ];
     for (answer, status, text) in cases {
         let registry = Registry::start().await;

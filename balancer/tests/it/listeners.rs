@@ -202,7 +202,7 @@ async fn invalid_or_missing_tls_handshake_closes_the_connection() {
             line["reason"] == "handshake" && line["client"] == "127.0.0.1" && line["status"].is_null()
         };
         let whys = lines.iter().filter(is_handshake_failure).filter_map(|line| line["why"].as_str());
-        whys.collect::<Vec<_>>().contains(&"took too long to begin")
+        whys.collect::<Vec<_>>().contains(&"handshake timed out")
             && lines.iter().filter(is_handshake_failure).count() == 2
     })
     .await;

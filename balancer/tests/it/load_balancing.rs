@@ -319,7 +319,7 @@ async fn request_waits_for_a_slot_and_queue_overflow_is_rejected() {
 
     let refused = client::get(address, "/").await.unwrap();
     assert_eq!((refused.status, refused.header("retry-after")), (503, "1".into()));
-    assert_eq!(refused.text(), "Every backend has as many requests as it may have");
+    assert_eq!(refused.text(), "All backends are at their request limit");
     leaves.abort();
     wait_for_queued(&lb, 1).await;
     assert_eq!(backends[0].requests(), 1, "queued requests should not reach the backend");

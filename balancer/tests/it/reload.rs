@@ -145,7 +145,7 @@ async fn timeouts_are_reloaded_and_outlier_settings_need_a_restart() {
     assert_eq!(system.reload().await.1["needs_restart"], json!([outliers]));
     eventually("the new route is used", async || system.served_by().await == "b").await;
     let late = client::get(system.lb.http, "/never").await.unwrap();
-    let text = "Gateway timeout: backend b did not answer within 300ms";
+    let text = "Gateway timeout: backend b did not respond within 300ms";
     assert_eq!((late.status, late.text().as_str()), (504, text));
 }
 

@@ -81,7 +81,7 @@ async fn balancer_works_when_io_uring_is_forbidden() {
     let lb = Balancer::spawn_as(command, dir, &["--registry", &registry.url()], "").await;
     lb.wait_for_rotation(&["b"]).await;
     load(lb.http, Arc::new(AtomicUsize::new(10))).await;
-    eventually("the fallback is logged", async || lb.log().contains("io_uring is not to be had")).await;
+    eventually("the fallback is logged", async || lb.log().contains("io_uring is unavailable")).await;
 }
 
 /// Returns `is_there`. Panics in CI if the prerequisite `what` is missing.

@@ -1,0 +1,33 @@
+//! The HTTP proxy: reads requests from clients, forwards them to endpoints and streams the responses back.
+//!
+//! ```text
+//! h1, h2        client connections; each implements `downstream::Downstream`
+//!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
+//!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
+//!         ├─▶ relay                                            the state of both body transfers
+//!         └─▶ context ─▶ headers, affinity, worker             the state of a request and of its thread
+//! ```
+//!
+//! One task serves an HTTP/1 connection or an HTTP/2 stream and also drives the upstream connection. A request between
+//! HTTP/1 peers therefore needs no channel or extra task, and it reuses its buffers.
+
+mod affinity;
+mod context;
+mod date;
+mod debug_headers;
+mod downstream;
+mod exchange;
+pub mod explain;
+mod failure;
+pub(crate) mod h1;
+mod h2;
+mod headers;
+mod local_reply;
+mod mirror;
+mod pick;
+mod relay;
+mod select;
+mod tunnel;
+pub(crate) mod worker;
+
+pub use worker::Shared;

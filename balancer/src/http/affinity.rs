@@ -1,0 +1,94 @@
+//! What a request belongs to, where that decides who gets it: a key to hash, or a session. Pure, but for the clock of
+//! signed sessions.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::headers;
+use crate::picker::{HashOn, Key, Signer, Strategy};
+use crate::pool::{Entry, Pool};
+use crate::route::Route;
+use balancer_http1::Request;
+
+/// The session cookie's name, the original's.
+const SESSION: &str = "SESSIONID";
+
+/// See the file's head.
+#[derive(Debug, Default)]
+pub struct Affinity {
+    key: Option<Key>,
+    /// The cookie that the client is to keep, as `NAME=VALUE`.
+    cookie: Option<String>,
+}
+
+impl Affinity {
+    /// Of a request that takes `route`, from the address `client`.
+    pub fn of(route: &Route, request: &Request, client: &str) -> Affinity {
+        match route.load_balancing.strategy {
+            Strategy::ConsistentHash => {
+                Affinity { key: hashed(&route.load_balancing.hash_on, request, client), cookie: None }
+            }
+            Strategy::StickySessions => session(route, request),
+            _ => Affinity::default(),
+        }
+    }
+
+    /// What to pick by.
+    pub fn key(&self) -> Option<Key> {
+        self.key
+    }
+
+    /// The cookie that the client is told to keep, as `NAME=VALUE`.
+    pub fn cookie(&self) -> Option<&str> {
+        self.cookie.as_deref()
+    }
+
+    /// The request goes to `entry` of `pool`: a client without a signed session, or with one whose endpoint is gone for
+    /// good, is told to come back to it. One whose endpoint is only down or overloaded keeps its session.
+    pub fn update_session(&mut self, route: &Route, pool: &Pool, entry: &Entry) {
+        let Some(signer) = route.load_balancing.signer.as_deref() else { return };
+        if route.load_balancing.strategy != Strategy::StickySessions {
+            return;
+        }
+        let home = match self.key {
+            Some(Key::Sticky(session)) => pool.index_of(session.endpoint).map(|i| &pool.entries()[i]),
+            _ => None,
+        };
+        if home.is_none_or(|home| home.health.tier().is_none()) {
+            self.cookie = Some(format!("{}={}", route.session, signer.issue(entry.endpoint.id_hash, now())));
+        }
+    }
+}
+
+fn hashed(on: &HashOn, request: &Request, client: &str) -> Option<Key> {
+    let bytes = match on {
+        HashOn::ClientIp => client.as_bytes(),
+        HashOn::Cookie(name) => headers::cookie(&request.fields, name)?.as_bytes(),
+        HashOn::Header(name) if name == "host" => request.host()?,
+        HashOn::Header(name) => request.fields.get_all(name.as_bytes()).next()?,
+    };
+    Some(Key::of(bytes))
+}
+
+/// With a signer: the session that is signed, else whatever a client from before brings, else none yet. Without: the
+/// client's own, or a new one.
+fn session(route: &Route, request: &Request) -> Affinity {
+    let signer: Option<&Signer> = route.load_balancing.signer.as_deref();
+    let brought = || headers::cookie(&request.fields, SESSION);
+    let hashed = |key: &str| Some(Key::of(key.as_bytes()));
+    match (signer, brought()) {
+        (Some(signer), brought) => {
+            let signed = headers::cookie(&request.fields, &route.session).and_then(|c| signer.read(c, now()));
+            Affinity { key: signed.map(Key::Sticky).or_else(|| brought.and_then(hashed)), cookie: None }
+        }
+        (None, Some(key)) => Affinity { key: hashed(key), cookie: None },
+        (None, None) => {
+            let fresh = format!("{:032x}", fastrand::u128(..));
+            Affinity { key: hashed(&fresh), cookie: Some(format!("{SESSION}={fresh}")) }
+        }
+    }
+}
+
+/// In seconds since 1970.
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}

@@ -1,0 +1,222 @@
+//! The state of one request that does not depend on the protocol: its route, its deadline and its telemetry.
+//!
+//! A request keeps the route that it matched, even if the configuration is reloaded while it is in flight.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use balancer_http1::Request;
+use http::StatusCode;
+
+use super::affinity::Affinity;
+use super::headers::{self, UpstreamRequestParts};
+use super::worker::Worker;
+use crate::access::reason::Reason;
+use crate::picker::Key;
+use crate::pool::{Endpoint, InFlight};
+use crate::route::{Limits, MatchError, MatchInput, Mirror, Route};
+use crate::table::local::LocalTable;
+use crate::telemetry::request_info::{ClientInfo, RequestEnd};
+use crate::telemetry::request_log::RequestRecord;
+use crate::telemetry::request_metrics::RequestMetrics;
+
+/// The state of one request. Dropping it writes the access log line, submits the spans and records the metrics.
+pub struct RequestContext {
+    /// The worker that serves the request.
+    pub worker: Rc<Worker>,
+    /// The table that routed the request.
+    pub local: Rc<LocalTable>,
+    /// The index of the route in that table.
+    pub route_index: usize,
+    /// Why no route matched, if none did.
+    pub route_error: Option<MatchError>,
+    /// Chooses among the route's weighted targets.
+    pub target_draw: u64,
+    /// The index of the selector whose endpoints receive a copy, if the request is mirrored.
+    pub mirror: Option<usize>,
+    /// The end of the route's total timeout.
+    pub deadline: Option<Instant>,
+    /// Measurements, and the in-flight slot of the current attempt.
+    pub metrics: RequestMetrics,
+    /// The hash key or session that ties the request to an endpoint.
+    pub affinity: Affinity,
+    /// The request target, if the route rewrites it.
+    rewritten_target: Option<String>,
+    /// The request ID, if the client did not send a valid one.
+    generated_id: Option<String>,
+    /// Present if the access log or tracing is enabled.
+    record: Option<Box<RequestRecord>>,
+}
+
+impl RequestContext {
+    /// Matches `request` against the latest routes and starts measuring it.
+    pub fn new(worker: &Rc<Worker>, request: &Request, client: &ClientInfo<'_>) -> RequestContext {
+        let local = worker.table.latest();
+        let routes = &local.table.routes;
+        let found = with_match_input(request, |input| routes.find(request.path(), input));
+        let route_index = found.unwrap_or_else(|_| routes.no_route_index());
+        let route = routes.get(route_index);
+        let affinity = Affinity::of(route, request, client.address);
+        let generated_id = headers::request_id(&request.fields).is_none().then(|| {
+            let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
+            random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
+        });
+        let metrics = RequestMetrics::start(&worker.local_metrics, &local, route_index, &request.method);
+        let target_draw = match (affinity.key(), route.is_split()) {
+            (_, false) => 0,
+            (None, true) => fastrand::u64(..),
+            (Some(Key::Hash(key)), true) => route.draw(key),
+            (Some(Key::Sticky(session)), true) => route.draw(session.key()),
+        };
+        let is_sampled = |mirror: &Mirror| mirror.samples(fastrand::u64(..));
+        let mut context = RequestContext {
+            mirror: route.mirror.filter(is_sampled).map(|mirror| mirror.selector),
+            deadline: route.limits.total.map(|total| metrics.started() + total),
+            rewritten_target: route.rewrite.target(request.target()),
+            worker: worker.clone(),
+            local,
+            route_index,
+            route_error: found.err(),
+            target_draw,
+            metrics,
+            affinity,
+            generated_id,
+            record: None,
+        };
+        if let Some(telemetry) = &worker.telemetry {
+            context.record = Some(telemetry.open(request, client, context.request_id(request)));
+        }
+        context
+    }
+
+    /// Returns the matched route.
+    pub fn route(&self) -> &Route {
+        self.local.table.routes.get(self.route_index)
+    }
+
+    /// Returns the route's timeouts.
+    pub fn limits(&self) -> &Limits {
+        &self.route().limits
+    }
+
+    /// Returns `at` or the request's deadline, whichever is earlier.
+    pub fn clamp_to_deadline(&self, at: Instant) -> Instant {
+        self.deadline.map_or(at, |deadline| deadline.min(at))
+    }
+
+    /// Returns whether the route's total timeout has expired.
+    pub fn is_past_deadline(&self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    /// Drops the references to the endpoint pools before a response that may last long. No endpoint can be picked
+    /// afterwards.
+    pub fn release_pools(&mut self) {
+        self.local = self.local.routes_only();
+        self.metrics.set_table(&self.local);
+    }
+
+    /// Returns the ID that identifies the request in the logs of the balancer and of the endpoint.
+    pub fn request_id<'a>(&'a self, request: &'a Request) -> &'a str {
+        self.generated_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
+    }
+
+    /// Replaces the contents of `head` with the request head for `endpoint`.
+    pub fn write_request_head(
+        &self,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        endpoint: &Endpoint,
+        head: &mut Vec<u8>,
+    ) {
+        let route = self.route();
+        let parts = UpstreamRequestParts {
+            client: client.address,
+            scheme: client.scheme,
+            target: self.rewritten_target.as_deref().unwrap_or_else(|| request.target()),
+            host_override: route.rewrite.host.as_deref(),
+            edits: &route.request,
+            base_path: &endpoint.address.base_path,
+            host: &endpoint.authority,
+            id: self.request_id(request),
+            span: self.record.as_ref().and_then(|record| record.span()),
+        };
+        head.clear();
+        headers::to_upstream(request, &parts, head);
+    }
+
+    /// Records the start of an attempt that holds `in_flight`.
+    pub fn start_attempt(&mut self, in_flight: InFlight) {
+        self.metrics.start_attempt(in_flight);
+        if let Some(record) = &mut self.record {
+            record.start_attempt();
+        }
+    }
+
+    /// Records that the current attempt opened a new connection.
+    pub fn connected(&mut self) {
+        if let Some(record) = &mut self.record {
+            record.connected();
+        }
+    }
+
+    /// Records that the attempt at `endpoint` failed.
+    pub fn attempt_failed(&mut self, endpoint: &Endpoint, detail: &str) {
+        if let Some(record) = &mut self.record {
+            record.attempt_failed(endpoint, detail);
+        }
+    }
+
+    /// Records that the client is sent a response with `status`.
+    pub fn response_started(&mut self, status: StatusCode) {
+        self.metrics.set_status(status);
+        if let Some(record) = &mut self.record {
+            record.response_started();
+        }
+    }
+
+    /// Records how many body bytes have been forwarded in each direction.
+    pub fn set_body_bytes(&mut self, request: u64, response: u64) {
+        if let Some(record) = &mut self.record {
+            record.set_body_bytes((request, response));
+        }
+    }
+
+    /// Records why the request ended abnormally. Only the first reason is kept.
+    pub fn set_reason(&mut self, reason: Reason) {
+        if let Some(record) = &mut self.record {
+            record.set_reason(reason);
+        }
+    }
+
+    /// Records and counts that the balancer rejects the request.
+    pub fn reject(&mut self, reason: Reason) {
+        self.worker.count_rejection(reason);
+        self.set_reason(reason);
+    }
+}
+
+impl Drop for RequestContext {
+    fn drop(&mut self) {
+        let (Some(record), Some(telemetry)) = (self.record.take(), &self.worker.telemetry) else { return };
+        let end = RequestEnd {
+            status: self.metrics.status(),
+            route: &self.route().name,
+            endpoint: self.metrics.endpoint(),
+            revision: self.local.table.revision,
+        };
+        telemetry.close(record, &end);
+    }
+}
+
+/// Calls `f` with the parts of `request` that routes match on.
+pub fn with_match_input<T>(request: &Request, f: impl FnOnce(&MatchInput<'_>) -> T) -> T {
+    let any_field =
+        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
+    f(&MatchInput {
+        host: request.host(),
+        method: &request.method,
+        query: request.target().split_once('?').map(|(_, query)| query),
+        any_field: &any_field,
+    })
+}

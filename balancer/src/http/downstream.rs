@@ -1,0 +1,117 @@
+//! The interface between the attempt loop and the client's protocol.
+
+use std::task::{Context, Poll};
+
+use balancer_http1::{Request, Response};
+
+use super::context::RequestContext;
+use super::headers::LocalReplyParts;
+use super::relay::{Download, DownloadError, Upload, UploadError};
+use crate::net::deadline::Deadline;
+use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::connection::UpstreamConnection;
+
+/// How a request ended on the client's side.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// A whole response was sent, or a tunnel ended.
+    Complete,
+    /// The client closed the connection or stopped reading before it was sent a response from an endpoint.
+    ClientGone,
+    /// The response from an endpoint was cut short. The client must be able to detect that.
+    Truncated,
+}
+
+/// A response whose head has been received from an endpoint.
+pub struct UpstreamResponse<'a> {
+    /// The parsed head.
+    pub head: &'a Response,
+    /// Whether the whole body has been received, too.
+    pub is_buffered: bool,
+    /// Whether the whole request has been read from the client.
+    pub request_complete: bool,
+}
+
+/// The response head has a field that the client's protocol does not allow.
+pub struct InvalidField;
+
+/// The client's side of one request: an HTTP/1 connection or an HTTP/2 stream.
+///
+/// Implementations only perform I/O and framing. Retries, timeouts and health reports belong to the attempt loop.
+pub trait Downstream {
+    /// Whether `101 Switching Protocols` is a valid final response, which is passed to [`Downstream::tunnel`].
+    const SUPPORTS_UPGRADE: bool;
+
+    /// Returns the request head. The attempt loop has no other access to it.
+    fn request(&self) -> &Request;
+
+    /// Returns the client's address and protocol.
+    fn client(&self) -> ClientInfo<'_>;
+
+    /// Returns the timer for this request's timeouts.
+    fn timer(&self) -> &Deadline;
+
+    /// Returns whether the request is a gRPC call, which may be a stream that stays idle for a long time.
+    fn is_grpc(&self) -> bool;
+
+    /// Ready when the client has closed the connection. Call it only when no request body remains to be read. An
+    /// implementation that cancels the whole exchange in that case is never ready.
+    fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+
+    /// Prepares to send the request body from its start, before each attempt.
+    fn rewind_body(&mut self, upload: &mut Upload);
+
+    /// Writes `head`, unless it has been sent, and then the available request body to `upstream`. Ready when the whole
+    /// request has been written.
+    fn poll_upload(
+        &mut self,
+        cx: &mut Context<'_>,
+        upload: &mut Upload,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), UploadError>>;
+
+    /// Returns `buffered`, the contents of the replay buffer, with the HTTP/1 framing that the request head announces.
+    fn frame_body(&self, buffered: &[u8]) -> Vec<u8>;
+
+    /// Sends `100 Continue`.
+    fn send_continue(&mut self, cx: &mut Context<'_>);
+
+    /// Forwards any other 1xx response, such as early hints, if the client can receive it.
+    fn send_interim(&mut self, cx: &mut Context<'_>, response: &Response);
+
+    /// Serialises the head of the final response into `head` and prepares to send the response. Nothing has been sent if it
+    /// fails.
+    fn start_response(
+        &mut self,
+        context: &RequestContext,
+        response: UpstreamResponse<'_>,
+        download: &mut Download,
+        head: &mut Vec<u8>,
+    ) -> Result<(), InvalidField>;
+
+    /// Writes `head`, unless it has been sent, and then the available response body to the client. Ready when the client has
+    /// accepted the whole response.
+    fn poll_download(
+        &mut self,
+        cx: &mut Context<'_>,
+        download: &mut Download,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), DownloadError>>;
+
+    /// Returns whether the last write is in the worker's write batch, which is about to be sent.
+    fn is_write_batched(&mut self) -> bool;
+
+    /// Sends a local reply. `request_complete` is whether the whole request has been read from the client.
+    async fn send_local_reply(&mut self, reply: &LocalReplyParts<'_>, request_complete: bool) -> Outcome;
+
+    /// Forwards a 101 `response` to the requested upgrade, and then relays bytes in both directions until the tunnel ends.
+    async fn tunnel(
+        &mut self,
+        context: &mut RequestContext,
+        response: &Response,
+        upstream: &mut UpstreamConnection,
+        head: &mut Vec<u8>,
+    ) -> Outcome;
+}

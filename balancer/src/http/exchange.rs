@@ -1,0 +1,448 @@
+//! The life of one request, for both HTTP/1 and HTTP/2 clients.
+//!
+//! | phase | function | what happens |
+//! |---|---|---|
+//! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
+//! | 2. Filter | [`local_reply::filter_request`] | Reject, redirect or answer requests that need no endpoint. |
+//! | 3. Select | [`UpstreamSelector`] | Pick an endpoint, or wait in the pending queue if all are at their limit. |
+//! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
+//! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
+//! | 6. Respond | [`Exchange::respond`] | Start the mirror and stream the response, or tunnel an upgrade. |
+//! | 7. Log | drop of [`RequestContext`] | Write the access log, submit spans, record metrics, free the slot. |
+//!
+//! Phases 3 to 5 are one attempt. If an attempt fails on the upstream side, the request returns to phase 3, where the retry
+//! rules either allow another attempt or produce an error reply. Nothing is retried once phase 6 has started. Until then, any
+//! phase can end the request with a [`LocalReply`].
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use balancer_http1::{Framing, Response};
+use http::StatusCode;
+
+use super::context::RequestContext;
+use super::downstream::{Downstream, Outcome, UpstreamResponse};
+use super::failure::{self, AttemptError};
+use super::headers::{self, LocalReplyParts};
+use super::local_reply::{self, LocalReply};
+use super::relay::{ClientError, Download, DownloadError, Upload, UploadError};
+use super::select::{Selection, UpstreamSelector};
+use super::worker::{ExchangeBuffers, Worker};
+use super::{debug_headers, mirror};
+use crate::access::reason::Reason;
+use crate::clock;
+use crate::pool::Endpoint;
+use crate::report::Failure;
+use crate::upstream::connection::UpstreamConnection;
+use crate::upstream::retry::RequestBody;
+
+/// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
+const INTERIM_RESPONSES_MAX: u32 = 16;
+
+/// How long to wait for the endpoint's `100 Continue` before sending one to the client anyway. HTTP/1.0 endpoints never
+/// send it, and some clients wait for it indefinitely.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Describes a 101 response to a request without `Upgrade`.
+const UNREQUESTED_UPGRADE: &str = "switched protocols without an upgrade request";
+
+/// One request and its response.
+pub struct Exchange<'a, D> {
+    /// The route, deadline and telemetry.
+    pub context: RequestContext,
+    /// The state of sending the request.
+    pub upload: Upload,
+    selector: UpstreamSelector,
+    /// The client's side.
+    pub downstream: D,
+    /// The last response head of the current attempt.
+    response: &'a mut Response,
+    /// The serialised head that is being sent. The exclusive borrow keeps other requests from writing to it while a write is
+    /// pending.
+    head: &'a mut Vec<u8>,
+    /// The number of 1xx responses in the current attempt.
+    interim_responses: u32,
+}
+
+impl<'a, D: Downstream> Exchange<'a, D> {
+    /// Phase 1: routes the request of `downstream`.
+    pub fn new(worker: &Rc<Worker>, downstream: D, buffers: &'a mut ExchangeBuffers) -> Exchange<'a, D> {
+        let ExchangeBuffers { response, head } = buffers;
+        head.clear();
+        let context = RequestContext::new(worker, downstream.request(), &downstream.client());
+        Exchange {
+            upload: Upload::new(context.mirror.is_some()),
+            selector: UpstreamSelector::new(&context, &downstream.request().method),
+            context,
+            downstream,
+            response,
+            head,
+            interim_responses: 0,
+        }
+    }
+
+    /// Runs phases 2 to 6.
+    pub async fn run(&mut self) -> Outcome {
+        let (request, client) = (self.downstream.request(), self.downstream.client());
+        let mut selection = match local_reply::filter_request(&mut self.context, request, &client) {
+            Some(reply) => Selection::LocalReply(reply),
+            None => self.selector.first(&mut self.context),
+        };
+        let mut is_retry = false;
+        loop {
+            let endpoint = match selection {
+                Selection::Endpoint(endpoint) => endpoint,
+                Selection::Queued => {
+                    let Some(next) = poll_fn(|cx| self.poll_queue(cx)).await else {
+                        return self.client_closed();
+                    };
+                    selection = next;
+                    continue;
+                }
+                Selection::LocalReply(reply) => return self.reply(reply).await,
+            };
+            selection = match self.attempt(&endpoint, is_retry).await {
+                Ok(upstream) => return self.respond(&endpoint, upstream).await,
+                Err(AttemptError::Client(error)) => match self.client_error_reply(error) {
+                    Some(reply) => Selection::LocalReply(reply),
+                    None => return self.client_closed(),
+                },
+                Err(AttemptError::Upstream(fault, detail)) => {
+                    let body = self.body_for_retry();
+                    self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
+                }
+            };
+            is_retry = true;
+        }
+    }
+
+    /// Phase 3: waits in the pending queue. Ready with `None` if the client closes the connection.
+    fn poll_queue(&mut self, cx: &mut Context<'_>) -> Poll<Option<Selection>> {
+        if let Poll::Ready(selection) = self.selector.poll_queue(cx, &mut self.context) {
+            return Poll::Ready(Some(selection));
+        }
+        // The body is not read while the request is queued, so a close behind it cannot be detected.
+        if self.downstream.request().has_body() {
+            return Poll::Pending;
+        }
+        self.downstream.poll_closed(cx).map(|()| None)
+    }
+
+    /// Phases 4 and 5: returns the connection on which the final response head has arrived. A retry does not reuse an idle
+    /// connection.
+    async fn attempt(
+        &mut self,
+        endpoint: &Endpoint,
+        is_retry: bool,
+    ) -> Result<UpstreamConnection, AttemptError> {
+        let pool = &self.context.worker.upstreams;
+        let idle = if is_retry { None } else { pool.take(endpoint.key, self.selector.retry.is_idempotent()) };
+        let mut upstream = match idle {
+            Some(upstream) => upstream,
+            // Rare paths are boxed, because a task occupies the memory of its largest state for its whole life.
+            None => Box::pin(self.connect(endpoint)).await?,
+        };
+        self.interim_responses = 0;
+        self.upload.restart();
+        self.downstream.rewind_body(&mut self.upload);
+        self.context.write_request_head(
+            self.downstream.request(),
+            &self.downstream.client(),
+            endpoint,
+            self.head,
+        );
+        poll_fn(|cx| self.poll_response_head(cx, &mut upstream)).await?;
+        failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
+        self.context.metrics.response_received(self.response);
+        Ok(upstream)
+    }
+
+    /// Phase 4: opens a new connection to `endpoint`.
+    async fn connect(&mut self, endpoint: &Endpoint) -> Result<UpstreamConnection, AttemptError> {
+        let pool = &self.context.worker.upstreams;
+        let connected = match self.context.deadline {
+            None => pool.connect(endpoint).await,
+            Some(deadline) => pool.connect_until(endpoint, deadline).await,
+        };
+        let upstream = connected.map_err(|error| failure::connect_failed(&self.context, error))?;
+        self.context.connected();
+        Ok(upstream)
+    }
+
+    /// Phase 5: sends the request while waiting for the final response head.
+    fn poll_response_head(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+    ) -> Poll<Result<(), AttemptError>> {
+        if self.upload.is_active(upstream) {
+            match self.downstream.poll_upload(cx, &mut self.upload, upstream, self.head) {
+                Poll::Ready(Err(UploadError::Client(error))) => {
+                    return Poll::Ready(Err(AttemptError::Client(error)));
+                }
+                Poll::Ready(Err(UploadError::NothingSent)) => {
+                    return Poll::Ready(Err(failure::nothing_sent(
+                        &self.context,
+                        self.downstream.request(),
+                        upstream,
+                    )));
+                }
+                // Keep reading: the endpoint may have sent an error response before it closed.
+                Poll::Ready(Err(UploadError::UpstreamClosed)) => self.upload.upstream_closed = true,
+                Poll::Ready(Ok(())) | Poll::Pending => {}
+            }
+        }
+        if let Poll::Ready(result) = self.poll_read_heads(cx, upstream) {
+            return Poll::Ready(result);
+        }
+        if self.upload.complete && self.downstream.poll_closed(cx).is_ready() {
+            self.context.metrics.attempt_abandoned();
+            return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
+        }
+        self.poll_attempt_timeout(cx, upstream).map(Err)
+    }
+
+    /// Reads response heads and forwards the interim ones (RFC 9110 §15.2). Ready when the final head has been read.
+    fn poll_read_heads(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+    ) -> Poll<Result<(), AttemptError>> {
+        let detail = loop {
+            let request = self.downstream.request();
+            if let Err(error) = ready!(upstream.poll_head(cx, self.response, &request.method)) {
+                return Poll::Ready(Err(failure::no_response(
+                    &self.context,
+                    request,
+                    error,
+                    upstream.fault(),
+                )));
+            }
+            match self.response.status {
+                status if !status.is_informational() => return Poll::Ready(Ok(())),
+                StatusCode::SWITCHING_PROTOCOLS if D::SUPPORTS_UPGRADE => return Poll::Ready(Ok(())),
+                StatusCode::SWITCHING_PROTOCOLS => break UNREQUESTED_UPGRADE.to_owned(),
+                _ if self.interim_responses == INTERIM_RESPONSES_MAX => {
+                    break format!("sent more than {INTERIM_RESPONSES_MAX} interim responses");
+                }
+                StatusCode::CONTINUE => self.send_continue(cx),
+                _ => self.downstream.send_interim(cx, self.response),
+            }
+            self.interim_responses += 1;
+        };
+        Poll::Ready(Err(failure::invalid_response(&self.context, detail)))
+    }
+
+    /// Sends `100 Continue` if the client is waiting for it.
+    fn send_continue(&mut self, cx: &mut Context<'_>) {
+        if self.upload.needs_continue(self.downstream.request()) {
+            self.upload.continue_sent = true;
+            // The client's idle timeout starts now.
+            self.upload.last_progress = clock::now();
+            self.downstream.send_continue(cx);
+        }
+    }
+
+    /// The timeouts of phase 5. Ready when the side that the attempt is waiting for has been idle for too long.
+    fn poll_attempt_timeout(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &UpstreamConnection,
+    ) -> Poll<AttemptError> {
+        let Upload { awaiting_client, upstream_closed, .. } = self.upload;
+        if awaiting_client && !upstream_closed && self.upload.needs_continue(self.downstream.request()) {
+            ready!(self.poll_upload_idle(cx, CONTINUE_TIMEOUT));
+            self.send_continue(cx);
+        }
+        let limits = self.context.limits();
+        // Many gRPC servers send the response head only with the first message, which may take a long time.
+        let is_grpc = self.downstream.is_grpc();
+        if self.upload.is_blocked_on_client() {
+            ready!(self.poll_upload_idle(cx, if is_grpc { limits.tunnel_idle } else { limits.body_idle }));
+            return Poll::Ready(AttemptError::Client(ClientError::Timeout));
+        }
+        // The response timeout starts when the endpoint has the whole request, so a slow client does not count against it.
+        let timeout = match self.upload.is_active(upstream) {
+            true => limits.body_idle,
+            false if is_grpc => limits.tunnel_idle,
+            false => limits.response_timeout,
+        };
+        ready!(self.poll_upload_idle(cx, timeout));
+        Poll::Ready(match is_grpc {
+            true => failure::unreported_timeout(&self.context, timeout),
+            false => failure::response_timeout(&self.context, self.upload.last_progress, timeout),
+        })
+    }
+
+    /// Ready when the upload has made no progress for `timeout`, or at the request's deadline.
+    fn poll_upload_idle(&self, cx: &mut Context<'_>, timeout: Duration) -> Poll<()> {
+        self.downstream.timer().poll(cx, self.context.clamp_to_deadline(self.upload.last_progress + timeout))
+    }
+
+    /// Phase 6: forwards the response whose head has arrived on `upstream`.
+    async fn respond(&mut self, endpoint: &Endpoint, mut upstream: UpstreamConnection) -> Outcome {
+        if D::SUPPORTS_UPGRADE && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
+            return Box::pin(self.upgrade(endpoint, upstream)).await;
+        }
+        let Some(mut download) = self.start_response(&upstream) else {
+            // Only HTTP/2 restricts fields further than the response parser does.
+            return self.bad_gateway(endpoint, "sent a header field that is not valid in HTTP/2").await;
+        };
+        if let Err(reason) = poll_fn(|cx| self.poll_response_body(cx, &mut upstream, &mut download)).await {
+            self.context.set_reason(reason);
+            return Outcome::Truncated;
+        }
+        let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
+        if is_drained && download.decoder.is_done() && self.response.keep_alive {
+            self.context.worker.upstreams.give_back(upstream);
+        }
+        Outcome::Complete
+    }
+
+    /// Commits the request to the received response. Returns `None` if its head cannot be sent to the client.
+    fn start_response(&mut self, upstream: &UpstreamConnection) -> Option<Download> {
+        let framing = self.response.framing.unwrap_or(Framing::UntilClose);
+        let is_buffered = upstream.has_buffered_body(framing);
+        let response =
+            UpstreamResponse { head: self.response, is_buffered, request_complete: self.upload.complete };
+        let mut download = Download::new(framing);
+        self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
+        self.context.response_started(self.response.status);
+        let body = || self.upload.buffered_body().map(|body| self.downstream.frame_body(body));
+        mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
+        self.upload.replay.discard();
+        self.upload.upstream_closed = false;
+        if !is_buffered {
+            self.context.release_pools();
+        }
+        Some(download)
+    }
+
+    /// Sends the response and the rest of the request body. Fails with the reason for the access log.
+    fn poll_response_body(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+        download: &mut Download,
+    ) -> Poll<Result<(), Reason>> {
+        let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
+        self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
+        match downloaded {
+            Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
+            Poll::Ready(Err(DownloadError::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
+            Poll::Ready(Err(DownloadError::Upstream)) => {
+                self.context.metrics.report_failure(Failure::Aborted);
+                return Poll::Ready(Err(Reason::UpstreamBroke));
+            }
+            // The end of the response is about to be sent, regardless of anything below.
+            Poll::Pending if download.complete && self.downstream.is_write_batched() => return Poll::Pending,
+            Poll::Pending => {}
+        }
+        if self.upload.is_active(upstream) {
+            // `self.head` now holds the response head, which must not go to the endpoint.
+            match self.downstream.poll_upload(cx, &mut self.upload, upstream, &[]) {
+                Poll::Ready(Err(UploadError::Client(_))) => return Poll::Ready(Err(Reason::ClientLeft)),
+                Poll::Ready(Err(UploadError::UpstreamClosed | UploadError::NothingSent)) => {
+                    self.upload.upstream_closed = true;
+                }
+                Poll::Ready(Ok(())) | Poll::Pending => {}
+            }
+        }
+        if self.upload.complete && self.downstream.poll_closed(cx).is_ready() {
+            return Poll::Ready(Err(Reason::ClientLeft));
+        }
+        self.poll_response_timeout(cx, download).map(Err)
+    }
+
+    /// The timeouts of phase 6. Ready when neither body has moved for too long, or at the request's deadline.
+    fn poll_response_timeout(&self, cx: &mut Context<'_>, download: &Download) -> Poll<Reason> {
+        let limits = self.context.limits();
+        // Event streams and gRPC streams may be idle for a long time. A gRPC client sets its own deadline if it needs one.
+        let is_stream = headers::is_event_stream(&self.response.fields) || self.downstream.is_grpc();
+        let timeout =
+            if is_stream && download.awaiting_upstream { limits.tunnel_idle } else { limits.body_idle };
+        let idle_at = download.last_progress.max(self.upload.last_progress) + timeout;
+        let at = self.context.clamp_to_deadline(idle_at);
+        ready!(self.downstream.timer().poll(cx, at));
+        // An endpoint that is still waiting for the request body is not at fault.
+        let is_upstream_idle = download.awaiting_upstream && !self.upload.is_blocked_on_client();
+        if is_upstream_idle && !is_stream && at == idle_at {
+            self.context.metrics.report_failure(Failure::Timeout);
+            return Poll::Ready(Reason::UpstreamSilent);
+        }
+        Poll::Ready(Reason::Idle)
+    }
+
+    /// Phase 6 for a 101 response. The request stays in flight until the tunnel ends.
+    async fn upgrade(&mut self, endpoint: &Endpoint, mut upstream: UpstreamConnection) -> Outcome {
+        match self.downstream.request().upgrade() {
+            Some(protocol) if self.response.is_switch_to(protocol) => {
+                self.context.response_started(self.response.status);
+                self.downstream.tunnel(&mut self.context, self.response, &mut upstream, self.head).await
+            }
+            Some(_) => self.bad_gateway(endpoint, "switched to a protocol that was not requested").await,
+            None => self.bad_gateway(endpoint, UNREQUESTED_UPGRADE).await,
+        }
+    }
+
+    /// Replaces an unusable final response from `endpoint` with a 502.
+    fn bad_gateway(&mut self, endpoint: &Endpoint, detail: &str) -> impl Future<Output = Outcome> {
+        self.context.metrics.report_failure(Failure::Aborted);
+        let body = format!("Bad gateway: backend {} {detail}", endpoint.id);
+        self.reply(LocalReply::plain(StatusCode::BAD_GATEWAY, body))
+    }
+
+    /// Returns the reply to a client that failed to send its body, or `None` if the client has closed the connection.
+    fn client_error_reply(&mut self, error: ClientError) -> Option<LocalReply> {
+        match error {
+            ClientError::Closed => None,
+            ClientError::Timeout => {
+                self.context.set_reason(Reason::ClientSilent);
+                Some(LocalReply::plain(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body"))
+            }
+            ClientError::Malformed(why) => {
+                self.context.reject(Reason::Malformed);
+                Some(LocalReply::plain(StatusCode::BAD_REQUEST, format!("Bad request: {why}")))
+            }
+        }
+    }
+
+    fn client_closed(&mut self) -> Outcome {
+        self.context.set_reason(Reason::ClientLeft);
+        Outcome::ClientGone
+    }
+
+    /// Ends the request with a local reply. The future is boxed to keep the task of a forwarded request small.
+    fn reply(&mut self, reply: LocalReply) -> impl Future<Output = Outcome> {
+        Box::pin(async move {
+            let LocalReply { status, content_type, body, is_scrape, headers: reply_headers } = reply;
+            let body = if is_scrape { self.context.worker.exposition.text().await } else { body };
+            self.context.response_started(status);
+            self.context.set_body_bytes(self.upload.body_bytes, body.len() as u64);
+            let request = self.downstream.request();
+            let id = status.is_server_error().then(|| self.context.request_id(request).to_owned());
+            let mut headers = debug_headers::render(&self.context, request);
+            headers.extend_from_slice(&reply_headers);
+            let parts = LocalReplyParts {
+                status,
+                content_type: &content_type,
+                body,
+                id: id.as_deref(),
+                headers: &headers,
+            };
+            let request_complete = self.is_request_complete();
+            self.downstream.send_local_reply(&parts, request_complete).await
+        })
+    }
+
+    /// Returns whether the whole request has been read from the client.
+    pub fn is_request_complete(&self) -> bool {
+        self.upload.complete || !self.downstream.request().has_body()
+    }
+
+    fn body_for_retry(&self) -> RequestBody {
+        self.upload.replay.availability(self.downstream.request())
+    }
+}

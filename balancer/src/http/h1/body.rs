@@ -1,0 +1,204 @@
+//! Copies bodies between an HTTP/1 client and an upstream connection. A head is written together with the part of its body
+//! that has already arrived.
+
+use std::task::{Context, Poll, ready};
+
+use balancer_http1::{BodyDecoder, BodyRanges, Framing, Request, chunk_header};
+use tokio::io::AsyncWrite;
+
+use super::client::Client;
+use crate::clock;
+use crate::http::relay::{self, ClientError, Download, DownloadError, Upload, UploadError};
+use crate::net::buffer::WriteBuffer;
+use crate::upstream::connection::UpstreamConnection;
+
+#[cfg(test)]
+mod tests;
+
+/// Writes `head`, unless it has been sent, and then the available request body to `upstream`. Ready when the whole request
+/// has been written.
+pub fn poll_upload(
+    cx: &mut Context<'_>,
+    upload: &mut Upload,
+    client: &mut Client,
+    request: &mut Request,
+    upstream: &mut UpstreamConnection,
+    head: &[u8],
+) -> Poll<Result<(), UploadError>> {
+    if !request.has_body() && !upload.head_sent {
+        upstream.output.send(cx, &mut upstream.stream, &[head]).map_err(|_| UploadError::NothingSent)?;
+        (upload.head_sent, upload.complete) = (true, true);
+        if upstream.output.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+    }
+    let mut ranges = BodyRanges::default();
+    loop {
+        upload.awaiting_client = false;
+        ready!(upload.poll_flush(cx, upstream))?;
+        if upload.complete {
+            return Poll::Ready(Ok(()));
+        }
+        // A retry starts with the part of the body that the previous attempt sent.
+        if let Some(replay) = upload.replay.bytes().filter(|bytes| !upload.head_sent && !bytes.is_empty()) {
+            upstream
+                .output
+                .send(cx, &mut upstream.stream, &[head, replay])
+                .map_err(|_| UploadError::NothingSent)?;
+            upload.record_write(0, client.decoder.body().is_none_or(BodyDecoder::is_done));
+            continue;
+        }
+        ranges.clear();
+        let (mut consumed, mut checkpoint) = (0, None);
+        if !client.input.is_empty() {
+            checkpoint = Some(client.decoder.clone());
+            let decoded = client.decoder.advance(client.input.bytes(), request, &mut ranges);
+            (consumed, _) = decoded.map_err(|why| UploadError::Client(ClientError::Malformed(why)))?;
+        } else if upload.head_sent {
+            upload.awaiting_client = true;
+            // Flush interim responses without waiting: a client that does not read may still be sending.
+            let write_failed =
+                matches!(client.output.poll_flush(cx, &mut client.stream), Poll::Ready(Err(_)));
+            if write_failed || !ready!(client.poll_read(cx)) {
+                return Poll::Ready(Err(UploadError::Client(ClientError::Closed)));
+            }
+            upload.last_progress = clock::now();
+            continue;
+        }
+        let body = client.decoder.body();
+        let is_end = body.is_none_or(BodyDecoder::is_done);
+        let is_chunked = request.framing == Framing::Chunked;
+        let mut scratch = [0; 18];
+        let chunk = is_chunked.then(|| chunk_header(ranges.len(), &mut scratch));
+        let mut slices = Slices::new(if upload.head_sent { &[] } else { head });
+        slices.push_data(&ranges, client.input.bytes(), chunk);
+        if is_chunked && is_end {
+            slices.push_last_chunk(body.map(BodyDecoder::trailer).unwrap_or_default());
+        }
+        if upstream.output.send(cx, &mut upstream.stream, slices.all()).is_err() {
+            // The unsent data is still in the read buffer, and a retry decodes it again.
+            if let Some(checkpoint) = checkpoint {
+                client.decoder = checkpoint;
+            }
+            return Poll::Ready(Err(upload.write_error()));
+        }
+        upload.replay.append(upstream.may_repeat(&request.method), slices.body());
+        client.input.consume(consumed);
+        upload.record_write(ranges.len(), is_end);
+    }
+}
+
+/// Writes one response to the client.
+pub struct ResponseWriter {
+    is_chunked: bool,
+    head_sent: bool,
+}
+
+impl ResponseWriter {
+    /// Creates a writer that uses chunked encoding if `is_chunked`.
+    pub fn new(is_chunked: bool) -> ResponseWriter {
+        ResponseWriter { is_chunked, head_sent: false }
+    }
+
+    /// Writes `head` on the first call, and then the available response body. Ready when `stream` has accepted the whole
+    /// response.
+    pub fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        download: &mut Download,
+        (output, stream): (&mut WriteBuffer, &mut (impl AsyncWrite + Unpin)),
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), DownloadError>> {
+        let mut ranges = BodyRanges::default();
+        // If an interim response is still buffered, queue only the head behind it, so that no body data is copied.
+        if !self.head_sent && !output.is_empty() {
+            output.send(cx, stream, &[head]).map_err(|_| DownloadError::Client)?;
+            self.head_sent = true;
+        }
+        loop {
+            download.awaiting_upstream = false;
+            // The head does not wait for a flush, which can be pending inside TLS even if `output` is empty.
+            if self.head_sent {
+                ready!(relay::poll_flush(cx, output, stream, &mut download.last_progress))
+                    .map_err(|_| DownloadError::Client)?;
+            }
+            if download.complete {
+                return Poll::Ready(Ok(()));
+            }
+            ranges.clear();
+            let (mut consumed, mut is_end) = (0, false);
+            if !download.decoder.is_done() && !upstream.input.is_empty() {
+                let decoded = download.decoder.decode(upstream.input.bytes(), &mut ranges);
+                consumed = decoded.map_err(|_| DownloadError::Upstream)?;
+            } else if !download.decoder.is_done() && self.head_sent {
+                if ready!(download.poll_read(cx, upstream))? {
+                    download.last_progress = clock::now();
+                    continue;
+                }
+                is_end = true;
+            }
+            is_end |= download.decoder.is_done();
+            let mut scratch = [0; 18];
+            let chunk = self.is_chunked.then(|| chunk_header(ranges.len(), &mut scratch));
+            let mut slices = Slices::new(if self.head_sent { &[] } else { head });
+            slices.push_data(&ranges, upstream.input.bytes(), chunk);
+            if self.is_chunked && is_end {
+                slices.push_last_chunk(download.decoder.trailer());
+            }
+            output.send(cx, stream, slices.all()).map_err(|_| DownloadError::Client)?;
+            upstream.input.consume(consumed);
+            self.head_sent = true;
+            download.body_bytes += ranges.len() as u64;
+            download.complete = is_end;
+            download.last_progress = clock::now();
+        }
+    }
+}
+
+/// The slices of one vectored write: a head, body data with its chunk framing, and the last chunk. Each is optional.
+struct Slices<'a> {
+    list: [&'a [u8]; 24],
+    len: usize,
+    /// The index of the first slice after the head.
+    body_start: usize,
+}
+
+impl<'a> Slices<'a> {
+    fn new(head: &'a [u8]) -> Slices<'a> {
+        let mut slices = Slices { list: [&[]; 24], len: 0, body_start: 0 };
+        slices.push(head);
+        slices.body_start = slices.len;
+        slices
+    }
+
+    fn push(&mut self, slice: &'a [u8]) {
+        if !slice.is_empty() {
+            self.list[self.len] = slice;
+            self.len += 1;
+        }
+    }
+
+    /// Adds the `ranges` of `input`, as one chunk if `chunk_header` is given.
+    fn push_data(&mut self, ranges: &BodyRanges, input: &'a [u8], chunk_header: Option<&'a [u8]>) {
+        if !ranges.is_empty() {
+            self.push(chunk_header.unwrap_or_default());
+            ranges.iter().for_each(|range| self.push(&input[range]));
+            self.push(if chunk_header.is_some() { b"\r\n" } else { b"" });
+        }
+    }
+
+    fn push_last_chunk(&mut self, trailer: &'a [u8]) {
+        self.push(b"0\r\n");
+        self.push(trailer);
+        self.push(b"\r\n");
+    }
+
+    fn all(&self) -> &[&'a [u8]] {
+        &self.list[..self.len]
+    }
+
+    fn body(&self) -> &[&'a [u8]] {
+        &self.list[self.body_start..self.len]
+    }
+}

@@ -1,0 +1,227 @@
+//! [`Downstream`] for one request on an HTTP/1 connection.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use balancer_http1::{Framing, Request, Response};
+use http::Method;
+
+use super::body::{self, ResponseWriter};
+use super::client::{After, Client};
+use crate::clock;
+use crate::http::context::RequestContext;
+use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
+use crate::http::exchange::Exchange;
+use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
+use crate::http::relay::{Download, DownloadError, Upload, UploadError};
+use crate::http::{debug_headers, tunnel};
+use crate::net::deadline::Deadline;
+use crate::net::stream;
+use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::connection::UpstreamConnection;
+
+/// Serves `request`, whose head has been read from `client`.
+pub async fn serve(client: &mut Client, request: &mut Request) -> After {
+    let worker = client.worker.clone();
+    let mut buffers = worker.exchange_buffers.take();
+    let downstream = H1Downstream { client, request, writer: ResponseWriter::new(false), keep_alive: false };
+    let mut exchange = Exchange::new(&worker, downstream, &mut buffers);
+    exchange.downstream.request.limit_upgrade(|protocol| exchange.context.route().allows_upgrade(protocol));
+    let after = match exchange.run().await {
+        Outcome::ClientGone | Outcome::Truncated => After::Reset,
+        Outcome::Complete if exchange.downstream.keep_alive => exchange.downstream.finish_request(),
+        Outcome::Complete if exchange.is_request_complete() => After::Close,
+        Outcome::Complete => After::Linger,
+    };
+    drop(exchange);
+    worker.exchange_buffers.give_back(buffers);
+    after
+}
+
+struct H1Downstream<'a> {
+    client: &'a mut Client,
+    request: &'a mut Request,
+    writer: ResponseWriter,
+    /// Whether the response head announced that the connection stays open.
+    keep_alive: bool,
+}
+
+impl H1Downstream<'_> {
+    /// Returns whether the connection may serve another request. It may not if part of this request is unread, because that
+    /// part would be mistaken for the next request.
+    fn can_keep_alive(&self, request_complete: bool) -> bool {
+        self.request.keep_alive && request_complete && !self.client.worker.is_draining()
+    }
+
+    /// Prepares the decoder for the next request.
+    fn finish_request(&mut self) -> After {
+        if self.client.decoder.finish(self.request) { After::KeepAlive } else { After::Close }
+    }
+
+    /// Replaces the contents of `head` with the response head for the client.
+    fn write_response_head(
+        &self,
+        context: &RequestContext,
+        response: &Response,
+        framing: Framing,
+        upgrade: Option<&[u8]>,
+        head: &mut Vec<u8>,
+    ) {
+        let parts = DownstreamResponseParts {
+            is_http11: self.request.is_http11,
+            framing,
+            keep_alive: self.keep_alive,
+            session: context.affinity.cookie(),
+            upgrade,
+            edits: &context.route().response,
+            date: &context.worker.date.now(),
+        };
+        head.clear();
+        headers::to_downstream(response, &parts, head);
+        debug_headers::append(context, self.request, head);
+    }
+}
+
+impl Downstream for H1Downstream<'_> {
+    const SUPPORTS_UPGRADE: bool = true;
+
+    fn request(&self) -> &Request {
+        self.request
+    }
+
+    fn client(&self) -> ClientInfo<'_> {
+        let protocol = if self.request.is_http11 { "HTTP/1.1" } else { "HTTP/1.0" };
+        ClientInfo { address: &self.client.address, scheme: stream::scheme(&self.client.stream), protocol }
+    }
+
+    fn timer(&self) -> &Deadline {
+        &self.client.timer
+    }
+
+    fn is_grpc(&self) -> bool {
+        // gRPC requires HTTP/2.
+        false
+    }
+
+    fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        // Any data is a pipelined request, and nothing more is read until that request is served.
+        if self.client.input.is_empty() && self.client.poll_read(cx) == Poll::Ready(false) {
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    }
+
+    fn rewind_body(&mut self, _: &mut Upload) {
+        // `body::poll_upload` sends the replay buffer together with the head.
+    }
+
+    fn poll_upload(
+        &mut self,
+        cx: &mut Context<'_>,
+        upload: &mut Upload,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), UploadError>> {
+        body::poll_upload(cx, upload, self.client, self.request, upstream, head)
+    }
+
+    fn frame_body(&self, buffered: &[u8]) -> Vec<u8> {
+        // The replay buffer includes the chunk framing.
+        buffered.to_vec()
+    }
+
+    fn send_continue(&mut self, cx: &mut Context<'_>) {
+        self.client.send_interim(cx, b"HTTP/1.1 100 Continue\r\n\r\n");
+    }
+
+    fn send_interim(&mut self, cx: &mut Context<'_>, response: &Response) {
+        if self.request.is_http11 {
+            let mut head = Vec::new();
+            headers::interim(response, &mut head);
+            self.client.send_interim(cx, &head);
+        }
+    }
+
+    fn start_response(
+        &mut self,
+        context: &RequestContext,
+        response: UpstreamResponse<'_>,
+        _: &mut Download,
+        head: &mut Vec<u8>,
+    ) -> Result<(), InvalidField> {
+        let framing = match response.head.framing {
+            Some(known_length @ (Framing::Empty | Framing::Length(_))) => known_length,
+            _ if self.request.is_http11 => Framing::Chunked,
+            _ => Framing::UntilClose,
+        };
+        self.keep_alive = self.can_keep_alive(response.request_complete) && framing != Framing::UntilClose;
+        self.writer = ResponseWriter::new(framing == Framing::Chunked);
+        self.write_response_head(context, response.head, framing, None, head);
+        // A buffered response takes one write, which can be combined with other clients' writes or with the FIN.
+        if response.is_buffered {
+            let socket = stream::socket(&mut self.client.stream);
+            // With a request limit, the slot must be free before the client can send its next request.
+            if context.route().load_balancing.requests_max == u32::MAX {
+                socket.batch_next();
+            }
+            if !self.keep_alive {
+                socket.cork_until_close();
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_download(
+        &mut self,
+        cx: &mut Context<'_>,
+        download: &mut Download,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), DownloadError>> {
+        self.writer.poll(cx, download, (&mut self.client.output, &mut self.client.stream), upstream, head)
+    }
+
+    fn is_write_batched(&mut self) -> bool {
+        stream::socket(&mut self.client.stream).is_queued()
+    }
+
+    async fn send_local_reply(&mut self, reply: &LocalReplyParts<'_>, request_complete: bool) -> Outcome {
+        self.keep_alive = self.can_keep_alive(request_complete);
+        let head_only = self.request.method == Method::HEAD;
+        match self.client.send_local_reply(reply, self.request.is_http11, self.keep_alive, head_only).await {
+            true => Outcome::Complete,
+            false => Outcome::ClientGone,
+        }
+    }
+
+    async fn tunnel(
+        &mut self,
+        context: &mut RequestContext,
+        response: &Response,
+        upstream: &mut UpstreamConnection,
+        head: &mut Vec<u8>,
+    ) -> Outcome {
+        self.write_response_head(context, response, Framing::Empty, self.request.upgrade(), head);
+        context.release_pools();
+        let (idle_timeout, body_idle) = (context.limits().tunnel_idle, context.limits().body_idle);
+        // Either side may have sent bytes of the new protocol directly after its head.
+        let mut from_upstream = upstream.input.bytes().to_vec();
+        let mut from_client = self.client.input.bytes().to_vec();
+        let (mut download, until) = (Download::new(Framing::Empty), clock::now() + body_idle);
+        let head_sent = poll_fn(|cx| match self.poll_download(cx, &mut download, upstream, head) {
+            Poll::Ready(sent) => Poll::Ready(sent.is_ok()),
+            Poll::Pending => self.client.timer.poll(cx, until).map(|()| false),
+        });
+        if !head_sent.await {
+            return Outcome::Truncated;
+        }
+        upstream.input.consume(from_upstream.len());
+        self.client.input.consume(from_client.len());
+        self.client.timer.clear();
+        let client_side = (&mut self.client.stream, &mut from_client);
+        let upstream_side = (&mut upstream.stream, &mut from_upstream);
+        let (sent, received) = tunnel::run(client_side, upstream_side, idle_timeout, body_idle).await;
+        context.set_body_bytes(sent, received);
+        Outcome::Complete
+    }
+}

@@ -1,0 +1,213 @@
+//! A client's HTTP/2 connection (RFC 9113), which serves each stream in its own task.
+//!
+//! ```text
+//! serve ─▶ the h2 crate ─▶ wire (socket I/O) ─▶ frames (flood and error detection)
+//!   ├─▶ streams (activity, for timeouts)
+//!   └─▶ downstream (one stream) ─▶ heads (conversion to and from HTTP/1), body, writer
+//! ```
+//!
+//! The `h2` crate implements framing, HPACK and flow control. Request heads are validated by the HTTP/1 codec, so routing,
+//! header rules and rejections are the same for both protocols.
+//!
+//! The connection is closed if the client opens no stream within the header timeout, stays idle for the keep-alive timeout,
+//! does not acknowledge a PING, stops reading its responses, or exceeds the limits in [`frames`].
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use h2::server::{Builder, Connection, SendResponse};
+use h2::{Ping, PingPong, RecvStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::debug;
+
+use self::client::Client;
+pub use self::client::Peer;
+use self::frames::ConnectionError;
+use self::streams::{Piece, Stream, Streams};
+use self::wire::Wire;
+use self::writer::Writer;
+use super::worker::Worker;
+use crate::clock;
+use crate::net::deadline::Deadline;
+
+mod body;
+mod client;
+mod downstream;
+mod frames;
+mod heads;
+mod streams;
+mod wire;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+/// The start of the client connection preface, up to where an HTTP/1 parser sees the end of a head.
+pub const PREFACE_HEAD: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
+
+/// Maximum concurrent streams per connection. Browsers expect about 100.
+const STREAMS_MAX: u32 = 128;
+
+/// Receive windows. Dozens of request bodies can wait for slow endpoints without blocking the other streams.
+const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+
+/// Budget for the overhead of unread small DATA frames, up to 256 bytes each. It allows a dozen waiting bodies that consist
+/// of 20-byte messages. Exceeding it closes the connection, which could otherwise use unbounded memory.
+const SMALL_FRAMES_BYTES: usize = 32 << 20;
+
+/// Maximum buffered data of one response that the client is not reading.
+const SEND_BYTES_MAX: usize = 128 * 1024;
+
+/// Maximum number of streams that the client resets before they are accepted (CVE-2023-44487). More close the connection.
+const RESETS_MAX: usize = 64;
+
+/// Maximum number of streams that are reset because of client errors. More close the connection.
+const ERRORS_MAX: usize = 256;
+
+/// A client that has sent nothing for `PING_INTERVAL` is sent a PING, which it must acknowledge within `PING_TIMEOUT`.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long to wait for the client to complete a graceful shutdown once nothing remains to be sent.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Serves `stream` until it ends. `already_read` holds the bytes that were consumed while detecting the preface.
+pub async fn serve<S>(worker: Rc<Worker>, stream: S, already_read: Vec<u8>, peer: Peer)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let streams = Streams::new(clock::now());
+    let wire = Wire::new(stream, already_read, streams.clone());
+    let timer = worker.deadlines.add();
+    let client = Rc::new(Client { worker, peer, streams });
+    let result = match handshake(&client.worker, &wire, &timer).await {
+        Ok(Some(connection)) => accept_streams(&client, connection, &wire, &timer).await,
+        Ok(None) => Ok(()),
+        Err(error) => Err(error),
+    };
+    if let Some(why) = client.streams.connection_error() {
+        debug!(peer = client.peer.address, %why, "closed an HTTP/2 connection because of a client error");
+    } else if let Err(error) = result {
+        debug!(peer = client.peer.address, %error, "an HTTP/2 connection failed");
+    }
+}
+
+/// Waits for the client's preface. Returns `None` if a write fails or the header timeout expires.
+async fn handshake<S>(
+    worker: &Worker,
+    wire: &Wire<S>,
+    timer: &Deadline,
+) -> Result<Option<Connection<Wire<S>, Piece>>, h2::Error>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let since = clock::now();
+    let mut handshake = pin!(builder(worker.limits.buffer_bytes_max).handshake(wire.clone()));
+    poll_fn(|cx| {
+        if let Poll::Ready(result) = handshake.as_mut().poll(cx) {
+            return Poll::Ready(result.map(Some));
+        }
+        if let Poll::Ready(Err(_)) = wire.poll_send(cx) {
+            return Poll::Ready(Ok(None));
+        }
+        worker.poll_client_timeout(cx, timer, since, worker.limits.header_timeout).map(|()| Ok(None))
+    })
+    .await
+}
+
+/// Drives `connection` and starts a task for each new stream, until the connection ends.
+async fn accept_streams<S>(
+    client: &Rc<Client>,
+    mut connection: Connection<Wire<S>, Piece>,
+    wire: &Wire<S>,
+    timer: &Deadline,
+) -> Result<(), h2::Error>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let Client { worker, streams, .. } = &**client;
+    let pings = connection.ping_pong().expect("the PING handle is taken only once");
+    let mut ping_timeout = pin!(keep_alive(pings, streams));
+    let mut goaway_sent = None;
+    poll_fn(|cx| {
+        loop {
+            while let Poll::Ready(next) = pin!(connection.accept()).poll(cx) {
+                match next {
+                    Some(Ok((request, response))) => spawn_stream(client, request, response),
+                    Some(Err(error)) => return Poll::Ready(Err(error)),
+                    None => return Poll::Ready(Ok(())),
+                }
+            }
+            let write_failed = matches!(wire.poll_send(cx), Poll::Ready(Err(_)));
+            if write_failed || ping_timeout.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Ok(()));
+            }
+            let idle_timeout = match goaway_sent {
+                Some(_) => GOAWAY_TIMEOUT,
+                None if streams.any() => worker.limits.keep_alive,
+                None => worker.limits.header_timeout,
+            };
+            let until = streams.until(clock::now(), idle_timeout, worker.body_idle_timeout());
+            let error = streams.connection_error();
+            if let Some(sent_at) = goaway_sent {
+                let earliest = sent_at + GOAWAY_TIMEOUT;
+                return timer.poll(cx, if error.is_some() { earliest } else { until.max(earliest) }).map(Ok);
+            }
+            if error.is_none() && !worker.is_draining() && timer.poll(cx, until).is_pending() {
+                return Poll::Pending;
+            }
+            match error {
+                Some(ConnectionError::Broken(reason)) => connection.abrupt_shutdown(reason),
+                Some(ConnectionError::Flood) | None => connection.graceful_shutdown(),
+            }
+            goaway_sent = Some(clock::now());
+        }
+    })
+    .await
+}
+
+fn spawn_stream(client: &Rc<Client>, request: http::Request<RecvStream>, response: SendResponse<Piece>) {
+    let writer = Writer::new(response, client.streams.clone());
+    let stream = Stream::open(&client.streams);
+    client.worker.tasks.spawn_local(downstream::serve(client.clone(), stream, request, writer));
+}
+
+/// Sends PINGs to an idle client, and returns when one is not acknowledged. The timeout is extended while the client is still
+/// reading responses, because the PING is queued behind them.
+async fn keep_alive(mut pings: PingPong, streams: &Streams) {
+    loop {
+        let until = Instant::from_std(streams.heard_at()) + PING_INTERVAL;
+        if Instant::now() < until {
+            sleep_until(until).await;
+            continue;
+        }
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        let mut since = clock::now();
+        loop {
+            match timeout(PING_TIMEOUT, pong.as_mut()).await {
+                Ok(Ok(_)) => break,
+                Err(_) if streams.is_taking(since) => since = clock::now(),
+                _ => return,
+            }
+        }
+    }
+}
+
+fn builder(head_bytes_max: usize) -> Builder {
+    let mut builder = Builder::new();
+    builder
+        .max_concurrent_streams(STREAMS_MAX)
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .data_frame_budget(SMALL_FRAMES_BYTES)
+        .max_send_buffer_size(SEND_BYTES_MAX)
+        .max_header_list_size(u32::try_from(head_bytes_max).unwrap_or(u32::MAX))
+        .max_pending_accept_reset_streams(RESETS_MAX)
+        .max_local_error_reset_streams(Some(ERRORS_MAX));
+    builder
+}

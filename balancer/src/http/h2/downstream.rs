@@ -1,0 +1,219 @@
+//! [`Downstream`] for one HTTP/2 stream. If the client resets the stream, the exchange is cancelled, which drops its
+//! upstream connection.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use balancer_http1::{Framing, Request, Response};
+use h2::RecvStream;
+use http::{Method, StatusCode};
+
+use super::body::{self, RequestReader};
+use super::client::Client;
+use super::heads;
+use super::streams::Stream;
+use super::writer::Writer;
+use crate::access::reason::Reason;
+use crate::http::context::RequestContext;
+use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
+use crate::http::exchange::Exchange;
+use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
+use crate::http::relay::{Download, DownloadError, Upload, UploadError};
+use crate::http::worker::Worker;
+use crate::http::{debug_headers, local_reply};
+use crate::net::deadline::Deadline;
+use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::connection::UpstreamConnection;
+use crate::{clock, grpc};
+
+/// Serves `request` and writes the response to `writer`.
+pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<RecvStream>, writer: Writer) {
+    let _active = stream;
+    let worker = &client.worker;
+    let (parts, body) = request.into_parts();
+    let mut request = worker.requests.take();
+    let mut buffers = worker.exchange_buffers.take();
+    match heads::read(&parts, body.is_end_stream(), &mut request) {
+        Err(why) => {
+            let reply = local_reply::reject_malformed(worker, &client.peer.address, why.status(), why);
+            send_local_reply(worker, &writer, &reply, parts.method == Method::HEAD).await;
+        }
+        Ok(()) => {
+            let (reader, timer) = (RequestReader::new(body, &request), worker.deadlines.add());
+            let downstream =
+                H2Downstream { client: &client, request: &request, reader, writer: &writer, timer };
+            let mut exchange = Exchange::new(worker, downstream, &mut buffers);
+            let outcome = tokio::select! {
+                biased;
+                outcome = exchange.run() => Some(outcome),
+                () = writer.gone() => None,
+            };
+            match outcome {
+                None => record_reset(&mut exchange),
+                // Dropping the writer resets the stream, which discards the data that `h2` still holds. Let the connection
+                // send that data first.
+                Some(Outcome::Truncated) => tokio::task::yield_now().await,
+                Some(Outcome::Complete | Outcome::ClientGone) => {}
+            }
+        }
+    }
+    worker.requests.give_back(request);
+    worker.exchange_buffers.give_back(buffers);
+}
+
+/// Records that the client reset the stream or closed the connection.
+fn record_reset(exchange: &mut Exchange<'_, H2Downstream<'_>>) {
+    exchange.context.set_reason(Reason::ClientLeft);
+    let fields = &exchange.downstream.request.fields;
+    // A gRPC call without a deadline may be an idle stream, so its duration does not measure the endpoint's latency.
+    if exchange.upload.complete && (!grpc::is_call(fields) || grpc::has_deadline(fields)) {
+        exchange.context.metrics.attempt_abandoned();
+    }
+}
+
+fn local_reply_head(worker: &Worker, reply: &LocalReplyParts<'_>) -> http::Response<()> {
+    let mut bytes = Vec::new();
+    headers::local_reply(reply, true, true, &worker.date.now(), &mut bytes);
+    heads::from_http1(reply.status, &bytes).expect("the headers of a local reply are valid")
+}
+
+/// Sends a local reply, and waits up to the body idle timeout for `h2` to accept it.
+async fn send_local_reply(worker: &Worker, writer: &Writer, reply: &LocalReplyParts<'_>, head_only: bool) {
+    let end_stream = head_only || reply.body.is_empty();
+    writer.head(local_reply_head(worker, reply), end_stream);
+    if !end_stream {
+        writer.send(reply.body.clone(), true);
+    }
+    let (timer, until) = (worker.deadlines.add(), clock::now() + worker.body_idle_timeout());
+    poll_fn(|cx| match writer.poll_taken(cx) {
+        Poll::Ready(_) => Poll::Ready(()),
+        Poll::Pending => timer.poll(cx, until),
+    })
+    .await;
+}
+
+struct H2Downstream<'a> {
+    client: &'a Client,
+    request: &'a Request,
+    reader: RequestReader,
+    writer: &'a Writer,
+    timer: Deadline,
+}
+
+impl Downstream for H2Downstream<'_> {
+    const SUPPORTS_UPGRADE: bool = false;
+
+    fn request(&self) -> &Request {
+        self.request
+    }
+
+    fn client(&self) -> ClientInfo<'_> {
+        ClientInfo { address: &self.client.peer.address, protocol: "HTTP/2", scheme: self.client.peer.scheme }
+    }
+
+    fn timer(&self) -> &Deadline {
+        &self.timer
+    }
+
+    fn is_grpc(&self) -> bool {
+        grpc::is_call(&self.request.fields)
+    }
+
+    fn poll_closed(&mut self, _: &mut Context<'_>) -> Poll<()> {
+        // `serve` cancels the exchange when the stream is reset.
+        Poll::Pending
+    }
+
+    fn rewind_body(&mut self, upload: &mut Upload) {
+        self.reader.rewind(upload);
+    }
+
+    fn poll_upload(
+        &mut self,
+        cx: &mut Context<'_>,
+        upload: &mut Upload,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), UploadError>> {
+        self.reader.poll_upload(cx, upload, self.request, upstream, head)
+    }
+
+    fn frame_body(&self, buffered: &[u8]) -> Vec<u8> {
+        self.reader.frame(buffered, &mut [0; 18]).concat()
+    }
+
+    fn send_continue(&mut self, _: &mut Context<'_>) {
+        let mut head = http::Response::new(());
+        *head.status_mut() = StatusCode::CONTINUE;
+        self.writer.interim(head);
+    }
+
+    fn send_interim(&mut self, _: &mut Context<'_>, response: &Response) {
+        let mut head = Vec::new();
+        headers::interim(response, &mut head);
+        if let Some(head) = heads::from_http1(response.status, &head) {
+            self.writer.interim(head);
+        }
+    }
+
+    fn start_response(
+        &mut self,
+        context: &RequestContext,
+        response: UpstreamResponse<'_>,
+        download: &mut Download,
+        head: &mut Vec<u8>,
+    ) -> Result<(), InvalidField> {
+        // These values produce a head without connection-specific fields, which HTTP/2 forbids.
+        let parts = DownstreamResponseParts {
+            is_http11: true,
+            framing: Framing::Empty,
+            keep_alive: true,
+            upgrade: None,
+            session: context.affinity.cookie(),
+            edits: &context.route().response,
+            date: &context.worker.date.now(),
+        };
+        head.clear();
+        headers::to_downstream(response.head, &parts, head);
+        debug_headers::append(context, self.request, head);
+        let converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
+        download.complete = download.decoder.is_done();
+        self.writer.head(converted, download.complete);
+        Ok(())
+    }
+
+    fn poll_download(
+        &mut self,
+        cx: &mut Context<'_>,
+        download: &mut Download,
+        upstream: &mut UpstreamConnection,
+        _: &[u8],
+    ) -> Poll<Result<(), DownloadError>> {
+        body::poll_download(cx, download, self.writer, upstream)
+    }
+
+    fn is_write_batched(&mut self) -> bool {
+        false
+    }
+
+    async fn send_local_reply(&mut self, reply: &LocalReplyParts<'_>, _: bool) -> Outcome {
+        let worker = &self.client.worker;
+        if !reply.status.is_success() && self.is_grpc() {
+            self.writer.head(grpc::trailers_only(local_reply_head(worker, reply), &reply.body), true);
+        } else {
+            send_local_reply(worker, self.writer, reply, self.request.method == Method::HEAD).await;
+        }
+        Outcome::Complete
+    }
+
+    async fn tunnel(
+        &mut self,
+        _: &mut RequestContext,
+        _: &Response,
+        _: &mut UpstreamConnection,
+        _: &mut Vec<u8>,
+    ) -> Outcome {
+        unreachable!("the attempt loop rejects a 101 response if `SUPPORTS_UPGRADE` is false")
+    }
+}

@@ -1,0 +1,152 @@
+//! Responses that the balancer generates itself: errors, redirects, direct responses and `/metrics`.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::time::Duration;
+
+use balancer_http1::Request;
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use tracing::debug;
+
+use super::context::RequestContext;
+use super::headers::{LocalReplyParts, PLAIN};
+use super::worker::Worker;
+use crate::access::reason::Reason;
+use crate::route::limit::RateLimitKey;
+use crate::route::{Action, MatchError, Route, Routes};
+use crate::telemetry::request_info::ClientInfo;
+
+/// Metrics are also served on the data port, because existing scrape configurations expect them there.
+const METRICS_PATH: &str = "/metrics";
+
+/// A response that does not come from an endpoint.
+pub struct LocalReply {
+    /// The status code.
+    pub status: StatusCode,
+    /// The value of `Content-Type`.
+    pub content_type: Cow<'static, str>,
+    /// The body, unless `is_scrape` is set.
+    pub body: Bytes,
+    /// Whether the body is the metrics text, which is rendered when the reply is sent.
+    pub is_scrape: bool,
+    /// Additional header lines, each with its line ending.
+    pub headers: Vec<u8>,
+}
+
+impl LocalReply {
+    /// Creates a `text/plain` reply.
+    pub fn plain(status: StatusCode, body: impl Into<Bytes>) -> LocalReply {
+        LocalReply {
+            status,
+            content_type: PLAIN.into(),
+            body: body.into(),
+            is_scrape: false,
+            headers: Vec::new(),
+        }
+    }
+
+    fn too_many_requests(wait: Duration) -> LocalReply {
+        let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+        let headers = format!("retry-after: {}\r\n", seconds.max(1)).into_bytes();
+        LocalReply { headers, ..LocalReply::plain(StatusCode::TOO_MANY_REQUESTS, "Too many requests") }
+    }
+}
+
+/// Returns whether `request` is for the balancer's own metrics.
+///
+/// Any route that names the path disables this for all requests, even those it does not match. Otherwise, making that
+/// route more specific would expose the metrics that it is meant to hide.
+pub fn is_scrape(request: &Request, routes: &Routes) -> bool {
+    request.path() == METRICS_PATH
+        && matches!(request.method, Method::GET | Method::HEAD)
+        && !routes.has_path(METRICS_PATH)
+}
+
+/// Returns the reply to a request that must not be forwarded, or `None` if it needs an endpoint.
+pub fn filter_request(
+    context: &mut RequestContext,
+    request: &Request,
+    client: &ClientInfo<'_>,
+) -> Option<LocalReply> {
+    if request.method == Method::CONNECT {
+        context.reject(Reason::Method);
+        return Some(LocalReply::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported"));
+    }
+    if is_scrape(request, &context.local.table.routes) {
+        context.metrics.exclude();
+        let content_type = prometheus::TEXT_FORMAT.into();
+        return Some(LocalReply { content_type, is_scrape: true, ..LocalReply::plain(StatusCode::OK, "") });
+    }
+    if let Some(error) = context.route_error {
+        return Some(no_route(context, error));
+    }
+    if let Some(wait) = check_rate_limit(context.route(), request, client) {
+        context.reject(Reason::RateLimit);
+        return Some(LocalReply::too_many_requests(wait));
+    }
+    route_reply(context.route(), request, client)
+}
+
+fn no_route(context: &mut RequestContext, error: MatchError) -> LocalReply {
+    match error {
+        MatchError::None => {
+            context.reject(Reason::NoRoute);
+            LocalReply::plain(StatusCode::NOT_FOUND, "No route for this request")
+        }
+        MatchError::AmbiguousPath(_) | MatchError::Ambiguous => {
+            context.reject(Reason::Path);
+            LocalReply::plain(StatusCode::BAD_REQUEST, format!("Bad request: {error}"))
+        }
+    }
+}
+
+/// Counts the request against the route's rate limit. Returns how long the client must wait if the limit is exceeded.
+fn check_rate_limit(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Option<Duration> {
+    let rate = route.rate.as_ref()?;
+    let value = match &rate.limit.by {
+        RateLimitKey::Field(name) => request.fields.get_all(name.as_bytes()).next(),
+        RateLimitKey::Route | RateLimitKey::Client => None,
+    };
+    rate.take(client.address, value).err()
+}
+
+/// Returns the route's direct response or redirect, if it has one.
+fn route_reply(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Option<LocalReply> {
+    match &route.action {
+        Action::Forward(_) | Action::NoRoute => None,
+        Action::Respond(direct) => Some(LocalReply {
+            content_type: direct.kind.clone().into(),
+            headers: route.response.added_lines().to_vec(),
+            ..LocalReply::plain(direct.status, direct.text.clone())
+        }),
+        Action::Redirect(redirect) => {
+            let host = request.host().and_then(|host| std::str::from_utf8(host).ok()).unwrap_or_default();
+            let location = redirect.location(client.scheme, host, request.target());
+            let mut headers = route.response.added_lines().to_vec();
+            headers.extend_from_slice(format!("location: {location}\r\n").as_bytes());
+            Some(LocalReply { headers, ..LocalReply::plain(redirect.status, format!("See {location}")) })
+        }
+    }
+}
+
+/// Counts and logs a request head that could not be parsed, and returns the reply to it.
+pub fn reject_malformed(
+    worker: &Worker,
+    peer: &str,
+    status: StatusCode,
+    why: impl Display,
+) -> LocalReplyParts<'static> {
+    worker.count_rejection(Reason::Malformed);
+    debug!(peer, %why, "rejected a malformed request");
+    if let Some(telemetry) = &worker.telemetry {
+        telemetry.log_rejected_request(peer, status.as_u16(), &why.to_string());
+    }
+    LocalReplyParts {
+        status,
+        content_type: PLAIN,
+        body: format!("Bad request: {why}").into(),
+        id: None,
+        headers: &[],
+    }
+}

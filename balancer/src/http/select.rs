@@ -1,0 +1,209 @@
+//! Decides where each attempt of a request goes: to an endpoint, into the pending queue, or nowhere.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use http::{Method, StatusCode};
+use prometheus::IntGauge;
+use tracing::debug;
+
+use super::context::RequestContext;
+use super::local_reply::LocalReply;
+use super::pick;
+use crate::access::reason::Reason;
+use crate::net::deadline::Deadline;
+use crate::picker::{PickError, Strategy};
+use crate::pool::{Endpoint, InFlight, QueueTicket};
+use crate::upstream::retry::{Fault, RequestBody, RetryDecision, RetryState};
+
+/// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.
+const NO_BACKEND: &str = "No healthy backend available";
+
+/// The body of a 503 when the pending queue is full or the wait in it times out.
+const ALL_BUSY: &str = "All backends are at their request limit";
+
+/// The next step of a request.
+pub enum Selection {
+    /// An attempt at this endpoint has started.
+    Endpoint(Arc<Endpoint>),
+    /// Every endpoint is at its request limit, and the request is queued. Continue with [`UpstreamSelector::poll_queue`].
+    Queued,
+    /// The request ends with this reply.
+    LocalReply(LocalReply),
+}
+
+/// Selects the endpoints of one request. Dropping it removes the request from the pending queue.
+pub struct UpstreamSelector {
+    /// The retries that the request has used and may still use.
+    pub retry: RetryState,
+    /// The keys of the endpoints at which an attempt has failed.
+    tried: Vec<u64>,
+    queued: Option<QueueEntry>,
+}
+
+/// A request's position in the pending queue.
+struct QueueEntry {
+    ticket: QueueTicket,
+    timer: Deadline,
+    expires: Instant,
+    /// Whether the entry has been polled.
+    polled: bool,
+    gauge: IntGauge,
+}
+
+impl Drop for QueueEntry {
+    fn drop(&mut self) {
+        self.gauge.dec();
+    }
+}
+
+impl UpstreamSelector {
+    /// Creates the selector for a request with `method`.
+    pub fn new(context: &RequestContext, method: &Method) -> UpstreamSelector {
+        let route = context.route();
+        let is_sticky =
+            route.load_balancing.strategy == Strategy::StickySessions && context.affinity.key().is_some();
+        UpstreamSelector {
+            retry: RetryState::new(method, is_sticky, route.retry),
+            tried: Vec::new(),
+            queued: None,
+        }
+    }
+
+    /// Selects the endpoint of the first attempt. The request does not overtake requests that are already queued.
+    pub fn first(&mut self, context: &mut RequestContext) -> Selection {
+        let queue = &context.worker.pending_queue;
+        let must_queue = queue.waiting() > 0 && queue.has_waiters(pick::queue_key(context));
+        let picked = if must_queue { Err(PickError::Full) } else { pick::endpoint(context, &self.tried) };
+        self.start(context, picked)
+    }
+
+    /// Selects the next endpoint after an attempt at `endpoint` failed, or returns the error reply if the request cannot be
+    /// retried. `detail` describes the failure and continues a sentence that starts with "backend ID".
+    pub fn after_failure(
+        &mut self,
+        context: &mut RequestContext,
+        endpoint: &Endpoint,
+        fault: Fault,
+        detail: &str,
+        body: RequestBody,
+    ) -> Selection {
+        context.attempt_failed(endpoint, detail);
+        self.tried.push(endpoint.key);
+        let fault = if context.is_past_deadline() { Fault::Timeout } else { fault };
+        if let Some(selection) = self.try_retry(context, fault, body) {
+            debug!(upstream = %endpoint.id, detail, "retrying a request");
+            return selection;
+        }
+        context.set_reason(fault.reason());
+        let (status, summary) = match fault {
+            Fault::Timeout => (StatusCode::GATEWAY_TIMEOUT, "Gateway timeout"),
+            Fault::InvalidForHttp2 => (StatusCode::BAD_REQUEST, "Bad request"),
+            _ => (StatusCode::BAD_GATEWAY, "Bad gateway"),
+        };
+        Selection::LocalReply(LocalReply::plain(
+            status,
+            format!("{summary}: backend {} {detail}", endpoint.id),
+        ))
+    }
+
+    /// Starts a retry. Returns `None` if the retry rules or the retry budget forbid it, or if no endpoint is left.
+    fn try_retry(
+        &mut self,
+        context: &mut RequestContext,
+        fault: Fault,
+        body: RequestBody,
+    ) -> Option<Selection> {
+        // `None` stands for the endpoint that has just failed.
+        let other = match self.retry.after(fault, body) {
+            RetryDecision::GiveUp => return None,
+            RetryDecision::Again => None,
+            RetryDecision::ElsewhereOrAgain => pick::endpoint(context, &self.tried).ok().map(Ok),
+            RetryDecision::Elsewhere => Some(match pick::endpoint(context, &self.tried) {
+                Err(PickError::NoEndpoint) => Ok(pick::fallback(context, &self.tried)?),
+                picked => picked,
+            }),
+        };
+        let worker = &context.worker;
+        if !worker.retry_budget(context.route()).withdraw(Instant::now()) {
+            worker.metrics.retries_unaffordable.inc();
+            return None;
+        }
+        worker.metrics.retries.with_label_values(&[fault.reason().name()]).inc();
+        // A retry at the same endpoint keeps its slot.
+        let picked = other.or_else(|| context.metrics.end_attempt().map(Ok))?;
+        Some(self.start(context, picked))
+    }
+
+    /// Starts an attempt at the picked endpoint, or handles the lack of one.
+    fn start(&mut self, context: &mut RequestContext, picked: Result<InFlight, PickError>) -> Selection {
+        match picked {
+            Ok(in_flight) => {
+                if self.tried.is_empty() {
+                    context.worker.retry_budget(context.route()).deposit();
+                }
+                let endpoint = in_flight.endpoint().clone();
+                context.start_attempt(in_flight);
+                Selection::Endpoint(endpoint)
+            }
+            Err(PickError::NoEndpoint) => unavailable(context, Reason::NoEndpoint, NO_BACKEND),
+            Err(PickError::Full) => self.enqueue(context),
+        }
+    }
+
+    fn enqueue(&mut self, context: &mut RequestContext) -> Selection {
+        // Free the slot of a failed attempt before waiting.
+        drop(context.metrics.end_attempt());
+        let (worker, queue) = (&context.worker, context.route().load_balancing.queue);
+        let Ok(ticket) = worker.pending_queue.enqueue(pick::queue_key(context), &self.tried, queue.size)
+        else {
+            return unavailable(context, Reason::Full, ALL_BUSY);
+        };
+        let (timer, gauge) = (worker.deadlines.add(), worker.metrics.waiting.clone());
+        gauge.inc();
+        let expires = context.clamp_to_deadline(Instant::now() + queue.timeout);
+        self.queued = Some(QueueEntry { ticket, timer, expires, polled: false, gauge });
+        Selection::Queued
+    }
+
+    /// Ready when a queued request gets an endpoint or fails. Call it only after [`Selection::Queued`].
+    pub fn poll_queue(&mut self, cx: &mut Context<'_>, context: &mut RequestContext) -> Poll<Selection> {
+        loop {
+            if context.is_past_deadline() {
+                self.queued = None;
+                context.reject(Reason::Waited);
+                let body = "Gateway timeout: no backend became available in time";
+                return Poll::Ready(Selection::LocalReply(LocalReply::plain(
+                    StatusCode::GATEWAY_TIMEOUT,
+                    body,
+                )));
+            }
+            let entry = self.queued.as_mut().expect("the queue is polled only after `Selection::Queued`");
+            let is_woken = entry.ticket.poll(cx).is_ready();
+            // A slot that was freed just before the request was queued woke no waiter. So the request picks once without
+            // being woken, but only if it is at the front of the queue.
+            let is_new_at_front = !std::mem::replace(&mut entry.polled, true) && entry.ticket.is_first();
+            if !is_woken && !is_new_at_front {
+                if entry.timer.poll(cx, entry.expires).is_pending() {
+                    return Poll::Pending;
+                }
+                self.queued = None;
+                return Poll::Ready(unavailable(context, Reason::Waited, ALL_BUSY));
+            }
+            match pick::endpoint(context, &self.tried) {
+                Err(PickError::Full) => {}
+                picked => {
+                    self.queued = None;
+                    return Poll::Ready(self.start(context, picked));
+                }
+            }
+        }
+    }
+}
+
+/// Rejects the request with a 503.
+fn unavailable(context: &mut RequestContext, reason: Reason, body: &'static str) -> Selection {
+    context.reject(reason);
+    Selection::LocalReply(LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, body))
+}

@@ -1,0 +1,204 @@
+//! The state that requests share: [`Shared`] between all worker threads, and [`Worker`] within one thread.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use balancer_http1::{Request, Response};
+use foldhash::fast::RandomState;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::date::DateCache;
+use crate::access::LogHandle;
+use crate::access::reason::Reason;
+use crate::config::{DebugHeaders, Limits};
+use crate::free_list::FreeList;
+use crate::metrics::Metrics;
+use crate::net::buffer::BufferPool;
+use crate::net::deadline::{Deadline, Deadlines};
+use crate::net::socket::WriteBatch;
+use crate::pool::{PendingQueue, hash};
+use crate::report::Reporter;
+use crate::route::Route;
+use crate::table::Table;
+use crate::table::local::TableCache;
+use crate::telemetry::exposition::Exposition;
+use crate::telemetry::request_log::Telemetry;
+use crate::telemetry::worker_metrics::WorkerMetrics;
+use crate::trace::Tracer;
+use crate::upstream::pool::ConnectionPool;
+use crate::upstream::retry::RetryBudget;
+
+/// How long a draining worker waits for a request that may already be in transit on an open connection. It covers a round
+/// trip around the world and is short compared with the shutdown grace period.
+const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The inputs of every worker.
+#[derive(Clone)]
+pub struct Shared {
+    /// Cancelled when workers may start accepting. Earlier connections wait in the kernel's backlog.
+    pub open: CancellationToken,
+    /// The latest routing table.
+    pub table: Arc<ArcSwap<Table>>,
+    /// The queue of requests that wait for an endpoint with a free slot.
+    pub pending_queue: Arc<PendingQueue>,
+    /// Limits and timeouts of the data path.
+    pub limits: Limits,
+    /// Sends endpoint failures to the control plane.
+    pub reporter: Reporter,
+    /// The process's metrics.
+    pub metrics: Arc<Metrics>,
+    /// The response body of `/metrics`.
+    pub exposition: Exposition,
+    /// Which debug headers responses may carry.
+    pub debug_config: DebugHeaders,
+    /// Returns an upper bound on the age of the catalog behind the table.
+    pub age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// The access log, if enabled.
+    pub access: Option<LogHandle>,
+    /// The span exporter, if tracing is enabled.
+    pub tracer: Option<Tracer>,
+    /// Whether to batch writes with io_uring where the kernel allows it.
+    pub io_uring: bool,
+}
+
+/// The reusable buffers that one request owns from its start to its end.
+#[derive(Default)]
+pub struct ExchangeBuffers {
+    /// The parsed head of the upstream response.
+    pub response: Response,
+    /// The serialised head: first of the request for the endpoint, then of the response for the client.
+    pub head: Vec<u8>,
+}
+
+/// The state that the tasks of one worker thread share.
+pub struct Worker {
+    /// The latest routing table.
+    pub table: TableCache,
+    /// See [`Shared::pending_queue`].
+    pub pending_queue: Arc<PendingQueue>,
+    /// Limits and timeouts of the data path.
+    pub limits: Limits,
+    /// The process's metrics.
+    pub metrics: Arc<Metrics>,
+    /// This worker's request metrics.
+    pub local_metrics: Rc<WorkerMetrics>,
+    /// The response body of `/metrics`.
+    pub exposition: Exposition,
+    /// Which debug headers responses may carry.
+    pub debug_config: DebugHeaders,
+    /// See [`Shared::age`].
+    pub catalog_age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// The access log and the tracer, if either is enabled.
+    pub telemetry: Option<Telemetry>,
+    /// Connections to endpoints.
+    pub upstreams: ConnectionPool,
+    /// Read buffers.
+    pub buffers: Rc<BufferPool>,
+    /// Short writes that are sent with one system call.
+    pub write_batch: Rc<WriteBatch>,
+    /// The timeouts of this worker's tasks.
+    pub deadlines: Rc<Deadlines>,
+    /// Unused request heads.
+    pub requests: FreeList<Request>,
+    /// Unused exchange buffers.
+    pub exchange_buffers: FreeList<ExchangeBuffers>,
+    /// The value of the `Date` header.
+    pub date: DateCache,
+    /// All tasks that serve a client.
+    pub tasks: TaskTracker,
+    /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
+    retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
+    draining_since: Cell<Option<Instant>>,
+}
+
+impl Worker {
+    /// Creates the state of one worker thread.
+    pub fn new(shared: &Shared) -> Worker {
+        let buffers = BufferPool::new(shared.limits.buffer_bytes_max);
+        let write_batch = Rc::<WriteBatch>::default();
+        let local_metrics = WorkerMetrics::new(
+            shared.metrics.clone(),
+            shared.reporter.clone(),
+            shared.limits.gateway_failures,
+        );
+        Worker {
+            table: TableCache::new(&shared.table),
+            pending_queue: shared.pending_queue.clone(),
+            limits: shared.limits.clone(),
+            metrics: shared.metrics.clone(),
+            local_metrics: Rc::new(local_metrics),
+            exposition: shared.exposition.clone(),
+            debug_config: shared.debug_config,
+            catalog_age: shared.age.clone(),
+            telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
+            upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
+            buffers,
+            write_batch,
+            deadlines: Rc::default(),
+            requests: FreeList::default(),
+            exchange_buffers: FreeList::default(),
+            date: DateCache::default(),
+            tasks: TaskTracker::new(),
+            retry_budgets: RefCell::default(),
+            draining_since: Cell::default(),
+        }
+    }
+
+    /// Returns the currently configured body idle timeout for responses to which no route's timeout applies.
+    pub fn body_idle_timeout(&self) -> Duration {
+        self.table.latest().table.routes.limits().body_idle
+    }
+
+    /// Returns the retry budget of `route`. Each route has its own, so a failing route cannot exhaust another's.
+    pub fn retry_budget(&self, route: &Route) -> RefMut<'_, RetryBudget> {
+        RefMut::map(self.retry_budgets.borrow_mut(), |budgets| {
+            budgets.entry(hash(route.name.as_bytes())).or_insert_with(|| RetryBudget::new(Instant::now()))
+        })
+    }
+
+    /// Closes expired idle connections, and drops the state of removed endpoints and routes.
+    pub fn sweep(&self) {
+        let table = &self.table.latest().table;
+        self.upstreams.sweep(table);
+        let routes: HashSet<u64> =
+            table.routes.all().iter().map(|route| hash(route.name.as_bytes())).collect();
+        self.retry_budgets.borrow_mut().retain(|key, _| routes.contains(key));
+    }
+
+    /// Makes all client connections close after their current requests.
+    pub fn start_draining(&self) {
+        self.draining_since.set(Some(Instant::now()));
+        self.deadlines.wake_all();
+        self.tasks.close();
+    }
+
+    /// Returns whether the worker is shutting down.
+    pub fn is_draining(&self) -> bool {
+        self.draining_since.get().is_some()
+    }
+
+    /// Ready when a wait for the client that started at `since` has lasted for `timeout`. A draining worker waits at most
+    /// [`DRAIN_REQUEST_TIMEOUT`].
+    pub fn poll_client_timeout(
+        &self,
+        cx: &mut Context<'_>,
+        deadline: &Deadline,
+        since: Instant,
+        timeout: Duration,
+    ) -> Poll<()> {
+        let at = since + timeout;
+        let shortened = |draining: Instant| at.min(draining.max(since) + DRAIN_REQUEST_TIMEOUT);
+        deadline.poll(cx, self.draining_since.get().map_or(at, shortened))
+    }
+
+    /// Counts a rejected request or connection.
+    pub fn count_rejection(&self, reason: Reason) {
+        self.metrics.refused.with_label_values(&[reason.name()]).inc();
+    }
+}

@@ -1,0 +1,10 @@
+//! Transport below HTTP: listeners, the PROXY protocol, TLS, sockets, buffers and timers.
+
+pub(crate) mod acceptor;
+pub(crate) mod buffer;
+pub(crate) mod deadline;
+pub mod listeners;
+mod proxy_protocol;
+pub(crate) mod socket;
+pub(crate) mod stream;
+mod tls;

@@ -1,0 +1,137 @@
+use std::io::{ErrorKind, Read};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::task::{LocalSet, spawn_local, yield_now};
+
+use super::*;
+
+/// Runs `test` as a task beside an outbox.
+pub async fn check(test: impl AsyncFnOnce(Rc<WriteBatch>) + 'static) {
+    let ring = match Ring::new() {
+        Ok(ring) => ring,
+        Err(error) => {
+            assert!(std::env::var_os("CI").is_none(), "io_uring is not to be had: {error}");
+            return eprintln!("not tried: io_uring is not to be had: {error}");
+        }
+    };
+    let (tasks, batch) = (LocalSet::new(), Rc::<WriteBatch>::default());
+    tasks.spawn_local(batch.clone().run(ring));
+    let test = tasks.run_until(tasks.spawn_local(async move { test(batch).await }));
+    tokio::time::timeout(Duration::from_secs(60), test).await.expect("nobody waits for ever").unwrap();
+}
+
+/// A socket that batches its first write, with little room, and its other end.
+async fn pair(batch: &Rc<WriteBatch>) -> (Socket, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    SockRef::from(&near).set_send_buffer_size(16 * 1024).unwrap();
+    near.set_nodelay(true).unwrap();
+    let mut near = Socket::new(near, batch.clone());
+    near.batch_next();
+    (near, listener.accept().await.unwrap().0)
+}
+
+async fn all_of(mut far: TcpStream) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    far.read_to_end(&mut bytes).await.unwrap();
+    bytes
+}
+
+/// Writes until the kernel takes no more. Returns all that was written.
+async fn fill(near: &mut Socket) -> Vec<u8> {
+    let (mut written, mut rng) = (Vec::new(), fastrand::Rng::with_seed(1));
+    while near.is_flushed() {
+        let mut piece = [0; 3_000];
+        rng.fill(&mut piece);
+        near.batch_next();
+        near.write_all(&piece).await.unwrap();
+        written.extend(piece);
+        while near.is_queued() {
+            yield_now().await;
+        }
+    }
+    written
+}
+
+#[tokio::test]
+async fn a_write_leaves_unasked_once_others_have_had_their_turn() {
+    check(async |batch| {
+        let (mut near, mut far) = pair(&batch).await;
+        near.write_u8(7).await.unwrap();
+        assert_eq!((&*SockRef::from(&far)).read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        assert_eq!(far.read_u8().await.unwrap(), 7);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn last_words_are_sent_though_their_socket_is_dropped() {
+    check(async |batch| {
+        let (mut near, far) = pair(&batch).await;
+        near.cork_until_close();
+        near.write_all(b"last").await.unwrap();
+        drop(near);
+        // It would have the same descriptor.
+        let (_, next) = pair(&batch).await;
+        assert_eq!((all_of(far).await, all_of(next).await), (b"last".to_vec(), vec![]));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn more_sockets_than_one_call_takes_each_get_their_own_bytes_in_order() {
+    check(async |batch| {
+        let pairs = join_all((0..2 * SENDS_MAX + 1).map(|_| pair(&batch))).await;
+        let each = pairs.into_iter().zip(0..).map(async |((mut near, far), seed)| {
+            let (mut rng, mut bytes) = (fastrand::Rng::with_seed(seed), vec![0; 100_000]);
+            rng.fill(&mut bytes);
+            let (read, mut rest) = (spawn_local(all_of(far)), &bytes[..]);
+            while !rest.is_empty() {
+                let piece = &rest[..rest.len().min(rng.usize(1..SHORT_BYTES_MAX + 500))];
+                let (head, body) = piece.split_at(rng.usize(..piece.len()));
+                if rng.u8(..10) > 0 {
+                    near.batch_next();
+                }
+                rest = &rest[near.write_vectored(&[head, body].map(IoSlice::new)).await.unwrap()..];
+            }
+            near.shutdown().await.unwrap();
+            assert!(read.await.unwrap() == bytes, "seed {seed}");
+        });
+        join_all(each).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn what_found_no_room_holds_nobody_up_and_leaves_while_its_answer_is_waited_for() {
+    check(async |batch| {
+        let ((mut near, mut far), (mut other, mut others_end)) = (pair(&batch).await, pair(&batch).await);
+        let written = fill(&mut near).await;
+        other.write_u8(1).await.unwrap();
+        assert_eq!(others_end.read_u8().await.unwrap(), 1);
+
+        let answer = spawn_local(async move { near.read_u8().await });
+        let mut read = vec![0; written.len()];
+        far.read_exact(&mut read).await.unwrap();
+        assert!(read == written);
+        far.write_u8(2).await.unwrap();
+        assert_eq!(answer.await.unwrap().unwrap(), 2);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_send_that_failed_fails_the_flush() {
+    check(async |batch| {
+        let (mut near, far) = pair(&batch).await;
+        SockRef::from(&far).set_linger(Some(Duration::ZERO)).unwrap();
+        drop(far);
+        assert_eq!(near.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        near.write_u8(1).await.unwrap();
+        assert_eq!(near.flush().await.unwrap_err().kind(), ErrorKind::BrokenPipe);
+    })
+    .await;
+}

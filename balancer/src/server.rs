@@ -1,0 +1,112 @@
+//! Starts and stops the worker threads.
+//!
+//! Each worker has its own single-threaded runtime, its own socket for every listener, and its own upstream connections.
+//! Workers share only the read-only table, the pending queue and some atomic counters.
+
+use std::io;
+use std::rc::Rc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use tracing::{info, warn};
+
+use crate::http::Shared;
+use crate::http::worker::Worker;
+use crate::net::listeners::{Listeners, WorkerListeners};
+use crate::net::socket::Ring;
+
+mod accept;
+
+/// Interval between sweeps of idle upstream connections.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Starts `count` workers. They accept connections until `stop` is cancelled, and exit once their requests have finished
+/// or `abort` is cancelled. A worker that exits for any other reason cancels `stop`, so that the whole process shuts down.
+pub fn spawn(
+    listeners: &Listeners,
+    count: usize,
+    shared: &Shared,
+    stop: &CancellationToken,
+    abort: &CancellationToken,
+) -> io::Result<Vec<JoinHandle<io::Result<()>>>> {
+    let connections_max = shared.limits.connections_max.div_ceil(count.max(1));
+    let listening_workers = TaskTracker::new();
+    listening_workers.close();
+    let start = |n| {
+        let (listeners, shared, stop_on_exit) =
+            (listeners.for_worker(n), shared.clone(), stop.clone().drop_guard());
+        let (stop, abort, listening) = (stop.child_token(), abort.clone(), listening_workers.token());
+        std::thread::Builder::new().name(format!("worker-{n}")).spawn(move || {
+            let _stop_on_exit = stop_on_exit;
+            run_worker(listeners, &shared, connections_max, listening, stop, abort)
+        })
+    };
+    (0..count).map(start).collect()
+}
+
+/// Runs one worker on the current thread. The worker holds `listening` until it has closed its listening sockets.
+fn run_worker(
+    listeners: WorkerListeners,
+    shared: &Shared,
+    connections_max: usize,
+    listening: TaskTrackerToken,
+    stop: CancellationToken,
+    abort: CancellationToken,
+) -> io::Result<()> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
+    let (worker, ready) = (Rc::new(Worker::new(shared)), shared.open.clone());
+    match shared.io_uring.then(Ring::new) {
+        Some(Ok(ring)) => drop(runtime.spawn_local(worker.write_batch.clone().run(ring))),
+        Some(Err(error)) => info!(%error, "io_uring is unavailable; this worker uses ordinary writes"),
+        None => {}
+    }
+    runtime.block_on(async move {
+        let deadlines = worker.deadlines.clone();
+        let background = [
+            tokio::task::spawn_local(sweep_periodically(worker.clone())),
+            tokio::task::spawn_local(async move { deadlines.run().await }),
+            tokio::task::spawn_local(flush_access_log(worker.clone())),
+        ];
+        tokio::select! {
+            () = ready.cancelled() => {}
+            () = stop.cancelled() => {}
+        }
+        accept::run(&worker, listeners, connections_max, &stop).await;
+        // A client that receives `Connection: close` reconnects. Drain only after every worker has closed its sockets,
+        // so that the new connection is refused.
+        let listening_workers = listening.task_tracker().clone();
+        drop(listening);
+        tokio::select! {
+            () = listening_workers.wait() => {}
+            () = abort.cancelled() => {}
+        }
+        worker.start_draining();
+        tokio::select! {
+            () = worker.tasks.wait() => {}
+            () = abort.cancelled() => warn!(tasks = worker.tasks.len(), "aborted the requests that were still in flight"),
+        }
+        background.iter().for_each(tokio::task::JoinHandle::abort);
+        worker.upstreams.clear();
+    });
+    // Do not wait for DNS lookups that are still running.
+    runtime.shutdown_background();
+    Ok(())
+}
+
+async fn sweep_periodically(worker: Rc<Worker>) {
+    let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
+    loop {
+        ticks.tick().await;
+        worker.sweep();
+    }
+}
+
+async fn flush_access_log(worker: Rc<Worker>) {
+    if let Some(telemetry) = &worker.telemetry {
+        telemetry.flush().await;
+    }
+}

@@ -1,0 +1,8 @@
+//! Observability of requests: the access log, metrics and traces.
+
+pub mod exposition;
+pub(crate) mod request_info;
+pub(crate) mod request_log;
+pub(crate) mod request_metrics;
+pub(crate) mod span;
+pub(crate) mod worker_metrics;

@@ -1,0 +1,49 @@
+//! The cached response body of `/metrics` on the data port.
+//!
+//! Any client can request it without reading the response. With many endpoints it is large, and rendering it would
+//! stall a worker. It is therefore rendered on a blocking thread, one rendering at a time, and reused for a second.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+#[cfg(test)]
+mod tests;
+
+/// How long a rendering is reused. Scrape intervals are longer than this.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+
+/// A handle to the cache, which all workers share.
+#[derive(Clone)]
+pub struct Exposition {
+    render: Arc<dyn Fn() -> String + Send + Sync>,
+    cached: Arc<Mutex<Option<(Instant, Bytes)>>>,
+}
+
+impl Exposition {
+    /// Creates an empty cache that calls `render` to fill itself.
+    pub fn new(render: impl Fn() -> String + Send + Sync + 'static) -> Exposition {
+        Exposition { render: Arc::new(render), cached: Arc::default() }
+    }
+
+    /// Returns the metrics in the Prometheus text format.
+    pub async fn text(&self) -> Bytes {
+        let mut cached = self.cached.clone().lock_owned().await;
+        if let Some((rendered_at, text)) = &*cached
+            && rendered_at.elapsed() < CACHE_TTL
+        {
+            return text.clone();
+        }
+        let render = self.render.clone();
+        // The task owns the lock, so the next caller waits for this rendering even if this caller is cancelled.
+        let rendering = tokio::task::spawn_blocking(move || {
+            let text = Bytes::from(render());
+            *cached = Some((Instant::now(), text.clone()));
+            text
+        });
+        rendering.await.expect("rendering metrics does not panic")
+    }
+}

@@ -1,0 +1,183 @@
+//! The measurements of one request, and the in-flight slot that it holds at its endpoint.
+//!
+//! [`RequestMetrics`] is created when the request head is complete. It records the request and frees the slot when it is
+//! dropped, so both happen exactly once, whether the response completes, is aborted, or its task is cancelled.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use balancer_http1::Response;
+use http::{Method, StatusCode};
+
+use super::worker_metrics::WorkerMetrics;
+use crate::metrics::{NO_BACKEND, method_index};
+use crate::picker::Strategy;
+use crate::pool::{Endpoint, InFlight};
+use crate::report::{Failure, Report};
+use crate::table::local::LocalTable;
+use crate::{clock, grpc};
+
+/// The status recorded when the client closes before a response starts, as in nginx.
+const CLIENT_CLOSED: u16 = 499;
+
+/// Measures one request from its head to the end of its response.
+pub struct RequestMetrics {
+    worker: Rc<WorkerMetrics>,
+    local: Rc<LocalTable>,
+    route: usize,
+    started: Instant,
+    method: usize,
+    status: u16,
+    attempt: Option<Attempt>,
+    /// Whether the request was queued or attempted. Until then, an attempt reuses `started` instead of reading the clock.
+    has_waited: bool,
+    attempts: u32,
+    counted: bool,
+}
+
+struct Attempt {
+    in_flight: InFlight,
+    started: Instant,
+    /// Whether the attempt has been added to the endpoint's latency estimate.
+    observed: Cell<bool>,
+}
+
+impl RequestMetrics {
+    /// Starts measuring a request that matched the route with index `route` in `local`.
+    pub fn start(
+        worker: &Rc<WorkerMetrics>,
+        local: &Rc<LocalTable>,
+        route: usize,
+        method: &Method,
+    ) -> RequestMetrics {
+        RequestMetrics {
+            worker: worker.clone(),
+            local: local.clone(),
+            route,
+            started: clock::refresh(),
+            method: method_index(method),
+            status: CLIENT_CLOSED,
+            attempt: None,
+            has_waited: false,
+            attempts: 0,
+            counted: true,
+        }
+    }
+
+    /// Replaces the table by one with the same routes.
+    pub fn set_table(&mut self, local: &Rc<LocalTable>) {
+        self.local = local.clone();
+    }
+
+    /// Excludes this request from the request metrics.
+    pub fn exclude(&mut self) {
+        self.counted = false;
+    }
+
+    /// Returns when the request head was complete.
+    pub fn started(&self) -> Instant {
+        self.started
+    }
+
+    /// Starts an attempt that holds `in_flight`, and ends the previous attempt.
+    pub fn start_attempt(&mut self, in_flight: InFlight) {
+        let started = if self.has_waited { clock::refresh() } else { self.started };
+        self.has_waited = true;
+        self.attempts += 1;
+        self.attempt = Some(Attempt { in_flight, started, observed: Cell::new(false) });
+    }
+
+    /// Ends the current attempt, if any, and returns its slot.
+    pub fn end_attempt(&mut self) -> Option<InFlight> {
+        self.has_waited = true;
+        self.attempt.take().map(|attempt| attempt.in_flight)
+    }
+
+    /// Reports a failure of the current attempt's endpoint to the control plane.
+    pub fn report_failure(&self, failure: Failure) {
+        let Some(attempt) = &self.attempt else { return };
+        self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), failure, attempt.started));
+        if failure != Failure::Reset {
+            self.observe_latency(attempt, Some(true));
+        }
+    }
+
+    /// Records the final response head of the current attempt.
+    pub fn response_received(&self, response: &Response) {
+        let Some(attempt) = &self.attempt else { return };
+        let endpoint = attempt.in_flight.endpoint();
+        self.worker.observe_upstream(endpoint, clock::refresh().duration_since(attempt.started));
+        let status = match response.status {
+            StatusCode::OK => grpc::overload_status(&response.fields).unwrap_or(response.status),
+            status => status,
+        };
+        if self.worker.gateway_failures && matches!(status.as_u16(), 502..=504) {
+            endpoint.record_connect();
+            return self.report_failure(Failure::Gateway);
+        }
+        endpoint.record_response();
+        let failed = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        self.observe_latency(attempt, Some(failed));
+    }
+
+    /// Records that the client closed while the endpoint had the whole request but had not responded.
+    pub fn attempt_abandoned(&self) {
+        if let Some(attempt) = &self.attempt {
+            self.observe_latency(attempt, None);
+        }
+    }
+
+    /// Adds `attempt` to its endpoint's latency estimate, if the route balances by latency. `failed` is `None` for an
+    /// abandoned attempt.
+    fn observe_latency(&self, attempt: &Attempt, failed: Option<bool>) {
+        let strategy = self.local.table.routes.get(self.route).load_balancing.strategy;
+        if strategy == Strategy::PeakEwma && !attempt.observed.replace(true) {
+            let now = Instant::now();
+            let (endpoint, latency) = (attempt.in_flight.endpoint(), now.duration_since(attempt.started));
+            match failed {
+                Some(failed) => endpoint.observe(latency, failed, now),
+                None => endpoint.observe_abandoned(latency, now),
+            }
+        }
+    }
+
+    /// Returns the time since the start of the request and since the start of the current attempt.
+    pub fn elapsed(&self) -> (Duration, Option<Duration>) {
+        let now = clock::refresh();
+        let attempt = self.attempt.as_ref().map(|attempt| now.duration_since(attempt.started));
+        (now.duration_since(self.started), attempt)
+    }
+
+    /// Returns the number of attempts started so far.
+    pub fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    /// Returns the status sent to the client, or 499 if none was sent.
+    pub fn status(&self) -> u16 {
+        self.status
+    }
+
+    /// Returns the endpoint of the current attempt.
+    pub fn endpoint(&self) -> Option<&Endpoint> {
+        self.attempt.as_ref().map(|attempt| &**attempt.in_flight.endpoint())
+    }
+
+    /// Records the status sent to the client.
+    pub fn set_status(&mut self, status: StatusCode) {
+        self.status = status.as_u16();
+    }
+}
+
+impl Drop for RequestMetrics {
+    fn drop(&mut self) {
+        if !self.counted {
+            return;
+        }
+        let endpoint = self.endpoint().map_or((0, NO_BACKEND), |endpoint| (endpoint.key, &*endpoint.id));
+        let route = self.local.table.routes.get(self.route);
+        let duration = clock::refresh().duration_since(self.started);
+        self.worker.observe_request(route, self.method, self.status, endpoint, duration);
+    }
+}

@@ -1,0 +1,212 @@
+//! Connections to endpoints: one worker's own, kept between requests.
+//!
+//! # Why not a pooled client
+//! A pool that connects and retries by itself hides whether a byte of the request was sent, and that decides
+//! whether the request may be sent again. Here a connection is taken, used for one request, and given back only
+//! after its response has ended.
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use balancer_http1::HeadScanner;
+use foldhash::fast::RandomState;
+use socket2::SockRef;
+use tokio::net::TcpStream;
+use tokio_util::either::Either;
+
+use super::connection::{Transport, UpstreamConnection};
+use super::error::ConnectError;
+use super::h2c;
+use crate::clock;
+use crate::config::Limits;
+use crate::net::buffer::{BufferPool, ReadBuffer, WriteBuffer};
+use crate::net::socket::{Socket, WriteBatch};
+use crate::pool::Endpoint;
+use crate::table::Table;
+
+#[cfg(test)]
+mod tests;
+
+/// The process (`EMFILE`) or the system (`ENFILE`) has no file descriptor left; std has no kind for them.
+const NO_DESCRIPTORS: [i32; 2] = [24, 23];
+
+/// A connection that rested for longer is looked at by the kernel itself before it is used. It is then that endpoints lose
+/// patience, and it costs nothing where it would be felt: under load connections do not rest.
+const PEEK_AFTER_IDLE: Duration = Duration::from_secs(1);
+
+struct IdleConnection {
+    stream: Socket,
+    since: Instant,
+}
+
+/// The connections of one worker.
+pub struct ConnectionPool {
+    kept: RefCell<HashMap<u64, Vec<IdleConnection>, RandomState>>,
+    /// Those over which many requests go at a time.
+    shared: h2c::Connections,
+    buffers: Rc<BufferPool>,
+    batch: Rc<WriteBatch>,
+    head_bytes_max: usize,
+    connect_timeout: Duration,
+    idle: Duration,
+    idle_max: usize,
+}
+
+impl ConnectionPool {
+    /// None yet.
+    pub fn new(limits: &Limits, buffers: Rc<BufferPool>, batch: Rc<WriteBatch>) -> ConnectionPool {
+        ConnectionPool {
+            kept: RefCell::default(),
+            shared: h2c::Connections::new(limits.upstream_idle, limits.buffer_bytes_max),
+            buffers,
+            batch,
+            head_bytes_max: limits.buffer_bytes_max,
+            connect_timeout: limits.connect_timeout,
+            idle: limits.upstream_idle,
+            idle_max: limits.upstream_idle_max,
+        }
+    }
+
+    /// A connection to the endpoint `key` from an earlier request, if there is one.
+    ///
+    /// Only a request that `may_repeat` waits for others to be sent with. Any other is lost if the endpoint closes meanwhile, and
+    /// has to know whether a byte of it has left.
+    pub fn take(&self, key: u64, may_repeat: bool) -> Option<UpstreamConnection> {
+        if let Some(permit) = self.shared.take(key) {
+            return Some(self.stream(key, permit, true));
+        }
+        let mut kept = self.kept.borrow_mut();
+        let list = kept.get_mut(&key)?;
+        // The one used last: the others get a chance to grow old.
+        while let Some(mut kept) = list.pop() {
+            let rested = clock::now().duration_since(kept.since);
+            let is_free = if rested < PEEK_AFTER_IDLE { is_idle } else { is_idle_by_peek };
+            if rested < self.idle && is_free(&kept.stream) {
+                if may_repeat {
+                    kept.stream.batch_next();
+                }
+                return Some(self.link(key, Either::Left(kept.stream), true));
+            }
+        }
+        None
+    }
+
+    /// A new connection to `endpoint`; where many requests share one, perhaps one that was made meanwhile.
+    pub async fn connect(&self, endpoint: &Endpoint) -> Result<UpstreamConnection, ConnectError> {
+        self.connect_within(endpoint, self.connect_timeout).await
+    }
+
+    /// A new connection to `endpoint`, by `until` at the latest.
+    pub async fn connect_until(
+        &self,
+        endpoint: &Endpoint,
+        until: Instant,
+    ) -> Result<UpstreamConnection, ConnectError> {
+        let left = until.saturating_duration_since(Instant::now());
+        self.connect_within(endpoint, left.min(self.connect_timeout)).await
+    }
+
+    async fn connect_within(
+        &self,
+        endpoint: &Endpoint,
+        limit: Duration,
+    ) -> Result<UpstreamConnection, ConnectError> {
+        let key = endpoint.key;
+        if endpoint.protocol.is_http2() {
+            let permit = tokio::time::timeout(limit, self.shared.permit(key, tcp(endpoint, limit))).await;
+            let permit = permit.map_err(|_| ConnectError::Timeout(limit))??;
+            return Ok(self.stream(key, permit, false));
+        }
+        let socket = Socket::new(tcp(endpoint, limit).await?, self.batch.clone());
+        Ok(self.link(key, Either::Left(socket), false))
+    }
+
+    /// Keeps `link` for a later request, unless there are enough. Its last response has ended, and nothing came
+    /// after it.
+    pub fn give_back(&self, link: UpstreamConnection) {
+        assert!(link.input.is_empty() && link.output.is_empty(), "something is still under way");
+        if let Some(guard) = link.guard {
+            return guard.end();
+        }
+        let Either::Left(stream) = link.stream else { return };
+        let mut kept = self.kept.borrow_mut();
+        let list = kept.entry(link.key).or_default();
+        if list.len() < self.idle_max && stream.is_flushed() {
+            list.push(IdleConnection { stream, since: clock::now() });
+        }
+    }
+
+    /// Drops connections that have been idle for long, are closed, or lead to endpoints not in `table`.
+    pub fn sweep(&self, table: &Table) {
+        let now = clock::now();
+        let keys: HashSet<u64> = table.entries().map(|e| e.endpoint.key).collect();
+        self.kept.borrow_mut().retain(|key, kept| {
+            let known = keys.contains(key);
+            kept.retain(|k| known && now.duration_since(k.since) < self.idle && is_idle(&k.stream));
+            !kept.is_empty()
+        });
+        self.shared.sweep(&keys, now);
+    }
+
+    /// Drops every idle connection.
+    pub fn clear(&self) {
+        self.kept.borrow_mut().clear();
+        self.shared.clear();
+    }
+
+    fn stream(&self, key: u64, permit: h2c::StreamPermit, reused: bool) -> UpstreamConnection {
+        let (pipe, guard) = h2c::open(permit);
+        UpstreamConnection { guard: Some(guard), ..self.link(key, Either::Right(pipe), reused) }
+    }
+
+    fn link(&self, key: u64, stream: Transport, reused: bool) -> UpstreamConnection {
+        UpstreamConnection {
+            stream,
+            input: ReadBuffer::new(self.buffers.clone()),
+            output: WriteBuffer::default(),
+            reused,
+            received_bytes: false,
+            guard: None,
+            key,
+            lines: HeadScanner::default(),
+            head_bytes_max: self.head_bytes_max,
+        }
+    }
+}
+
+async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectError> {
+    let address = (endpoint.address.host.as_str(), endpoint.address.port);
+    let connected = tokio::time::timeout(limit, TcpStream::connect(address));
+    let stream = connected.await.map_err(|_| ConnectError::Timeout(limit))?.map_err(classify)?;
+    endpoint.record_connect();
+    // Failing to switch off Nagle's algorithm costs latency, nothing else.
+    let _ = stream.set_nodelay(true);
+    Ok(stream)
+}
+
+/// Neither closed nor sending what nobody asked for, which the next request would take for its response. Asks the
+/// kernel only if it has told of something.
+fn is_idle(stream: &Socket) -> bool {
+    matches!(stream.tcp().try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
+}
+
+/// As [`is_idle`], as of this moment: what has come since the runtime last asked the kernel counts, too.
+fn is_idle_by_peek(stream: &Socket) -> bool {
+    let peeked = SockRef::from(&*stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
+    matches!(peeked, Err(error) if error.kind() == ErrorKind::WouldBlock)
+}
+
+fn classify(error: io::Error) -> ConnectError {
+    match error.kind() {
+        ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => ConnectError::Refused,
+        ErrorKind::AddrNotAvailable => ConnectError::Local(error),
+        _ if error.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code)) => {
+            ConnectError::Local(error)
+        }
+        _ => ConnectError::Other(error),
+    }
+}
