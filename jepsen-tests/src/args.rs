@@ -6,12 +6,12 @@ use clap::{Parser, Subcommand};
 use jepsen_tests::plan::acts::Act;
 use jepsen_tests::plan::nemesis::Profile;
 
-/// Fault tests of the registry: real processes, real faults, and judges that share no code with the servers.
+/// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
 #[command(
     name = "jepsen",
     version,
-    after_help = "Exit codes: 0 every check passed, 1 a check or gate failed, 2 wrong usage."
+    after_help = "Exit codes: 0 all checks passed, 1 a check failed or coverage was too low, 2 invalid arguments."
 )]
 pub struct Args {
     #[command(subcommand)]
@@ -20,27 +20,27 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Starts a cluster, runs clients and faults against it, and judges the history.
+    /// Start a cluster, run clients and faults against it, and check the history.
     Run(RunArgs),
-    /// Sends requests through balancers while backends, balancers and nodes are restarted and killed, and judges what
-    /// became of each. As root, with `ip` (iproute2) and /dev/net/tun, some are cut off from others as well.
+    /// Send requests through balancers while backends, balancers and nodes are restarted and killed, and check every
+    /// request. As root, with `ip` (iproute2) and /dev/net/tun, network partitions are injected too.
     Proxy(ProxyArgs),
-    /// Cuts the power of the nodes' disks, again and again: nothing that was acknowledged may be lost. Needs root.
+    /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),
-    /// Run after run with seeds that count on, `run` with every profile and `proxy` by turns, until the time is over; sums all
-    /// of them up.
+    /// Alternate between `run` with each profile and `proxy`, with consecutive seeds, until the time is up. Print a
+    /// summary.
     Soak(SoakArgs),
-    /// Does once more what a written history says it was made by, in a directory of its own.
+    /// Repeat the command that recorded a history, in a new directory.
     Replay {
         /// The `history.jsonl` of a run.
         file: PathBuf,
     },
-    /// Judges a written history again, with the watch transcripts beside it, and writes its page anew.
+    /// Check a recorded history and its watch transcripts again, and regenerate the HTML report.
     Check {
         /// The `history.jsonl` of a run.
         file: PathBuf,
     },
-    /// Writes a history as other checkers read it (EDN, as Knossos and Elle), to standard output.
+    /// Print a history as EDN, the input format of Knossos and Elle.
     Edn {
         /// The `history.jsonl` of a run.
         file: PathBuf,
@@ -49,105 +49,111 @@ pub enum Command {
 
 #[derive(Debug, clap::Args)]
 pub struct RunArgs {
-    /// Everything random in the run comes from this number: workload, faults, whom they hit.
+    /// Seed for the workload, the fault schedule and the choice of targets.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Which faults come. Those of networks need root, `ip` (iproute2) and /dev/net/tun, those of disks root and `mkfs.ext4`.
+    /// The set of faults to inject. Network faults require root, `ip` (iproute2) and /dev/net/tun. Disk faults require
+    /// root and `mkfs.ext4`.
     #[arg(long, value_enum, default_value_t = Profile::Processes)]
     pub profile: Profile,
-    /// How long faults go on, in seconds. 30 s meet every kind of `processes`, 60 s every kind of every profile.
+    /// Duration of the fault phase in seconds. 30 covers every fault of `processes`; 60 covers every fault of any
+    /// profile.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub time_limit_s: u64,
-    /// Where everything is written and kept. Without it: a temporary directory, kept only if the run fails.
+    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Registry nodes, 1 to 9.
+    /// Number of registry nodes, 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: u8,
-    /// Runs at most, for as long as one fails in a way that the machine alone may cause: too little traffic, a fault that did
-    /// not come, or something that was only late (C1, C2, E2, W12) while the machine stood still for a tenth of the time. Each of
-    /// these keeps its directory.
+    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too little traffic, a skipped fault,
+    /// or a missed deadline (C1, C2, E2, W12) while the machine stalled for at least 10% of the wait. Inconclusive runs
+    /// keep their directories.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
     pub tries: u8,
-    /// Checks this very test: it passes only if this promise is found broken, or one of several (`D1,E5`), as where a bug is planted
-    /// (FLUX_SABOTAGE). Whatever else is found proves nothing.
+    /// Pass only if this rule, or one of several (`D1,E5`), is violated. Other violations do not count. Use it with an
+    /// injected bug (FLUX_SABOTAGE) to test the checkers.
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     pub expect_violation: Vec<String>,
-    /// Says what happens: faults, phases.
+    /// Log faults and phases.
     #[arg(long, short)]
     pub verbose: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct SoakArgs {
-    /// How long; the last run ends a little later.
+    /// Duration in minutes. The last run is allowed to finish.
     #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..=1_440))]
     pub minutes: u64,
-    /// The first run's; each takes the next.
+    /// Seed of the first run. Each later run uses the next number.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How long faults go on in each run, in seconds.
+    /// Duration of each run's fault phase in seconds.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(10..=3_600))]
     pub time_limit_s: u64,
-    /// Only `run`, and with these faults.
+    /// Use only `run`, with this profile.
     #[arg(long, value_enum)]
     pub profile: Option<Profile>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct ProxyArgs {
-    /// Everything random in the run comes from this number: requests, the order of acts, whom they hit.
+    /// Seed for the requests, the order of scenarios and the choice of targets.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How long acts go on, in seconds; each comes once, which takes about 55 s, and 80 s as root.
+    /// Duration of the fault phase in seconds. Every scenario runs at least once, which takes about 55 s, or 80 s as
+    /// root.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=7_200))]
     pub time_limit_s: u64,
-    /// Requests a second, half of them POSTs.
+    /// Requests per second. Half of them are POSTs.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(10..=10_000))]
     pub rate: u32,
-    /// Only this is done, again and again until the time is over; without it everything.
+    /// Repeat only this scenario until the time is up. Default: all scenarios.
     #[arg(long, value_enum)]
     pub act: Option<Act>,
-    /// Where everything is written and kept. Without it: a temporary directory, kept only if the run fails.
+    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Runs at most, for as long as one fails in a way that the machine alone may cause: too few requests, or something that was
-    /// only late (B3, B4, W12) while the machine stood still for a tenth of the time. Each of these keeps its directory.
+    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too few requests, or a missed
+    /// deadline (B3, B4, W12) while the machine stalled for at least 10% of the wait. Inconclusive runs keep their
+    /// directories.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
     pub tries: u8,
-    /// Checks this very test: it passes only if this promise is found broken, or one of several (`B7,B8`), as where a bug is planted
-    /// (FLUX_SABOTAGE).
+    /// Pass only if this rule, or one of several (`B7,B8`), is violated. Use it with an injected bug (FLUX_SABOTAGE) to
+    /// test the checkers.
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     pub expect_violation: Vec<String>,
-    /// Says what happens.
+    /// Log each scenario.
     #[arg(long, short)]
     pub verbose: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct PowerCutsArgs {
-    /// How many power cuts, dealt evenly to the file systems and to whom they hit. 30 take half a minute.
+    /// Number of power cuts, spread evenly over file systems and modes. 30 take about half a minute.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub cycles: u16,
-    /// Everything random in the run comes from this number: whose power is cut, and after which write.
+    /// Seed for the choice of nodes and the timing of each cut.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// What the nodes' disks are.
+    /// File system of the nodes' disks.
     #[arg(long, value_enum, default_value_t = FsArg::Both)]
     pub fs: FsArg,
-    /// Only a single node, or only clusters of three. Without it: both.
+    /// Test only single nodes (1) or only three-node clusters (3). Default: both.
     #[arg(long, value_parser = ["1", "3"])]
     pub nodes: Option<String>,
-    /// Checks this very test: the nodes' syncs do nothing (through strace), and it passes only if a loss is found.
+    /// Turn the nodes' fsync calls into no-ops (with strace), and pass only if data loss is detected. This tests the
+    /// checker.
     #[arg(long)]
     pub drop_syncs: bool,
-    /// Checks this very test: it passes only if a loss is found, as where a bug is planted (FLUX_SABOTAGE). Nothing else is judged.
+    /// Pass only if data loss is detected, and ignore other failures. Use it with an injected bug (FLUX_SABOTAGE) to
+    /// test the checker.
     #[arg(long, value_name = "RULE", value_parser = ["D1"])]
     pub expect_violation: Option<String>,
-    /// Where everything is written and kept. Without it: a temporary directory, kept only if the run fails.
+    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Tells of every cut.
+    /// Log every power cut.
     #[arg(long, short)]
     pub verbose: bool,
 }
@@ -156,6 +162,6 @@ pub struct PowerCutsArgs {
 pub enum FsArg {
     Ext4,
     Xfs,
-    /// Side by side.
+    /// Both, concurrently.
     Both,
 }

@@ -1,6 +1,6 @@
-//! The directory of a run, read back: history, transcripts, the nodes' logs, and what the run has seen itself.
+//! Reads the directory of a run: the history, watch transcripts, node logs and the harness's own observations.
 //!
-//! A run is judged from its files, by the same code as later by `jepsen check`, so the files are always enough.
+//! A run and `jepsen check` analyze these files with the same code, so the files are always sufficient.
 
 use std::io::BufRead as _;
 use std::ops::Range;
@@ -15,70 +15,70 @@ use crate::nodelog::{LOG, NodeLog};
 use crate::traffic::Traffic;
 use crate::transcript::Transcript;
 
-/// Where the cluster lives in the directory of a run.
+/// The cluster's subdirectory in the directory of a run.
 pub const CLUSTER: &str = "cluster";
 
-/// What a process says in its log when a promise is broken. A node that knows that its catalog is wrong takes itself out of
-/// service and is repaired at its next start: nothing else would tell.
+/// Log messages that indicate a violation, with the rule. A node that detects a diverged catalog quarantines itself and
+/// is repaired at its next start, so only its log reveals the violation.
 const TELLING: [(&str, &str); 4] = [
     ("R4", "panicked at"),
     ("S7", "a majority of the voters holds another catalog"),
     ("S7", "nodes disagree about the catalog"),
     (UNHARMED, "the database is damaged and was set aside"),
 ];
-/// What a node answers to a request that has panicked. Its log says so as well, unless nobody reads it.
+/// The error text that a node returns for a request that panicked. The log may miss the panic during a `mute` fault.
 const PANICKED: &str = "a bug on this node";
-/// How the error of a call begins whose answer came whole and makes no sense. One that breaks off has another, and TCP's checksum
-/// finds every single bit that a network flips.
+/// The error prefix for a complete response that cannot be parsed. Network faults cannot cause it: a truncated response
+/// gives a different error, and the TCP checksum detects any single flipped bit.
 pub(crate) const UNREADABLE: &str = "unreadable answer";
-/// Broken only by a node whose disk nobody has harmed.
+/// The rule that applies only to nodes without an injected disk fault.
 const UNHARMED: &str = "D3";
-/// The faults that do.
+/// The faults that can damage a node's stored data.
 const OF_DISKS: [&str; 8] = ["bad-sync", "fill", "full", "power", "flip", "zero", "shorten", "delete"];
 
-/// What a run has seen itself, and no other file shows.
+/// What the harness observed during a run that no other file records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// When the machine stood still, in nanoseconds since the start of the run. Older files do not say.
+    /// Intervals in which the machine stalled, in nanoseconds since the start of the run. Absent in older files.
     #[serde(default)]
     pub stalls: Vec<Range<u64>>,
-    /// Broken promises.
+    /// Violations that the harness detected directly.
     pub violations: Vec<Violation>,
-    /// Why the run does not count.
+    /// Reasons why the run is inconclusive.
     pub gates: Vec<String>,
 }
 
-/// The promise that is broken where a process says this of itself, if any is.
+/// Returns the rule that a log line or alarm shows to be violated, if any.
 pub(crate) fn broken_by_own_account(said: &str) -> Option<&'static str> {
     TELLING.iter().find(|(_, words)| said.contains(words)).map(|(rule, _)| *rule)
 }
 
-/// Whether only a bug of the node that was asked explains this `error`.
+/// Returns whether `error` can only be caused by a bug in the responding node.
 pub(crate) fn is_bug(error: &str) -> bool {
     error.contains(PANICKED) || error.starts_with(UNREADABLE)
 }
 
-/// Where it is, beside the history.
+/// The file that holds [`Observations`], next to the history.
 const SEEN: &str = "seen.json";
 
-/// What a run left behind.
+/// The recorded files of a run.
 #[derive(Debug)]
 pub struct Evidence {
     history: History,
     transcripts: Vec<Transcript>,
-    /// The nodes' own logs, as far as they reach back.
+    /// The retained part of each node's Raft log.
     logs: Vec<NodeLog>,
-    /// What became of requests, if any were made.
+    /// The proxied requests, if the run made any.
     traffic: Option<Traffic>,
-    /// What the processes say themselves.
+    /// Violations found in the processes' logs and error responses.
     told: Vec<Violation>,
-    /// Nothing, if the run was broken off.
+    /// Empty if the run was interrupted.
     seen: Seen,
 }
 
 impl Evidence {
-    /// Reads the history at `path` and, beside it, the transcripts `watch-*.jsonl`, the nodes' dumps
-    /// `log-*.jsonl`, what became of requests, the logs `cluster/*.log` and `seen.json`.
+    /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, the traffic records,
+    /// `cluster/*.log` and `seen.json`.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let history = History::read(files::open(path)?)?;
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -112,34 +112,34 @@ impl Evidence {
         Ok(Self { history, transcripts, logs, traffic, told, seen })
     }
 
-    /// Takes in what the run has `seen` itself, and writes it down beside the rest in `dir`.
+    /// Stores the harness's observations and writes them to `dir`.
     pub fn note(&mut self, dir: &Path, seen: Seen) -> std::io::Result<()> {
         std::fs::write(dir.join(SEEN), serde_json::to_vec_pretty(&seen)?)?;
         self.seen = seen;
         Ok(())
     }
 
-    /// What clients did, and what was done to the system.
+    /// The client operations and faults.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// What watchers were told.
+    /// The messages that each watcher received.
     pub fn transcripts(&self) -> &[Transcript] {
         &self.transcripts
     }
 
-    /// What became of requests, if any were made.
+    /// The proxied requests, if the run made any.
     pub fn traffic(&self) -> Option<&Traffic> {
         self.traffic.as_ref()
     }
 
-    /// Whether a fault of `node`'s disk was never healed: what lies there then may be anything.
+    /// Returns whether `node` has an unhealed disk fault, in which case its stored data may be in any state.
     pub fn is_harmed(&self, node: &str) -> bool {
         harms(&self.history, node).any(|harm| harm.healed.is_none())
     }
 
-    /// The verdict. What the processes say themselves, and what the run has seen, counts here: the judges do not know it.
+    /// Runs the checkers, and adds the violations from the processes' logs and the harness's observations.
     pub fn judge(&self) -> Result<Report, Error> {
         let mut report = judge(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?;
         report.violations.extend(self.told.iter().chain(&self.seen.violations).cloned());
@@ -149,7 +149,7 @@ impl Evidence {
     }
 }
 
-/// The faults of `node`'s disk.
+/// Returns the disk faults of `node`.
 fn harms<'a>(history: &'a History, node: &'a str) -> impl Iterator<Item = Episode<'a>> {
     history.episodes().into_iter().filter(move |episode| {
         let install = episode.install;
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// What is wrong where node-1 has logged this, in a run with one fault.
+    /// Asserts the violations of a run with one fault in which node-1 wrote `log`.
     #[track_caller]
     fn check((fault, hit): (&str, &str), log: &str, expected: Expect) {
         let fault = json!({
@@ -174,7 +174,7 @@ mod tests {
         check_lines(&fault.to_string(), log, expected);
     }
 
-    /// The same where the history has these lines.
+    /// Asserts the violations of a run with these history lines in which node-1 wrote `log`.
     #[track_caller]
     fn check_lines(lines: &str, log: &str, expected: Expect) {
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -186,14 +186,14 @@ mod tests {
         std::fs::write(&history, format!("{header}\n{lines}\n")).expect("write");
         std::fs::create_dir(dir.path().join(CLUSTER)).expect("makes a directory");
         std::fs::write(dir.path().join(CLUSTER).join("node-1.log"), log).expect("write");
-        let report = Evidence::read(&history).expect("it can be read").judge().expect("it can be judged");
+        let report = Evidence::read(&history).expect("the files are readable").judge().expect("the history is well-formed");
         let lines: Vec<String> =
             report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what)).collect();
         expected.assert_eq(&lines.join("\n"));
     }
 
     #[test]
-    fn a_node_that_knows_that_it_is_wrong_gives_itself_away() {
+    fn divergence_and_panic_in_log_are_violations() {
         check(
             ("flip", "node-1"),
             "INFO started\n\
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_panics_is_found_also_if_nobody_reads_the_log() {
+    fn panic_response_is_violation_without_log() {
         check_lines(
             r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"read","key":"web-1","consistency":"linearizable"}
 {"index":1,"time":2,"process":0,"type":"fail","f":"read","key":"web-1","error":"500 INTERNAL: a bug on this node"}"#,
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_none_is_found_and_one_that_breaks_off_is_not() {
+    fn unparsable_response_is_violation_but_truncated_is_not() {
         check_lines(
             r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"read","key":"web-1","consistency":"linearizable"}
 {"index":1,"time":2,"process":0,"type":"fail","f":"read","key":"web-1","error":"unreadable answer: it has no instance"}
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_disk_that_was_harmed_may_be_damaged() {
+    fn corruption_is_allowed_only_after_disk_fault() {
         let damaged = "ERROR the database is damaged and was set aside: this node is in quarantine\n";
         check(("flip", "node-1"), damaged, expect![[""]]);
         for fault in [("kill", "node-1"), ("flip", "node-2")] {

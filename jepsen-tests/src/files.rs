@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 
 use crate::history::Error;
 
-/// The files in `dir` whose names begin and end so, in order, each with the part between; none if there is no such
-/// directory.
+/// Returns the files in `dir` with the given prefix and suffix, sorted, each with the rest of its name. A missing
+/// directory has no files.
 pub(crate) fn named(dir: &Path, begins: &str, ends: &str) -> Result<Vec<(String, PathBuf)>, Error> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     if !dir.is_dir() {
@@ -27,17 +27,17 @@ pub(crate) fn named(dir: &Path, begins: &str, ends: &str) -> Result<Vec<(String,
     Ok(found)
 }
 
-/// A file, for reading it line by line.
+/// Opens a file for buffered reading.
 pub(crate) fn open(path: &Path) -> Result<BufReader<File>, Error> {
     Ok(BufReader::new(File::open(path)?))
 }
 
-/// A JSON value of every line; an error says which line of `whose` is none.
+/// Parses each line as JSON. An error names `source` and the line.
 pub(crate) fn json_lines<T: DeserializeOwned>(whose: &str, from: impl BufRead) -> Result<Vec<T>, Error> {
     from.lines().enumerate().map(|(at, line)| json(whose, at, &line?)).collect()
 }
 
-/// The JSON value of line `at`, counted from 0.
+/// Parses the line with zero-based number `at` as JSON.
 pub(crate) fn json<T: DeserializeOwned>(whose: &str, at: usize, line: &str) -> Result<T, Error> {
     serde_json::from_str(line).map_err(|error| Error::Line { line: at + 1, why: format!("{whose}: {error}") })
 }

@@ -1,21 +1,22 @@
-//! Fault injection against real processes, and checkers that share no code with the servers.
+//! Jepsen-style fault tests against real processes. The checkers share no code with the servers.
 //!
-//! A run starts a cluster of real processes, drives clients and watchers against it while faults come and go, and
-//! writes what every client saw into a history. The judges read nothing but that history, so a verdict can
-//! be repeated from the files alone.
+//! A run starts a cluster, drives clients and watchers against it while the nemesis injects faults, and records what
+//! every client observed in a history. The checkers read only the recorded files, so a run can be checked again later.
 //!
 //! ```text
-//! run          the shell: cluster, clients, watchers, faults, recorder; power cuts
-//!   plan       pure: what each client does next, which fault comes when; all from one seed
-//! evidence     the files of a run, read back and judged
-//!   judge      pure: history and transcripts in, violations out
-//! report       the page that shows a run: evidence and verdict in, HTML out
-//! kernel       the system calls that have no safe form; the machine that a node believes to be on
-//! history      the lines of `history.jsonl`      transcript      the lines of `watch-*.jsonl`
-//! traffic      what became of proxied requests    nodelog         the nodes' own logs
+//! run          I/O: cluster, clients, watchers, nemesis, recorder; power-loss and proxy tests
+//! plan         pure generators: client operations and fault schedules, derived from one seed
+//! artifacts    reads the files of a run and passes them to the checkers
+//! checker      pure: turns a history and watch transcripts into violations
+//! report       renders the artifacts and the result as HTML
+//! kernel       unsafe system calls; the simulated clocks and fsync of a node
+//! history      the format of `history.jsonl`
+//! transcript   the format of `watch-*.jsonl`
+//! traffic      the records of proxied requests
+//! nodelog      the dumps of the nodes' Raft logs
 //! ```
 //!
-//! `run` and `judge` meet in the files alone.
+//! `run` passes data to `checker` through the files. See `docs/testing.md` for usage.
 
 pub mod evidence;
 mod files;

@@ -1,6 +1,6 @@
-//! `jepsen`: breaks a registry by seed and judges what its clients saw. See README.md.
+//! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/testing.md`.
 
-// A run is one future, and what it waits for lies deep in it.
+// A run is a single, deeply nested future.
 #![recursion_limit = "256"]
 
 use std::collections::BTreeMap;
@@ -26,14 +26,14 @@ mod tests;
 
 use args::{Args, Command, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs};
 
-/// As in the programs that are shipped: the nodes of every run are this one.
+/// The nodes run inside this binary, so it uses the same allocator as the released servers.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
-    // The cluster's processes are this very program: it must not do anything else first but find out where it is.
+    // The cluster's processes are this same binary. They must attach to their simulated machine before anything else.
     if let Err(error) = jepsen_tests::obey_machine() {
-        eprintln!("error: cannot find the machine that this process is on: {error}");
+        eprintln!("error: cannot attach to the simulated machine: {error}");
         return ExitCode::FAILURE;
     }
     if let Some(code) = cluster::role_main() {
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `argv` is what replays it.
+/// `argv` is recorded in the history for `replay`.
 fn run_command(args: &RunArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     log_to_stderr(args.verbose);
     let attempt = |dir: &Path| runtime()?.block_on(run(&run_settings(args, dir, argv.clone())));
@@ -78,7 +78,7 @@ fn run_settings(args: &RunArgs, dir: &Path, argv: Vec<String>) -> Settings {
     }
 }
 
-/// `argv` is what replays it.
+/// `argv` is recorded in the history for `replay`.
 fn proxy_command(args: &ProxyArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     log_to_stderr(args.verbose);
     let attempt = |dir: &Path| runtime()?.block_on(proxy::run(&proxy_settings(args, dir, argv.clone())));
@@ -101,11 +101,11 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()
 }
 
-/// The same command again, as the first line of the history has it.
+/// Runs the command recorded in the history's header.
 fn replay_command(file: &Path) -> anyhow::Result<bool> {
     let argv = Evidence::read(file)?.history().header.argv.clone();
     let mut args = Args::try_parse_from(&argv).map_err(|error| {
-        anyhow::anyhow!("{} was made by {argv:?}, which is no such command now: {error}", file.display())
+        anyhow::anyhow!("{} was recorded by {argv:?}, which is no longer a valid command: {error}", file.display())
     })?;
     match &mut args.command {
         Command::Run(args) => {
@@ -116,14 +116,15 @@ fn replay_command(file: &Path) -> anyhow::Result<bool> {
             (args.dir, args.verbose) = (None, true);
             proxy_command(args, argv)
         }
-        _ => anyhow::bail!("{} was made by {argv:?}, which is no run", file.display()),
+        _ => anyhow::bail!("{} was recorded by {argv:?}; only `run` and `proxy` can be replayed", file.display()),
     }
 }
 
-/// How many nodes a soak's runs have, by turns. Five turns: so every profile meets each number, with whole and with purged logs.
+/// The cluster sizes that a soak cycles through. With five entries, every profile gets each size, with both complete
+/// and purged logs.
 const SOAK_NODES: [u8; 5] = [3, 5, 3, 4, 3];
 
-/// Every run that fails is kept, and the others go on; the last line sums up.
+/// Continues after a failed run and keeps its directory. The last line printed is the summary.
 fn soak_command(args: &SoakArgs) -> anyhow::Result<bool> {
     log_to_stderr(false);
     let (began, limit) = (Instant::now(), Duration::from_secs(60 * args.minutes));
@@ -132,13 +133,13 @@ fn soak_command(args: &SoakArgs) -> anyhow::Result<bool> {
     Soaked::default().soak(runs, |dir, argv| match &Args::try_parse_from(&argv)?.command {
         Command::Run(args) => runtime()?.block_on(run(&run_settings(args, dir, argv))),
         Command::Proxy(args) => runtime()?.block_on(proxy::run(&proxy_settings(args, dir, argv))),
-        _ => unreachable!("it is one of these two"),
+        _ => unreachable!("a soak only generates `run` and `proxy` commands"),
     })
 }
 
-/// The command line of a soak's run with this seed.
+/// Returns the command line of the soak's run with this seed.
 fn soaked_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
-    // One turn more than there are profiles.
+    // The cycle has one extra slot, for `proxy`.
     let profiles = Profile::value_variants();
     let profile = args.profile.or_else(|| profiles.get(seed as usize % (profiles.len() + 1)).copied());
     let kind = if profile.is_some() { "run" } else { "proxy" };
@@ -151,7 +152,7 @@ fn soaked_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
     argv
 }
 
-/// Runs, summed up.
+/// Totals over the runs of a soak.
 #[derive(Debug, Default)]
 struct Soaked {
     runs: u64,
@@ -159,12 +160,12 @@ struct Soaked {
     operations: u64,
     requests: u64,
     violations: u64,
-    /// Faults that were installed, by name.
+    /// The number of installed faults, by name.
     faults: BTreeMap<String, u64>,
 }
 
 impl Soaked {
-    /// Makes these `runs`, each a directory and a command line, and tells the sum in the last line. Gives whether all have passed.
+    /// Executes `runs`, each a directory and a command line, and prints the totals. Returns whether all passed.
     fn soak(
         &mut self,
         runs: impl Iterator<Item = (PathBuf, Vec<String>)>,
@@ -179,7 +180,7 @@ impl Soaked {
                 anyhow::bail!(Interrupted);
             }
             self.add(&dir, &outcome);
-            // What it says is in the sum as well; an error is told here and counts as a failure.
+            // An error is printed here and counts as a failed run.
             let passed = conclude(outcome, &dir, false).unwrap_or_else(|error| {
                 println!("error: {error:#}");
                 false
@@ -223,8 +224,8 @@ impl fmt::Display for Soaked {
     }
 }
 
-/// Makes an `attempt` in the directory that was `given`, or in one of its own, and once more for as long as it proves nothing: `tries`
-/// in all. The last one counts, as [`conclude_expecting`] has it.
+/// Calls `attempt` in the `given` directory or a temporary one, and repeats it while the result is inconclusive, up to
+/// `tries` times in total. The last result is passed to [`conclude_expecting`].
 fn conclude_tries(
     seed: u64,
     given: Option<&Path>,
@@ -234,7 +235,7 @@ fn conclude_tries(
 ) -> anyhow::Result<bool> {
     let first = given.map_or_else(|| temporary_dir(seed), Path::to_owned);
     let (mut dir, mut outcome) = (first.clone(), attempt(&first));
-    // Where something must be broken, only who finds it proves anything.
+    // If a violation is expected, any run that does not find it is inconclusive.
     let proves_nothing = |report: &&Report| match rules {
         [] => report.proves_nothing(),
         rules => report.proof(rules).is_none(),
@@ -242,15 +243,15 @@ fn conclude_tries(
     for number in 2..=tries {
         let Some(report) = outcome.as_ref().ok().filter(proves_nothing) else { break };
         tell(report);
-        // What kept it from its work may be worth a look.
-        println!("once more: it proves nothing; kept: {}", history_of(&dir).display());
+        // Keep the directory, so that the cause can be investigated.
+        println!("inconclusive, retrying; kept: {}", history_of(&dir).display());
         dir = first.with_extension(number.to_string());
         outcome = attempt(&dir);
     }
     conclude_expecting(rules, outcome, &dir, given.is_some())
 }
 
-/// Keeps what must be kept, says how to see it again, and tells the verdict: whether the run passed.
+/// Keeps the directory if needed, prints the replay command and the result, and returns whether the run passed.
 fn conclude(outcome: anyhow::Result<Report>, dir: &Path, keep: bool) -> anyhow::Result<bool> {
     let passed = matches!(&outcome, Ok(report) if report.passed());
     if passed && !keep {
@@ -268,7 +269,7 @@ fn conclude(outcome: anyhow::Result<Report>, dir: &Path, keep: bool) -> anyhow::
     Ok(passed)
 }
 
-/// The same; where one of `rules` must be broken, whether that was found.
+/// Like [`conclude`], but if `rules` is not empty, returns whether one of them was violated.
 fn conclude_expecting(
     rules: &[String],
     outcome: anyhow::Result<Report>,
@@ -282,17 +283,17 @@ fn conclude_expecting(
     let Some(first) = report.proof(rules) else {
         println!("kept: {}", history_of(dir).display());
         tell(&report);
-        println!("FAILED: {} must be broken, and was not found so: the checks are blind", rules.join(" or "));
+        println!("FAILED: expected a violation of {}, but the checkers found none", rules.join(" or "));
         return Ok(false);
     };
     if !keep {
         std::fs::remove_dir_all(dir)?;
     }
-    println!("passed: {} violations, as it must be; {}: {}", report.violations.len(), first.rule, first.what);
+    println!("passed: {} violations, as expected; {}: {}", report.violations.len(), first.rule, first.what);
     Ok(true)
 }
 
-/// Of a run that passed in a directory of its own only the page stays.
+/// Deletes everything in `dir` except the HTML report.
 fn leave_page(dir: &Path) -> std::io::Result<()> {
     let page = std::fs::read(dir.join(PAGE))?;
     std::fs::remove_dir_all(dir)?;
@@ -320,11 +321,11 @@ fn power_cuts_command(args: &PowerCutsArgs) -> anyhow::Result<bool> {
     let outcome = runtime()?.block_on(power::run(&settings));
     let (passed, took) = (outcome.is_ok(), began.elapsed().as_secs());
     let sum = match outcome {
-        Ok(_) if settings.must_lose => format!("passed: a loss was found, as it must be, in {took} s"),
+        Ok(_) if settings.must_lose => format!("passed: data loss was detected as expected, in {took} s"),
         Ok(tally) => format!("passed: {tally}, in {took} s"),
         Err(error) => format!("FAILED: {error:#}"),
     };
-    // Who may not mount anything has not made it.
+    // Without root, the run fails before it creates the directory.
     if dir.exists() {
         std::fs::write(dir.join(PAGE), cuts::page(&dir, args.seed, passed, &sum)?)?;
     }
@@ -365,21 +366,21 @@ fn edn_command(file: &Path) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// What is wrong, if anything, and the verdict as the last line.
+/// Prints violations, missed coverage requirements and, as the last line, the result.
 fn tell(report: &Report) {
     for violation in &report.violations {
         println!("violation {}: {}", violation.rule, violation.what);
     }
     for gate in &report.gates {
-        println!("gate: {gate}");
+        println!("coverage: {gate}");
     }
     if !report.stalls.is_empty() {
-        println!("the machine stood still for {} ms", report.stall_ms());
+        println!("the machine stalled for {} ms", report.stall_ms());
     }
     println!("{report}");
 }
 
-/// The commit of the working directory, for the header; a run does not depend on git.
+/// Returns the current commit for the history's header, or `unknown` if git fails.
 fn git_commit() -> String {
     let git = std::process::Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
     match git {

@@ -1,4 +1,4 @@
-//! The nodes' own logs, as `registry-node inspect DIR --log` dumps them after a run: `log-<node>.jsonl`.
+//! The nodes' Raft logs, as dumped by `registry-node inspect DIR --log` into `log-<node>.jsonl` after a run.
 
 use std::io::BufRead;
 
@@ -8,44 +8,44 @@ use serde_json::Value;
 use crate::files;
 use crate::history::{Error, VALUE};
 
-/// How the names of the files begin.
+/// The prefix of the file names.
 pub const LOG: &str = "log-";
 
-/// What one node has kept of the log.
+/// The retained part of one node's Raft log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeLog {
-    /// Whose.
+    /// The node's name.
     pub node: String,
-    /// In order.
+    /// The commands in log order.
     pub lines: Vec<Line>,
 }
 
-/// One command, or an entry without any.
+/// One command, or an entry that has no command.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Line {
-    /// Of the entry.
+    /// The entry's Raft index.
     pub index: u64,
-    /// Of the entry.
+    /// The entry's Raft term.
     pub term: u64,
-    /// Who made the entry in its term.
+    /// The id of the leader that created the entry.
     pub leader: u64,
-    /// Whether the node knew that it is.
+    /// Whether the node had marked the entry as committed.
     pub committed: bool,
-    /// Of the command in its entry.
+    /// The command's position within its entry.
     #[serde(default)]
     pub position: u64,
-    /// Of the catalog after the command; nothing where the catalog before it is not known.
+    /// The catalog revision after the command, or `None` if the preceding catalog is unavailable.
     #[serde(default)]
     pub revision: Option<u64>,
-    /// Whether the command made that revision; nothing where that is not known.
+    /// Whether the command created that revision, or `None` if unknown.
     #[serde(default)]
     pub changed: Option<bool>,
-    /// What is to be done.
+    /// The command as JSON.
     pub command: Value,
-    /// Who asked, if it was numbered.
+    /// The client id, for a deduplicated request.
     #[serde(default)]
     pub client: Option<String>,
-    /// The caller's number.
+    /// The client's sequence number, for a deduplicated request.
     #[serde(default)]
     pub seq: Option<u64>,
 }
@@ -59,7 +59,7 @@ impl NodeLog {
 }
 
 impl Line {
-    /// Whether it is known to have changed something.
+    /// Returns whether the command is known to have changed the catalog.
     pub fn effective(&self) -> bool {
         self.changed == Some(true)
     }

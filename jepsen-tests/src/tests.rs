@@ -1,4 +1,4 @@
-//! What follows from verdicts on runs: whether there is another attempt, and whether the program succeeds.
+//! Tests of how run results determine retries and the exit status.
 
 use jepsen_tests::history::History;
 use jepsen_tests::judge::proxy::Tally;
@@ -7,12 +7,12 @@ use jepsen_tests::run::{PAGE, history_of};
 
 use super::{Soaked, conclude_tries};
 
-/// Of a run with one fault.
+/// A history with one fault.
 const HISTORY: &str = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],"git":"unknown","argv":[],"start":"2026-11-22T10:00:00Z"}
 {"index":0,"time":1,"process":"nemesis","type":"info","f":"kill","value":{"fault":1,"scope":"leader","nodes":["node-1"]},"phase":"installed"}
 "#;
 
-/// The verdict on a run that `passed`, was `idle`, or broke this promise.
+/// Builds a report. `what` is `passed`, `idle` or the id of a violated rule.
 fn report(what: &str) -> Report {
     let history = History::read(HISTORY.as_bytes()).expect("well-formed");
     let report = judge(&history, &[], &[], None).expect("well-formed");
@@ -23,21 +23,20 @@ fn report(what: &str) -> Report {
     }
 }
 
-/// The directories of the attempts that are made if these are their `outcomes`, and whether the program succeeds. One of `rules`
-/// must be broken, if there are any.
+/// Returns the directories used and the final status, given each attempt's outcome and the expected violations.
 fn concluded(rules: &[&str], tries: u8, outcomes: &[&str]) -> String {
     let home = tempfile::tempdir().expect("a temporary directory");
     let rules: Vec<String> = rules.iter().map(|&rule| rule.to_owned()).collect();
     let (mut made, mut outcomes) = (Vec::new(), outcomes.iter());
     let passed = conclude_tries(1, Some(&home.path().join("run")), tries, &rules, |dir| {
-        made.push(dir.file_name().expect("it has a name").to_string_lossy().into_owned());
-        Ok(report(outcomes.next().expect("no attempt more than there should be")))
+        made.push(dir.file_name().expect("the name exists").to_string_lossy().into_owned());
+        Ok(report(outcomes.next().expect("more attempts than expected")))
     });
     format!("{}: {}", made.join(" "), passed.expect("every attempt has a verdict"))
 }
 
 #[test]
-fn only_what_proves_nothing_is_tried_again_and_the_last_one_counts() {
+fn only_inconclusive_runs_are_retried() {
     assert_eq!(concluded(&[], 3, &["passed"]), "run: true");
     assert_eq!(concluded(&[], 3, &["S2"]), "run: false");
     assert_eq!(concluded(&[], 3, &["idle", "passed"]), "run run.2: true");
@@ -47,7 +46,7 @@ fn only_what_proves_nothing_is_tried_again_and_the_last_one_counts() {
 }
 
 #[test]
-fn where_a_promise_must_be_broken_nothing_else_is_a_success() {
+fn expected_violation_is_required_to_pass() {
     assert_eq!(concluded(&["B8"], 1, &["B8"]), "run: true");
     assert_eq!(concluded(&["S5", "S8"], 1, &["S8"]), "run: true");
     for other in ["passed", "idle", "S2"] {
@@ -57,7 +56,7 @@ fn where_a_promise_must_be_broken_nothing_else_is_a_success() {
 }
 
 #[test]
-fn a_soak_goes_on_after_a_failure_and_fails_in_the_end() {
+fn soak_continues_after_failure_and_then_fails() {
     let soaked = |outcomes: &[&str]| {
         let home = tempfile::tempdir().expect("a temporary directory");
         let runs = outcomes.iter().map(|what| (home.path().join(what), vec![(*what).to_owned()]));
@@ -72,7 +71,7 @@ fn a_soak_goes_on_after_a_failure_and_fails_in_the_end() {
                 what => Ok(Report { operations: 7, requests, ..report(what) }),
             }
         });
-        format!("{}; {soaked}", passed.expect("nobody interrupts it"))
+        format!("{}; {soaked}", passed.expect("the soak is not interrupted"))
     };
     assert_eq!(
         soaked(&["S2", "error", "passed"]),

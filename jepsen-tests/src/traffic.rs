@@ -1,13 +1,12 @@
-//! What became of proxied requests, told three times: by the clients, by the backends, and by the balancers' own
-//! account of whom they send to.
+//! Records of proxied requests from three sources: the clients, the backends and the balancers' admin API.
 //!
 //! ```text
-//! requests.jsonl             a header, then one line for each request, in the order they ended
-//! received-<instance>.jsonl  what a backend got, written by it before it answered
-//! pools.jsonl                what each balancer said it knew, ten times a second
+//! requests.jsonl             a header, then one line per request, in order of completion
+//! received-<instance>.jsonl  the requests that a backend received, written before it responded
+//! pools.jsonl                each balancer's endpoints, polled ten times per second
 //! ```
-//! Times are nanoseconds since the start of the run; the backends', which know no run, are on the machine's monotonic
-//! clock, whose value at the start is in the header.
+//! Times are nanoseconds since the start of the run. Backends record the machine's monotonic clock instead, and the
+//! header holds its value at the start.
 
 use std::io::BufRead as _;
 use std::path::Path;
@@ -17,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use crate::files;
 use crate::history::Error;
 
-/// What clients were told.
+/// The file of the clients' results.
 pub const REQUESTS: &str = "requests.jsonl";
-/// What balancers said of themselves.
+/// The file of the balancers' pool samples.
 pub const POOLS: &str = "pools.jsonl";
-/// How the names of the backends' files begin.
+/// The prefix of the backends' file names.
 pub const RECEIVED: &str = "received-";
 /// The format this crate writes, and the only one it reads.
 pub const FORMAT: &str = "flux-traffic/1";
@@ -35,19 +34,19 @@ pub struct Header {
     pub began_ns: u64,
     /// The balancers' names.
     pub balancers: Vec<String>,
-    /// Those that requests are for.
+    /// The service that the requests are sent to.
     pub service: String,
-    /// Requests a second that were offered.
+    /// The offered load in requests per second.
     pub rate: u64,
 }
 
-/// How a request is made.
+/// The HTTP method of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Method {
-    /// May be sent again.
+    /// Safe to retry.
     Get,
-    /// May take effect once.
+    /// Must be delivered at most once.
     Post,
 }
 
@@ -55,89 +54,89 @@ pub enum Method {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// The whole answer, and its own.
+    /// A complete response that matches the request.
     Ok,
-    /// Another status than 200, or no answer in time.
+    /// A status other than 200, or a timeout.
     Refused,
-    /// The connection ended within the response.
+    /// The connection closed during the response.
     BrokeOff,
-    /// The connection ended after the request was sent and before a response had begun.
+    /// The connection closed after the request was sent and before the response began.
     Lost,
-    /// The answer to another request, or with another body than was sent.
+    /// The response belongs to another request, or echoes a different body.
     Mixed,
 }
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// Nobody else's: the client's number, a dash and the request's.
+    /// Unique in the run: the client's number, a dash and the request's number.
     pub id: String,
-    /// How.
+    /// The HTTP method.
     pub method: Method,
-    /// The balancer that was asked last.
+    /// The balancer used for the last attempt.
     pub balancer: String,
-    /// Before the first attempt.
+    /// The time before the first attempt.
     pub begun: u64,
-    /// After the last.
+    /// The time after the last attempt.
     pub ended: u64,
-    /// How it ended.
+    /// The result of the last attempt.
     pub outcome: Outcome,
-    /// How often it was sent, by the client.
+    /// How many times the client sent the request.
     pub tries: u64,
-    /// Who answered.
+    /// The backend instance that responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
-    /// What was wrong.
+    /// The error, if the request failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// One request at one backend.
+/// One delivery of a request to a backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Who got it.
+    /// The receiving instance.
     pub instance: String,
-    /// When.
+    /// The time of arrival.
     pub at: u64,
-    /// How.
+    /// The HTTP method.
     pub method: Method,
-    /// Which.
+    /// The request id.
     pub id: String,
 }
 
-/// What a balancer knew.
+/// A sample of a balancer's endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
-    /// When it was asked.
+    /// When the admin request was sent.
     pub time: u64,
-    /// When it had answered.
+    /// When the admin response arrived.
     pub answered: u64,
-    /// Who.
+    /// The balancer's name.
     pub balancer: String,
-    /// The process: another one may begin with an older pool.
+    /// The balancer's process id. A restarted balancer may start at an older revision.
     pub pid: i32,
-    /// The registry's revision that it claims to know.
+    /// The registry revision that the balancer reports.
     pub revision: u64,
-    /// All instances that it knows.
+    /// The ids of all its endpoints.
     pub known: Vec<String>,
-    /// Those that it sends requests to.
+    /// The ids of the endpoints that receive requests.
     pub in_rotation: Vec<String>,
 }
 
-/// Everything about the requests of a run.
+/// All traffic records of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Traffic {
-    /// The first line.
+    /// The first line of [`REQUESTS`].
     pub header: Header,
-    /// By when they ended.
+    /// Requests in order of completion.
     pub requests: Vec<Request>,
-    /// In any order.
+    /// Deliveries in no particular order.
     pub received: Vec<Received>,
-    /// By when they were asked for.
+    /// Pool samples in polling order.
     pub pools: Vec<Pool>,
 }
 
-/// As a backend writes it.
+/// A line of a backend's file.
 #[derive(Deserialize)]
 struct Line {
     at_ns: u64,
@@ -146,7 +145,7 @@ struct Line {
 }
 
 impl Traffic {
-    /// Reads what a run left in `dir`; nothing if it made no requests.
+    /// Reads the traffic records in `dir`. Returns `None` if the run made no proxied requests.
     pub fn read(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(REQUESTS);
         if !path.exists() {

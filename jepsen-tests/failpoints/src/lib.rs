@@ -1,28 +1,28 @@
-//! Bugs that can be planted in our own code, to see whether the tests would find them.
+//! Bugs that can be injected into the project's own code, to verify that the tests detect them.
 //!
-//! The code asks [`is`] at the line that a bug would change. In a build without debug assertions, as every release is, the
-//! answer is a constant `false`, and nothing is left of the question. In all others one bug can be planted at run time: in a
-//! process by the environment ([`from_environment`]), in a thread of a test by `here`.
+//! The code calls [`is`] at the line that a bug changes. Without debug assertions, as in every release build, the call
+//! is a constant `false` and is compiled out. Other builds can inject one bug at run time: into a process through the
+//! environment ([`from_environment`]), or into a test's thread with `here`.
 
 use std::fmt::{self, Display};
 
-/// The variable that names the bug of a process.
+/// The environment variable that names the bug to inject into a process.
 pub const VARIABLE: &str = "FLUX_SABOTAGE";
 
-/// Declares every bug once: its name on the outside, and what it does.
+/// Declares each bug with its external name and its description.
 macro_rules! bugs {
     ($($(#[doc = $what:literal])+ $bug:ident = $name:literal,)+) => {
-        /// A bug that can be planted.
+        /// A bug that can be injected.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Bug {
             $($(#[doc = $what])+ $bug,)+
         }
 
         impl Bug {
-            /// All of them.
+            /// All bugs.
             pub const ALL: &[Bug] = &[$(Bug::$bug,)+];
 
-            /// What it is called on the outside.
+            /// The name used in [`VARIABLE`].
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Bug::$bug => $name,)+
@@ -33,37 +33,38 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// The database and its sidecar are never synced.
+    /// The database and its manifest (the `sidecar` file) are never synced.
     SkipFdatasync = "skip-fdatasync",
-    /// A vote is never written to the disk.
+    /// A vote is never written to disk.
     VoteNotPersisted = "vote-not-persisted",
-    /// A leader answers linearizable reads without asking its quorum whether it still leads.
+    /// A leader serves linearizable reads without confirming its leadership with a quorum.
     ReadWithoutQuorum = "read-without-quorum",
-    /// A round for a read point that fails answers with the point of an earlier one.
+    /// A failed read index round returns the index of an earlier round.
     ReadPointReused = "read-point-reused",
-    /// An expiry applies whatever its term, and to whichever incarnation is registered.
+    /// An expiry is applied without checking its term or the instance's incarnation.
     ExpireUnchecked = "expire-unchecked",
-    /// A new leader arms every lease as if it had run out just now.
+    /// A new leader treats every lease as just expired instead of granting a grace period.
     NoGrace = "no-grace",
-    /// A watch that resumes after r is told r again.
+    /// A watch that resumes after revision r receives r again.
     ResumeAtR = "resume-at-r",
-    /// A watcher that is far behind misses the oldest of what it has not heard.
+    /// A watcher that is far behind loses its oldest undelivered events.
     SlowWatcherDrops = "slow-watcher-drops",
-    /// A snapshot takes the catalog's place, and watchers are not told to start over.
+    /// A snapshot replaces the catalog without resetting the watchers.
     SilentInstall = "silent-install",
-    /// A watch resumes from one revision before those that are remembered.
+    /// A watch may resume one revision before the retained history.
     CompactionOffByOne = "compaction-off-by-one",
-    /// A request that is sent twice applies twice.
+    /// A request that is sent twice is applied twice.
     NoDedupe = "no-dedupe",
-    /// What one command did is told in the order of a hash map.
+    /// The events of one command are emitted in hash map order.
     HashOrder = "hash-order",
-    /// A node that starts takes all that it knows to be committed for applied: that mark is saved apart from the data.
+    /// A starting node treats all committed entries as applied, as if the applied index were stored apart from the
+    /// data.
     AppliedIndexApart = "applied-index-apart",
-    /// A watch that reconnects goes on after the newest revision that it has heard of anywhere.
+    /// A reconnecting watch resumes after the newest revision seen in any response, not after its own position.
     RevisionAdvances = "revision-advances",
-    /// A watch takes a snapshot that is older than what it holds.
+    /// A watch accepts a snapshot that is older than its current state.
     OlderSnapshotAccepted = "older-snapshot-accepted",
-    /// A balancer repeats a request whatever its method.
+    /// The balancer retries a request regardless of its method.
     PostRetried = "post-retried",
 }
 
@@ -73,20 +74,20 @@ impl Display for Bug {
     }
 }
 
-/// Whether this bug is planted where this is asked.
+/// Returns `false`: bugs cannot be injected into this build.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn is(_: Bug) -> bool {
     false
 }
 
-/// Nothing: this build has no bugs to plant.
+/// Returns `Ok(None)`: bugs cannot be injected into this build.
 #[cfg(not(debug_assertions))]
 pub fn from_environment() -> Result<Option<Bug>, String> {
     Ok(None)
 }
 
-/// As they come: this build has no bugs to plant.
+/// Returns `items` unchanged: bugs cannot be injected into this build.
 #[cfg(not(debug_assertions))]
 pub fn in_hash_order<T>(items: Vec<T>) -> Vec<T> {
     items
@@ -106,22 +107,22 @@ mod planted {
 
     use super::{Bug, VARIABLE};
 
-    /// The whole process's, for as long as it lives.
+    /// The bug injected into the whole process.
     static EVERYWHERE: OnceLock<Bug> = OnceLock::new();
 
     thread_local! {
         static HERE: Cell<Option<Option<Bug>>> = const { Cell::new(None) };
-        /// Calls of [`in_hash_order`] since [`here`] began.
+        /// The number of [`in_hash_order`] calls since [`here`] was entered.
         static CALLS: Cell<u64> = const { Cell::new(0) };
     }
 
-    /// Whether this bug is planted where this is asked.
+    /// Returns whether `bug` is injected into the calling thread or its process.
     pub fn is(bug: Bug) -> bool {
         HERE.get().unwrap_or_else(|| EVERYWHERE.get().copied()) == Some(bug)
     }
 
-    /// Plants the bug that the environment names in the whole process, and says which, if any. Fails on a name that
-    /// is none, and says which there are.
+    /// Injects the bug named by [`VARIABLE`] into the whole process and returns it. For an unknown name, the error
+    /// lists the valid names.
     pub fn from_environment() -> Result<Option<Bug>, String> {
         let Some(value) = env::var_os(VARIABLE) else { return Ok(None) };
         let bug = named(&value.to_string_lossy())?;
@@ -131,13 +132,13 @@ mod planted {
     fn named(name: &str) -> Result<Bug, String> {
         Bug::ALL.iter().copied().find(|bug| bug.name() == name).ok_or_else(|| {
             let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
-            format!("{VARIABLE}={name} names no bug: unset it, or choose one of {}", names.join(", "))
+            format!("{VARIABLE}={name} is not a known bug; unset it, or use one of: {}", names.join(", "))
         })
     }
 
-    /// Runs something with the bug planted in this thread, or with none, whatever is planted elsewhere.
+    /// Calls `run` with `bug` injected into this thread. This overrides the process-wide bug, even if `bug` is `None`.
     pub fn here<T>(bug: Option<Bug>, run: impl FnOnce() -> T) -> T {
-        /// Puts back what was there, after a panic as well.
+        /// Restores the previous setting, including after a panic.
         struct Before(Option<Option<Bug>>);
         impl Drop for Before {
             fn drop(&mut self) {
@@ -149,8 +150,8 @@ mod planted {
         run()
     }
 
-    /// The same items, in an order that differs from one call to the next: by hashes of a number that counts on and
-    /// their places. From one [`here`] to the next the orders repeat, so that a seed finds again what it found.
+    /// Returns `items` in an order that differs between calls, by hashing a call counter with each position. [`here`]
+    /// resets the counter, so a seed reproduces the same orders.
     pub fn in_hash_order<T>(items: Vec<T>) -> Vec<T> {
         let call = CALLS.get();
         CALLS.set(call + 1);
@@ -168,7 +169,7 @@ mod planted {
         use super::*;
 
         #[test]
-        fn a_bug_is_planted_here_and_nowhere_else() {
+        fn injection_is_thread_local() {
             let elsewhere = || std::thread::spawn(|| is(Bug::NoGrace)).join().expect("no panic");
             here(Some(Bug::NoGrace), || {
                 assert!(is(Bug::NoGrace) && !is(Bug::NoDedupe) && !elsewhere());
@@ -179,11 +180,11 @@ mod planted {
         }
 
         #[test]
-        fn an_unknown_name_is_told_with_all_that_there_are() {
+        fn unknown_name_error_lists_all_bugs() {
             for bug in Bug::ALL {
                 assert_eq!(named(bug.name()), Ok(*bug));
             }
-            let error = named("no-such").expect_err("it is none");
+            let error = named("no-such").expect_err("the name is unknown");
             assert!(error.contains("no-such") && Bug::ALL.iter().all(|bug| error.contains(bug.name())));
         }
     }

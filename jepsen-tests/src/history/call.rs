@@ -1,38 +1,38 @@
-//! What a client asked, and what it learned.
+//! An invocation paired with its completion.
 
 use super::{F, Kind, Op, Value};
 
 /// A call from its invocation to its outcome.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    /// How it began.
+    /// The invocation.
     pub invoke: Op,
-    /// How it ended; absent if the run ended first, which is as good as unknown.
+    /// The completion. `None` if the run ended first, which counts as an unknown outcome.
     pub outcome: Option<Op>,
 }
 
 impl Call {
-    /// What was called.
+    /// The operation type.
     pub fn f(&self) -> F {
         self.invoke.f
     }
 
-    /// The instance, or nothing for a list of everything.
+    /// The instance id or listed service. `None` for a list of all services.
     pub fn key(&self) -> Option<&str> {
         self.invoke.key.as_deref()
     }
 
-    /// Whether it reads everything once all faults are over.
+    /// Returns whether this is a final read of the whole catalog.
     pub fn is_final_read(&self) -> bool {
         self.invoke.last && self.f() == F::List && self.key().is_none()
     }
 
-    /// When it began.
+    /// The invocation time.
     pub fn invoked(&self) -> u64 {
         self.invoke.time
     }
 
-    /// When it ended, if its outcome is known.
+    /// The completion time, if the outcome is known.
     pub fn returned(&self) -> Option<u64> {
         self.outcome.as_ref().filter(|op| op.kind != Kind::Info).map(|op| op.time)
     }
@@ -47,14 +47,14 @@ impl Call {
         self.outcome.as_ref().filter(|op| op.kind == Kind::Ok)
     }
 
-    /// The revision that this call made, if it is known to have made one.
+    /// The revision that this call created, if it is known to have created one.
     pub fn wrote(&self) -> Option<u64> {
         let ok = self.ok()?;
         let effective = self.f() != F::Deregister || ok.value == Value::Bool(true);
         if self.f().writes() && effective { ok.revision } else { None }
     }
 
-    /// Whether it may have changed the catalog, for all that its client knows.
+    /// Returns whether the call may have changed the catalog, based on the client's result.
     pub fn may_have_written(&self) -> bool {
         self.f().writes()
             && self.kind() != Kind::Fail

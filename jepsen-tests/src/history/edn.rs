@@ -1,15 +1,15 @@
-//! The history as other checkers read it: EDN, one map a line, as Jepsen, Knossos and Elle have it.
+//! Exports a history as EDN with one map per line, the format of Jepsen, Knossos and Elle.
 //!
-//! The same keys as keywords. What single-key checkers need is said their way: `:f` is `:write`, `:read` or `:cas`, and
-//! `:value` is `[key value]`, so that a history splits by key; a cas is `[key [old new]]`. The list that only grows is what Elle
-//! calls one: who adds to it or reads it makes a transaction, `:f :txn` with `[[:append key value]]` or `[[:r key values]]`. Other
-//! calls keep their names and say `[key answer]`.
+//! JSON keys become keywords. Register operations follow Jepsen's conventions: `:f` is `:write`, `:read` or `:cas`, and
+//! `:value` is `[key value]`, or `[key [old new]]` for a cas, so that a history can be split by key. Operations on the
+//! append-only service become Elle list-append transactions: `:f :txn` with `[[:append key value]]` or `[[:r key
+//! values]]`. Other operations keep their names and use `[key result]`.
 
 use std::fmt::{self, Display, Write as _};
 
 use super::{APPEND, Entry, F, History, Kind, Line, Nemesis, Op, Phase, Value, service_of};
 
-/// All lines but the header.
+/// Renders all lines except the header.
 pub fn edn(history: &History) -> String {
     let mut text = String::new();
     for line in &history.lines {
@@ -17,7 +17,7 @@ pub fn edn(history: &History) -> String {
             Line::Op(op) => operation(&mut text, op),
             Line::Nemesis(nemesis) => fault(&mut text, nemesis),
         }
-        .expect("a String takes everything");
+        .expect("writing to a String cannot fail");
     }
     text
 }
@@ -62,7 +62,7 @@ fn operation(out: &mut String, op: &Op) -> fmt::Result {
     Ok(())
 }
 
-/// What `op` does to the list that only grows, if it is about that one.
+/// Returns the Elle transaction for `op` if it targets the append-only service.
 fn transaction(op: &Op) -> Option<String> {
     let list = Quoted(APPEND);
     if op.f == F::Register && service_of(op.key.as_deref()?) == APPEND {
@@ -91,7 +91,7 @@ fn fault(out: &mut String, line: &Nemesis) -> fmt::Result {
     )
 }
 
-/// A string of EDN.
+/// Formats an EDN string.
 struct Quoted<'a>(&'a str);
 
 impl Display for Quoted<'_> {
@@ -111,7 +111,7 @@ impl Display for Quoted<'_> {
     }
 }
 
-/// A value of EDN.
+/// Formats an EDN value.
 struct Said<'a>(&'a Value);
 
 impl Display for Said<'_> {

@@ -1,36 +1,36 @@
-//! What a run must have exercised, as the first line of its history says.
+//! The coverage requirements in a history's header.
 
 use serde::{Deserialize, Serialize};
 
 use super::F;
 
-/// What a run must have exercised: one that did not proves nothing and fails.
+/// The minimum that a run must exercise. A run that misses a requirement is inconclusive and fails.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Gates {
-    /// Faults that must have been installed and healed, as `kill-leader`.
+    /// Names of faults that must have been installed and healed, such as `kill-leader`.
     pub faults: Vec<String>,
-    /// The one among them, by its number, that nothing makes up for: it lasts, and comes alone.
+    /// The id of the long final fault. Another fault with the same name does not replace it.
     pub lasting: Option<u64>,
-    /// Acknowledged calls per second before the first fault, at least.
+    /// Minimum acknowledged calls per second before the first fault.
     pub calls_per_second_min: u64,
-    /// Share of calls that may stay unknown, in percent.
+    /// Maximum percentage of calls with an unknown outcome.
     pub unknown_percent_max: u64,
-    /// Share of calls that must succeed while at most a minority is faulty, in percent.
+    /// Minimum percentage of calls that succeed while at most a minority of the nodes is faulty.
     pub ok_percent_min: u64,
-    /// So many calls must have been made then.
+    /// Minimum number of calls made while at most a minority is faulty.
     pub majority_calls_min: u64,
-    /// Kinds of calls of which at least one must have succeeded.
+    /// Operation types that must each succeed at least once.
     pub calls: Vec<F>,
-    /// Share of acknowledged calls whose revision no watcher covered, in percent.
+    /// Maximum percentage of acknowledged calls whose revision no watcher covered.
     pub uncovered_percent_max: u64,
-    /// What there must have been for each judge.
+    /// Minimum amount of input for each checker.
     pub judged_min: Judged,
-    /// Every node must have answered a read of everything after the last heal, and every final call must be ok.
+    /// Whether every node must serve a read of the whole catalog after the last heal.
     pub final_reads: bool,
 }
 
-/// None: everything counts.
+/// The default has no requirements.
 impl Default for Gates {
     fn default() -> Self {
         Self {
@@ -48,24 +48,24 @@ impl Default for Gates {
     }
 }
 
-/// What there was to judge, counted.
+/// How much input each checker had.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Judged {
-    /// Leases that ran out.
+    /// Expired leases.
     pub expiries: u64,
-    /// How often a lock went from one holder to the next.
+    /// Changes of a lock's holder.
     pub handovers: u64,
-    /// Answers that list what is only added.
+    /// Reads of the append-only service.
     pub lists: u64,
-    /// Keys that went through the search for linearizability.
+    /// Keys searched for a linearization.
     pub keys: u64,
-    /// Lines of the nodes' own logs.
+    /// Lines of the nodes' Raft logs.
     pub entries: u64,
-    /// How often a watcher that resumed where it wanted was answered.
+    /// Watch resumes at a chosen revision that received a response.
     pub resumes: u64,
-    /// How often by a snapshot, because its node had forgotten what followed.
+    /// Resumes that received a snapshot because the history was compacted.
     pub resets: u64,
-    /// Changes that watchers were told of who asked for the past.
+    /// Changes returned by instance history queries.
     pub pasts: u64,
 }

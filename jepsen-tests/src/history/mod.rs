@@ -1,9 +1,8 @@
-//! The history of a run: one JSON object per line, in the order things were recorded.
+//! The history of a run: one JSON object per line, in recording order.
 //!
-//! Owns the line format `flux-history/1`, its reader and writer, and the pairing of invocations with their
-//! completions. `time` is nanoseconds since the start of the run, from one monotonic clock that all recording parties
-//! share, so comparing times is comparing real time. A process has one call open at a time; after an unknown
-//! outcome its id is never used again.
+//! This module defines the `flux-history/1` format, reads and writes it, and pairs invocations with completions. `time`
+//! is nanoseconds since the start of the run on one shared monotonic clock, so it reflects real-time order. A process
+//! has at most one open call, and its id is retired after an unknown outcome.
 
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
@@ -22,21 +21,21 @@ pub use gates::{Gates, Judged};
 /// The format this crate writes, and the only one it reads.
 pub const FORMAT: &str = "flux-history/1";
 
-/// What the host of all clients and watchers is called where links are named; the nodes have their own names.
+/// The name, in links, of the host that runs all clients and watchers.
 pub const CLIENTS: &str = "clients";
 
-/// The service whose instances are added and never taken out: who lists it reads a list that only grows.
+/// The append-only service: its instances are registered and never removed.
 pub const APPEND: &str = "append";
 
 /// The metadata key that carries a record's integer.
 pub const VALUE: &str = "value";
 
-/// The first line: where the history comes from, and what the run had to achieve to count.
+/// The first line: the run's parameters and coverage requirements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Header {
     /// Always [`FORMAT`].
     pub format: String,
-    /// Everything random in the run came from this number.
+    /// The seed of all random choices.
     pub seed: u64,
     /// Names of the nodes.
     pub nodes: Vec<String>,
@@ -44,79 +43,79 @@ pub struct Header {
     pub git: String,
     /// The command line of the run.
     pub argv: Vec<String>,
-    /// Wall clock at the start, RFC 3339; for people.
+    /// The start time in RFC 3339 format. Informational only.
     pub start: String,
-    /// What the run must have exercised.
+    /// The coverage requirements.
     #[serde(default)]
     pub gates: Gates,
 }
 
-/// Any line but the first.
+/// A line after the header.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Line {
-    /// What a client did or learned.
+    /// A client's invocation or completion.
     Op(Op),
-    /// What was done to the cluster.
+    /// A fault event.
     Nemesis(Nemesis),
 }
 
-/// A client invokes a call, or learns its outcome.
+/// An invocation or completion by a client.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Op {
     /// Position in the history.
     pub index: u64,
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// Who: one call open at a time, never used again after `info`.
+    /// The logical process. It has at most one open call and is retired after `info`.
     pub process: u64,
     /// Invocation or outcome.
     #[serde(rename = "type")]
     pub kind: Kind,
-    /// What is called.
+    /// The operation type.
     pub f: F,
-    /// The instance; of a list the service, or nothing for all of them.
+    /// The instance id. For a list, the service, or `None` for all services.
     #[serde(default)]
     pub key: Option<String>,
-    /// What is written, or what was read.
+    /// The value written or read.
     #[serde(default)]
     pub value: Value,
-    /// Of a cas: the `mod_rev` it depends on, 0 for "not registered".
+    /// For a cas, the expected `mod_rev`. 0 means not registered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected: Option<u64>,
-    /// Of a register: how long it lives without a heartbeat.
+    /// For a registration, the lease TTL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Reads and lists: how fresh.
+    /// For a read or list, the consistency level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
-    /// Of an acknowledged effective write the revision that it made; of a read the revision it is about.
+    /// For an acknowledged write that took effect, the revision it created. For a read, the revision it observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// The incarnation that the call names, or that was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reg_rev: Option<u64>,
-    /// Of a read: the revision that last changed the record.
+    /// For a read, the revision that last changed the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mod_rev: Option<u64>,
     /// The node that the client is bound to; absent if the client follows the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The client; it outlives its process ids.
+    /// The client's name, which stays the same when its process id changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
     /// Number of the call within its client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seq: Option<u64>,
-    /// Why it failed, or why the outcome is unknown.
+    /// The reason for a failed or unknown outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// One of the calls after the last heal, which must succeed.
+    /// Whether this is a final call, made after the last heal. Final calls must succeed.
     #[serde(default, rename = "final", skip_serializing_if = "std::ops::Not::not")]
     pub last: bool,
 }
 
 impl Op {
-    /// Whether it reads the list that only grows, as it is.
+    /// Returns whether this is a linearizable list of the append-only service.
     pub fn lists_appended(&self) -> bool {
         let of_service = self.f == F::List && self.key.as_deref() == Some(APPEND);
         of_service && self.consistency != Some(Consistency::Stale)
@@ -128,29 +127,29 @@ impl Op {
 pub struct Nemesis {
     /// Position in the history.
     pub index: u64,
-    /// Nanoseconds since the start of the run: of an install when it began, of a heal when it was complete.
+    /// Nanoseconds since the start of the run: the start of an install, or the end of a heal.
     pub time: u64,
     /// Always `nemesis`.
     pub process: NemesisProcess,
     /// Always `info`.
     #[serde(rename = "type")]
     pub kind: Kind,
-    /// What was done: `kill`, `cut`, `delay`.
+    /// The action, such as `kill`, `cut` or `delay`.
     pub f: String,
-    /// To whom.
+    /// The affected nodes and links.
     pub value: Target,
-    /// What became of it.
+    /// Whether the fault was installed, healed or skipped.
     pub phase: Phase,
 }
 
 impl Nemesis {
-    /// What was done to whom, as the gates name it: `kill-leader`.
+    /// The action and scope as used in coverage requirements, such as `kill-leader`.
     pub fn name(&self) -> String {
         format!("{}-{}", self.f, self.value.scope)
     }
 
-    /// Whether it may change nothing: nobody may go by wall clocks, nor wait for whoever reads logs, and TCP hides what comes twice, or
-    /// some milliseconds after what was sent later.
+    /// Returns whether the registry must be unaffected by this fault. Nodes must not depend on wall clocks or block on
+    /// log output, and TCP hides duplicated and briefly reordered packets.
     pub fn is_no_excuse(&self) -> bool {
         matches!(self.f.as_str(), "jump" | "swing" | "mute" | "duplicate" | "reorder")
     }
@@ -160,32 +159,32 @@ impl Nemesis {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NemesisProcess {
-    /// The only one there is.
+    /// Serialized as `nemesis`.
     Nemesis,
 }
 
-/// Whom a fault hits.
+/// The targets and parameters of a fault.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Target {
     /// Pairs an install with its heal.
     pub fault: u64,
     /// How the nodes were chosen: `leader`, `follower`, `one`, `minority`, `half`, `majority`, `all`.
     pub scope: String,
-    /// The nodes.
+    /// The affected nodes.
     pub nodes: Vec<String>,
-    /// Who led when the fault was installed.
+    /// The leader when the fault was installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// The directions of links that it concerns, as `node-1>clients`; none if it was done to processes.
+    /// The affected link directions, such as `node-1>clients`. Empty for faults outside the network.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<String>,
-    /// What they do, or the machines, as `cut` or `delay 40ms, loss 5 %`.
+    /// A description of the effect, such as `cut` or `delay 40ms, loss 5 %`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
-    /// How fast the monotonic clocks of these nodes run, in percent, if not as ever.
+    /// The speed of the nodes' monotonic clocks in percent, if not 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_percent: Option<u32>,
-    /// Those who went on after a sync of theirs had failed, as nobody may.
+    /// Nodes that kept running after a failed fsync, which violates D5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub went_on: Vec<String>,
     /// Why it was not installed or healed.
@@ -194,21 +193,21 @@ pub struct Target {
 }
 
 impl Target {
-    /// Whether what clients say, or what they are told, may be lost on its way to or from these nodes.
+    /// Returns whether the fault affects a link to or from the clients.
     pub fn concerns_clients(&self) -> bool {
         self.links.iter().any(|link| link.split('>').any(|host| host == CLIENTS))
     }
 }
 
-/// What became of a fault.
+/// The stage of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// It is in effect from here on.
+    /// The fault takes effect.
     Installed,
-    /// It is in effect no more.
+    /// The fault has ended.
     Healed,
-    /// It could not be installed.
+    /// The fault could not be installed.
     Skipped,
 }
 
@@ -218,63 +217,63 @@ pub enum Phase {
 pub enum Kind {
     /// The call begins.
     Invoke,
-    /// It took effect and says what it saw.
+    /// The call succeeded.
     Ok,
-    /// It certainly had no effect.
+    /// The call definitely had no effect.
     Fail,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info,
 }
 
-/// What a client calls.
+/// The operation type, Jepsen's `:f`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum F {
-    /// Puts an instance, whatever was there.
+    /// Writes an instance unconditionally.
     Register,
     /// Puts an instance if the record is at an expected revision.
     Cas,
-    /// Takes an instance out.
+    /// Removes an instance.
     Deregister,
     /// Renews a lease.
     Renew,
     /// Reads one instance.
     Read,
-    /// Reads a service, or everything.
+    /// Reads one service or the whole catalog.
     List,
 }
 
 impl F {
-    /// Whether an acknowledged one with a revision made that revision.
+    /// Returns whether the operation can create a revision.
     pub fn writes(self) -> bool {
         matches!(self, Self::Register | Self::Cas | Self::Deregister)
     }
 }
 
-/// How fresh a read is.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Consistency {
     /// Sees everything acknowledged before the call.
     Linearizable,
-    /// What the node has applied.
+    /// Served from the node's local state.
     Stale,
 }
 
-/// What is written or read.
+/// The value written or read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Value {
-    /// Nothing, or not known yet.
+    /// No value, or not known yet.
     #[default]
     None,
-    /// Renew: whether the lease was renewed. Deregister: whether something was taken out.
+    /// For a renew, whether the lease was renewed. For a deregister, whether an instance was removed.
     Bool(bool),
-    /// The integer in the instance's metadata; every write of a run has its own.
+    /// The integer in the instance's metadata, unique for each write of a run.
     Int(u64),
-    /// Cas: the value depended on, and the new one.
+    /// For a cas, the expected value and the new value.
     Swap(Option<u64>, u64),
-    /// List: the instances.
+    /// For a list, the instances.
     List(Vec<Entry>),
 }
 
@@ -310,7 +309,7 @@ pub fn service_of(id: &str) -> &str {
 pub struct History {
     /// The first line.
     pub header: Header,
-    /// The others.
+    /// The remaining lines.
     pub lines: Vec<Line>,
 }
 
@@ -320,18 +319,18 @@ pub enum Error {
     /// The file could not be read.
     #[error("cannot read the history")]
     Io(#[from] std::io::Error),
-    /// A line is not what it should be.
+    /// A line is malformed.
     #[error("line {line}: {why}")]
     Line {
-        /// Counted from 1.
+        /// The one-based line number.
         line: usize,
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
 }
 
 impl History {
-    /// Reads what [`write_line`] wrote. A last line without its newline is an interrupted write and is refused.
+    /// Reads the output of [`write_line`]. A truncated last line is an error.
     pub fn read(from: impl BufRead) -> Result<Self, Error> {
         let mut header = None;
         let mut lines = Vec::new();
@@ -349,7 +348,7 @@ impl History {
             }
             let line = parse(&text).map_err(|error| malformed(error.to_string()))?;
             if line.index() != lines.len() as u64 {
-                return Err(malformed(format!("index {} where {} follows", line.index(), lines.len())));
+                return Err(malformed(format!("found index {}, expected {}", line.index(), lines.len())));
             }
             lines.push(line);
         }
@@ -357,8 +356,8 @@ impl History {
         Ok(Self { header, lines })
     }
 
-    /// Pairs invocations with their outcomes, in the order of invocation. Who breaks the rules of processes is
-    /// refused: nothing could be concluded from such a history.
+    /// Pairs invocations with completions, in invocation order. Fails if a process breaks the history's rules, because
+    /// such a history cannot be checked.
     pub fn calls(&self) -> Result<Vec<Call>, Error> {
         let mut calls: Vec<Call> = Vec::new();
         let mut open: HashMap<u64, usize> = HashMap::new();
@@ -380,7 +379,7 @@ impl History {
                 (_, None) => return refuse("completes a call that it has not invoked"),
                 (kind, Some(&at)) => {
                     if calls[at].invoke.f != op.f {
-                        return refuse("completes another call than it invoked");
+                        return refuse("completes a different call than it invoked");
                     }
                     open.remove(&op.process);
                     if kind == Kind::Info {
@@ -393,7 +392,7 @@ impl History {
         Ok(calls)
     }
 
-    /// The lines of clients.
+    /// The clients' lines.
     pub fn ops(&self) -> impl Iterator<Item = &Op> {
         self.lines.iter().filter_map(|line| match line {
             Line::Op(op) => Some(op),
@@ -401,7 +400,7 @@ impl History {
         })
     }
 
-    /// The faults that were installed, in that order.
+    /// The installed faults, in order of installation.
     pub fn episodes(&self) -> Vec<Episode<'_>> {
         let of_phase = |phase| self.nemeses().filter(move |line| line.phase == phase);
         let healed: HashMap<u64, u64> =
@@ -411,7 +410,7 @@ impl History {
             .collect()
     }
 
-    /// The lines of faults.
+    /// The nemesis's lines.
     pub fn nemeses(&self) -> impl Iterator<Item = &Nemesis> {
         self.lines.iter().filter_map(|line| match line {
             Line::Op(_) => None,
@@ -423,7 +422,7 @@ impl History {
 /// A fault from its install to its heal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Episode<'a> {
-    /// Whom it hit, and since when.
+    /// The line that records the installation.
     pub install: &'a Nemesis,
     /// When it was healed, if it was.
     pub healed: Option<u64>,
@@ -447,7 +446,7 @@ impl Line {
     }
 }
 
-/// Told apart by `process` first, so that an error names the field that is wrong.
+/// Selects the line type by `process` first, so that a parse error names the invalid field.
 fn parse(text: &str) -> Result<Line, serde_json::Error> {
     #[derive(Deserialize)]
     struct Peek {
@@ -461,7 +460,7 @@ fn parse(text: &str) -> Result<Line, serde_json::Error> {
     }
 }
 
-/// Writes one line of JSON; header, op and nemesis alike.
+/// Writes a value as one line of JSON.
 pub fn write_line(to: &mut impl Write, line: &impl Serialize) -> std::io::Result<()> {
     serde_json::to_writer(&mut *to, line)?;
     to.write_all(b"\n")

@@ -8,7 +8,7 @@ fn read(lines: &str) -> Result<History, Error> {
     History::read(format!("{HEADER}\n{lines}").as_bytes())
 }
 
-/// The calls of a history, or why it is refused.
+/// Asserts the calls of a history, or the error that rejects it.
 fn check(lines: &str, expected: Expect) {
     let calls = read(lines).and_then(|history| history.calls());
     let text = match calls {
@@ -26,7 +26,7 @@ fn check(lines: &str, expected: Expect) {
 }
 
 #[test]
-fn invocations_meet_their_outcomes() {
+fn invocations_pair_with_completions() {
     check(
         r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"register","key":"pay-7","value":41,"node":"n2","client":"c3","seq":12}
 {"index":1,"time":6,"process":4,"type":"invoke","f":"read","key":"pay-7","value":null,"consistency":"linearizable"}
@@ -48,7 +48,7 @@ fn invocations_meet_their_outcomes() {
 }
 
 #[test]
-fn one_process_has_one_call_open() {
+fn process_has_one_open_call() {
     check(
         r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"list"}
 {"index":1,"time":6,"process":3,"type":"invoke","f":"list"}"#,
@@ -57,7 +57,7 @@ fn one_process_has_one_call_open() {
 }
 
 #[test]
-fn after_an_unknown_outcome_a_process_is_not_used_again() {
+fn process_is_retired_after_unknown_outcome() {
     check(
         r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"list"}
 {"index":1,"time":6,"process":3,"type":"info","f":"list"}
@@ -67,7 +67,7 @@ fn after_an_unknown_outcome_a_process_is_not_used_again() {
 }
 
 #[test]
-fn an_outcome_needs_its_invocation() {
+fn completion_requires_invocation() {
     check(
         r#"{"index":0,"time":5,"process":3,"type":"ok","f":"list","value":[]}"#,
         expect!["line 2: process 3 completes a call that it has not invoked"],
@@ -75,12 +75,12 @@ fn an_outcome_needs_its_invocation() {
     check(
         r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"list"}
 {"index":1,"time":6,"process":3,"type":"ok","f":"read","value":4}"#,
-        expect!["line 3: process 3 completes another call than it invoked"],
+        expect!["line 3: process 3 completes a different call than it invoked"],
     );
 }
 
 #[test]
-fn what_is_not_a_history_is_refused() {
+fn malformed_history_is_rejected() {
     for (text, why) in [
         ("", "line 1: the file is empty"),
         (
@@ -88,24 +88,24 @@ fn what_is_not_a_history_is_refused() {
             "line 1: format",
         ),
     ] {
-        let error = History::read(text.as_bytes()).expect_err("it is not one").to_string();
+        let error = History::read(text.as_bytes()).expect_err("the history is invalid").to_string();
         assert!(error.starts_with(why), "{error}");
     }
     for (line, why) in [
-        (r#"{"index":1,"time":5,"process":3,"type":"invoke","f":"list"}"#, "line 2: index 1 where 0 follows"),
+        (r#"{"index":1,"time":5,"process":3,"type":"invoke","f":"list"}"#, "line 2: found index 1, expected 0"),
         (r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"lis"#, "line 2: EOF"),
         (
             r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"dance"}"#,
             "line 2: unknown variant `dance`",
         ),
     ] {
-        let error = read(line).expect_err("it is not one").to_string();
+        let error = read(line).expect_err("the history is invalid").to_string();
         assert!(error.starts_with(why), "{error}");
     }
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn history_round_trips() {
     let text = r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"cas","key":"cas-1","value":[null,7],"expected":0,"ttl_ms":3000,"node":"n1","client":"c","seq":1}
 {"index":1,"time":6,"process":3,"type":"ok","f":"cas","key":"cas-1","value":[null,7],"revision":1,"reg_rev":1,"mod_rev":1}
 {"index":2,"time":7,"process":3,"type":"invoke","f":"list","key":null,"value":null,"consistency":"stale","final":true}
@@ -115,7 +115,7 @@ fn what_is_written_is_read() {
     let history = read(text).expect("well-formed");
     let mut written = Vec::new();
     for line in &history.lines {
-        write_line(&mut written, line).expect("memory takes everything");
+        write_line(&mut written, line).expect("writing to a Vec cannot fail");
     }
     assert_eq!(String::from_utf8(written).expect("JSON is UTF-8"), text);
     assert_eq!(history.header.gates, Gates::default());
@@ -130,7 +130,7 @@ fn what_is_written_is_read() {
 }
 
 #[test]
-fn words_of_clients_stay_words_in_edn() {
+fn edn_escapes_strings() {
     let line =
         r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"read","key":"a\"]} :f \\ \n","value":null}"#;
     let history = read(line).expect("well-formed");
@@ -141,7 +141,7 @@ fn words_of_clients_stay_words_in_edn() {
 }
 
 #[test]
-fn what_only_grows_is_a_list_of_elle() {
+fn append_service_exports_as_elle_transactions() {
     let text = r#"{"index":0,"time":1,"process":3,"type":"invoke","f":"register","key":"append-1-1","value":11}
 {"index":1,"time":2,"process":3,"type":"ok","f":"register","key":"append-1-1","value":11,"revision":5,"reg_rev":5,"mod_rev":5}
 {"index":2,"time":3,"process":4,"type":"invoke","f":"list","key":"append","value":null,"consistency":"linearizable"}

@@ -1,12 +1,12 @@
-//! C: who has a majority is served, and after the last fault everybody is.
+//! Checks availability: a healthy majority serves clients, and all nodes serve after the last fault.
 //!
-//! - C1: while no more than a minority of the nodes is out of order, most calls succeed, and who follows the leader can go on
-//!   writing.
-//! - C2: soon. During a fault that lasts, and leaves a majority well, whoever may ask any node writes again within 5 s and is served
-//!   from then on; 10 s after the last fault everybody is.
-//! - C3: after the last fault every node, and flux, takes writes and answers reads, however late.
+//! - C1: while at most a minority of the nodes is faulty, most calls succeed, and clients that follow the leader can
+//!   keep writing.
+//! - C2: during a long fault that leaves a healthy majority, clients that can fail over write again within 5 s and are
+//!   served from then on. All nodes serve within 10 s after the last fault.
+//! - C3: after the last fault, writes and reads eventually succeed on every node and through flux.
 //!
-//! A busy machine serves late, and that is no violation: limits are several times what a quiet one needs.
+//! The limits are several times what an idle machine needs, so that a busy machine causes no violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,37 +14,39 @@ use std::ops::Range;
 use super::{Findings, middle_third};
 use crate::history::{Call, F, History, Kind, Nemesis, Phase};
 
-/// Before this after a fault nobody need lead: elections take about a second.
+/// The time allowed for electing a leader after a fault. An election takes about a second.
 pub(super) const FAILOVER: u64 = 2_000_000_000;
-/// Fewer calls than this say nothing about a share: those who ask a dead node fail fast, and a few slow elections in a row
-/// are no outage.
+/// The minimum sample for a success rate. Calls to a dead node fail fast, and a few slow elections in a row are not an
+/// outage.
 pub const TRIED_MIN: u64 = 500;
-/// The longest pause between two writes for each leader that is lost. It takes 1 to 2 s: an election, and clients that wait
-/// for an answer first.
+/// The longest pause between writes, per lost leader. It normally takes 1 to 2 s for the election and the clients'
+/// timeouts.
 const PAUSE_MAX: u64 = 5_000_000_000;
-/// With fewer attempts in the middle third of a pause the machine stood still, and those who write with it.
+/// Fewer attempts than this in the middle third of a pause mean that the machine, and so the clients, stalled.
 const ATTEMPTS_MIN: usize = 3;
-/// Faults that cost the others nothing but a leader. All else, as a leader whose link is narrow, may hold everybody up.
+/// Faults that cost the remaining nodes at most an election. Other faults, such as a throttled leader, may slow the
+/// whole cluster.
 const SPARING: [&str; 27] = [
     "kill", "term", "pause", "squeeze", "cut", "cut-in", "cut-out", "bridge", "ring", "swizzle", "unplug",
     "clients", "requests", "answers", "bad-sync", HANG_SYNC, "power", "flip", "zero", "shorten", "delete",
     "wipe", "remove", "grow", "transfer", "snapshot", "roll",
 ];
-/// A leader that can store nothing may still be heard: nobody has to wait for it.
+/// A leader whose fsync hangs may still send heartbeats, but the other nodes need not wait for it.
 const HANG_SYNC: &str = "hang-sync";
-/// Faults of many nodes that take one of them out of order at a time, at most: each of a ring sees a majority, and who makes a
-/// snapshot serves.
+/// Faults that target many nodes but disable at most one at a time. Each node in a ring reaches a majority, and a node
+/// serves while it takes a snapshot.
 const ONE_AT_A_TIME: [&str; 3] = ["ring", "roll", "snapshot"];
-/// What lasts so long cannot be waited for.
+/// The minimum duration of a long fault, which the cluster cannot simply wait out.
 const LASTS: u64 = 8_000_000_000;
-/// A fault is recorded before it strikes. So long after that it has.
+/// A fault is recorded before it is injected, and is in effect after this delay.
 const STRUCK: u64 = 1_000_000_000;
-/// Of the calls that anybody may answer, and that are not refused for their own sake as swaps are, nearly all succeed.
+/// The minimum success rate of calls that any node may serve. Cas calls are excluded because they can fail on a
+/// conflict.
 const SERVED_PERCENT_MIN: usize = 50;
-/// A run makes its final calls when all nodes are ready, and 10.5 s after the last fault at the earliest.
+/// Final calls start when all nodes are ready, and no earlier than 10.5 s after the last fault.
 const ASKED_WITHIN: u64 = 12_000_000_000;
 
-/// Judges what the calls say of the service.
+/// Checks C1, C2 and C3.
 pub fn check(history: &History, calls: &[Call], findings: &mut Findings) {
     most_succeed(history, calls, findings);
     writes_go_on(history, calls, findings);
@@ -52,7 +54,7 @@ pub fn check(history: &History, calls: &[Call], findings: &mut Findings) {
     all_serve(history, calls, findings);
 }
 
-/// A stretch of time in which the same faults were at work.
+/// A time interval with a constant set of active faults.
 struct Stretch<'a> {
     from: u64,
     until: u64,
@@ -60,29 +62,29 @@ struct Stretch<'a> {
 }
 
 impl Stretch<'_> {
-    /// The faults that excuse anything.
+    /// The active faults that may affect the registry.
     fn harms(&self) -> impl Iterator<Item = &Nemesis> {
         self.faults.iter().copied().filter(|fault| !fault.is_no_excuse())
     }
 
-    /// How many nodes are out of order, at most.
+    /// An upper bound on the number of faulty nodes.
     fn hit(&self) -> usize {
         let (in_turn, at_once): (Vec<_>, Vec<_>) = self.harms().partition(|fault| goes_in_turn(fault));
         let nodes: BTreeSet<&String> = at_once.into_iter().flat_map(|fault| &fault.value.nodes).collect();
         nodes.len() + in_turn.len()
     }
 
-    /// Whether nothing is out of order but a few nodes, which costs the others a leader at most.
+    /// Returns whether only a minority is faulty, in ways that cost the other nodes at most an election.
     fn spares(&self, minority: usize) -> bool {
         self.hit() <= minority && self.harms().all(|fault| SPARING.contains(&fault.f.as_str()))
     }
 
-    /// Whether nobody can wait until it is over.
+    /// Returns whether the interval is a long fault.
     fn lasts(&self) -> bool {
         !self.faults.is_empty() && self.until < u64::MAX && self.until - self.from >= LASTS
     }
 
-    /// Whether this call could only ask a node that is out of order.
+    /// Returns whether `call` is bound to a faulty node.
     fn dooms(&self, call: &Call) -> bool {
         let Some(node) = &call.invoke.node else { return false };
         self.harms().any(|fault| !goes_in_turn(fault) && fault.value.nodes.contains(node))
@@ -93,7 +95,7 @@ fn goes_in_turn(fault: &Nemesis) -> bool {
     ONE_AT_A_TIME.contains(&fault.f.as_str())
 }
 
-/// The whole run, in order.
+/// Splits the run into consecutive intervals.
 fn stretches(history: &History) -> Vec<Stretch<'_>> {
     let mut stretches = Vec::new();
     let (mut from, mut faults): (u64, Vec<&Nemesis>) = (0, Vec::new());
@@ -109,12 +111,12 @@ fn stretches(history: &History) -> Vec<Stretch<'_>> {
     stretches
 }
 
-/// So many nodes can be out of order without harm.
+/// The number of faulty nodes that the cluster tolerates.
 fn minority(history: &History) -> usize {
     history.header.nodes.len().saturating_sub(1) / 2
 }
 
-/// C1, where enough calls say something about it.
+/// Checks the success rate of C1, if the sample is large enough.
 fn most_succeed(history: &History, calls: &[Call], findings: &mut Findings) {
     let wanted = history.header.gates.ok_percent_min;
     let (ok, tried) = asked_of_majority(history, calls);
@@ -126,8 +128,8 @@ fn most_succeed(history: &History, calls: &[Call], findings: &mut Findings) {
     }
 }
 
-/// Of the calls that began while a few nodes were out of order, the others had had their time, and one of these could be
-/// asked: those that succeeded, and all.
+/// Returns the successful and total counts of calls that began while a minority was faulty, after the failover time,
+/// and that could reach a healthy node.
 pub(super) fn asked_of_majority(history: &History, calls: &[Call]) -> (u64, u64) {
     let (mut harmed, minority) = (stretches(history), minority(history));
     harmed.retain(|stretch| !stretch.faults.is_empty() && stretch.hit() <= minority);
@@ -140,7 +142,7 @@ pub(super) fn asked_of_majority(history: &History, calls: &[Call]) -> (u64, u64)
     (tried.iter().filter(|call| call.kind() == Kind::Ok).count() as u64, tried.len() as u64)
 }
 
-/// C1, of clients that may ask any node.
+/// Checks the write pauses of C1, for clients that can fail over.
 fn writes_go_on(history: &History, calls: &[Call], findings: &mut Findings) {
     let may_ask_any = |call: &&Call| call.f().writes() && call.invoke.node.is_none() && !call.invoke.last;
     let writes: Vec<&Call> = calls.iter().filter(may_ask_any).collect();
@@ -158,13 +160,14 @@ fn writes_go_on(history: &History, calls: &[Call], findings: &mut Findings) {
             let too_long = pause.end > pause.start + PAUSE_MAX * leaders_lost(history, &pause);
             if too_long && tried >= ATTEMPTS_MIN {
                 let (began, took) = (pause.start / 1_000_000, (pause.end - pause.start) / 1_000_000);
-                findings.late("C1", pause, format!("from {began} ms on nobody could write for {took} ms"));
+                findings.late("C1", pause, format!("no write succeeded from {began} ms for {took} ms"));
             }
         }
     }
 }
 
-/// When a majority was there, undisturbed but for its leaders. After an outage not before everybody had time to come back.
+/// Returns the intervals with a majority that suffered at most leader changes. After an outage, an interval starts only
+/// once the nodes have had time to recover.
 fn served(history: &History) -> Vec<Range<u64>> {
     let (minority, stretches) = (minority(history), stretches(history));
     let serves = |stretch: &Stretch<'_>| stretch.spares(minority);
@@ -174,7 +177,8 @@ fn served(history: &History) -> Vec<Range<u64>> {
     bounds.map(|(from, until)| if from == 0 { from..until } else { from + PAUSE_MAX..until }).collect()
 }
 
-/// Faults that may have hit the leader then. Each is recorded before it strikes: writes may succeed in between.
+/// Counts the faults that may have hit the leader during `then`. A fault is recorded before it is injected, so writes
+/// may succeed in between.
 fn leaders_lost(history: &History, then: &Range<u64>) -> u64 {
     let then = then.start.saturating_sub(FAILOVER)..then.end;
     let begun = history.nemeses().filter(|it| it.phase == Phase::Installed && then.contains(&it.time));
@@ -182,7 +186,7 @@ fn leaders_lost(history: &History, then: &Range<u64>) -> u64 {
     targets.filter(|it| it.leader.as_ref().is_none_or(|leader| it.nodes.contains(leader))).count() as u64
 }
 
-/// C2, of clients that may ask any node, while something lasts.
+/// Checks C2 during long faults, for clients that can fail over.
 fn soon_served(history: &History, calls: &[Call], findings: &mut Findings) {
     let may_ask_any = |call: &&Call| call.invoke.node.is_none() && !call.invoke.last;
     let calls: Vec<&Call> = calls.iter().filter(may_ask_any).collect();
@@ -194,20 +198,20 @@ fn soon_served(history: &History, calls: &[Call], findings: &mut Findings) {
         };
         let wrote = |call: &Call| call.f().writes() && call.ok().is_some_and(|ok| ok.time <= soon);
         if !begun(stretch.from + STRUCK, soon).any(wrote) {
-            let what = format!("from {began} ms on nobody could write for 5 s");
+            let what = format!("no write succeeded from {began} ms for 5 s");
             findings.late("C2", stretch.from..soon, what);
         }
         let later: Vec<&Call> = begun(soon, stretch.until).filter(|call| call.f() != F::Cas).collect();
         let (ok, tried) = (later.iter().filter(|call| call.kind() == Kind::Ok).count(), later.len());
         if ok * 100 < SERVED_PERCENT_MIN * tried {
-            let what = format!("{ok} of {tried} calls succeeded from 5 s after {began} ms on");
-            findings.late("C2", soon..stretch.until, format!("{what}, though a majority was well"));
+            let what = format!("{ok} of {tried} calls succeeded more than 5 s into the fault at {began} ms");
+            findings.late("C2", soon..stretch.until, format!("{what}, although a majority was healthy"));
         }
     }
 }
 
-/// C3: who did not answer a final call was asked once more, and the last call of its kind counts. C2: by then all are ready, and the
-/// first is answered.
+/// Checks the final calls, which are retried on failure. For C3, each client's last attempt must succeed. For C2, the
+/// calls must start on time and the first attempt must succeed.
 fn all_serve(history: &History, calls: &[Call], findings: &mut Findings) {
     let healed = history.episodes().iter().filter_map(|episode| episode.healed).max();
     let mut asked: BTreeMap<(Option<&str>, F), (&Call, &Call)> = BTreeMap::new();
@@ -227,13 +231,13 @@ fn all_serve(history: &History, calls: &[Call], findings: &mut Findings) {
     }
     let not_ok = |call: &Call| {
         let why = call.outcome.as_ref().and_then(|op| op.error.as_deref()).unwrap_or("no outcome");
-        format!("the final call of line {} is not ok: {why}", call.invoke.index)
+        format!("the final call at line {} failed: {why}", call.invoke.index)
     };
     for (first, last) in asked.values() {
         if last.kind() != Kind::Ok {
             findings.add("C3", not_ok(last));
         } else if first.kind() != Kind::Ok {
-            // What costs a leader its lead comes before anybody is refused for it.
+            // A stall that triggers an election precedes the failed call.
             let during = first.invoked().saturating_sub(FAILOVER)..last.invoked();
             findings.late("C2", during, not_ok(first));
         }

@@ -1,8 +1,8 @@
-//! D1: nothing acknowledged is lost.
+//! Checks D1: no acknowledged write is lost.
 //!
-//! Judged from the history alone, so that it does not lean on what the watchers were told: the last acknowledged write
-//! of every id is in the final read of every node, unless somebody may have overwritten or removed it. Holes in
-//! the log are bridged by the same rule.
+//! The last acknowledged write of each id must appear in every node's final read, unless another call may have
+//! overwritten or removed it. This check uses only the history, so it does not depend on the watchers. The same rule is
+//! applied across gaps in the merged log.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,18 +10,18 @@ use super::log::{Log, Record, State, state_of};
 use super::{Findings, Writes};
 use crate::history::{Call, F, Kind, Value};
 
-/// What is known of one id.
+/// The writes to one id.
 #[derive(Default)]
 struct Fate<'a> {
     /// Acknowledged writes by revision.
     acknowledged: BTreeMap<u64, &'a Call>,
-    /// Deregistrations whose outcome is unknown.
+    /// Whether any deregistration has an unknown outcome.
     maybe_removed: bool,
-    /// The shortest life without heartbeats that it was registered with.
+    /// The shortest TTL that the id was registered with.
     ttl_ms: Option<u64>,
 }
 
-/// Judges the final reads of all nodes, and what holes in the log swallowed.
+/// Checks every node's final read and the snapshot after each gap in the log.
 pub fn check(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Findings) {
     let fates = fates(calls);
     let mut first: HashMap<u64, State> = HashMap::new();
@@ -38,7 +38,7 @@ pub fn check(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Find
         }
     }
     for pair in log.segments.windows(2) {
-        let place = format!("the snapshot at {} after a hole from {}", pair[1].start, pair[0].end);
+        let place = format!("the snapshot at {} after a log gap from {}", pair[1].start, pair[0].end);
         all_kept(&fates, writes, &pair[1].base, (pair[0].end, pair[1].start), &place, findings);
     }
 }
@@ -58,7 +58,7 @@ fn fates(calls: &[Call]) -> BTreeMap<&str, Fate<'_>> {
     fates
 }
 
-/// A lease this long cannot run out within a run: its instance may only go by a client's wish.
+/// A lease this long cannot expire during a run, so only a client can remove its instance.
 const NEVER_EXPIRES_MS: u64 = 600_000;
 
 /// Every write acknowledged in `(after, until]` is in `state` unless something may have undone it.
@@ -80,14 +80,14 @@ fn all_kept(
         let lost = match state.get(*key) {
             None => (!may_be_gone).then(|| format!("lacks {key}, acknowledged at {revision} (line {line})")),
             Some(found) if found.mod_rev < revision => Some(format!(
-                "shows {key} of {}, but {revision} was acknowledged (line {line})",
+                "shows {key} at revision {}, but {revision} was acknowledged (line {line})",
                 found.mod_rev
             )),
             Some(found) if found.mod_rev == revision => (removed
                 || found.value != call.invoke.value.written())
             .then(|| format!("shows {key} = {:?}, which line {line} did not write", found.value)),
             Some(found) => overwritten_by_nobody(found, writes).then(|| {
-                format!("shows {key} of {}, newer than line {line}, written by nobody", found.mod_rev)
+                format!("shows {key} at revision {}, newer than line {line}, which no write explains", found.mod_rev)
             }),
         };
         if let Some(lost) = lost {
@@ -96,7 +96,8 @@ fn all_kept(
     }
 }
 
-/// The last acknowledged write is older: only a write of unknown outcome may have come after it.
+/// Returns whether `found`, which is newer than the last acknowledged write, is unexplained. Only a write with an
+/// unknown outcome can explain it.
 fn overwritten_by_nobody(found: &Record, writes: &Writes<'_>) -> bool {
     writes.of(found.value).is_none_or(|call| call.kind() != Kind::Info)
 }

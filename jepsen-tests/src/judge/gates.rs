@@ -1,9 +1,9 @@
-//! What a run must have exercised: a run without faults or without traffic passes every checker and proves nothing.
+//! Checks coverage. A run without faults or traffic passes every checker, so it must be reported as inconclusive.
 
 use super::availability::asked_of_majority;
 use crate::history::{Call, History, Judged, Kind, Nemesis, Phase};
 
-/// The gates that the run missed, in words.
+/// Returns a message for each coverage requirement that the run missed.
 pub fn missed(history: &History, calls: &[Call], uncovered: u64, judged: &Judged) -> Vec<String> {
     let gates = &history.header.gates;
     let mut missed = Vec::new();
@@ -16,7 +16,7 @@ pub fn missed(history: &History, calls: &[Call], uncovered: u64, judged: &Judged
         }
     }
     if gates.lasting.is_some_and(|fault| !happened(history, |install| install.value.fault == fault)) {
-        missed.push("the fault that lasts was not installed and healed".into());
+        missed.push("the long final fault was not installed and healed".into());
     }
     for f in &gates.calls {
         if !calls.iter().any(|call| call.f() == *f && call.kind() == Kind::Ok) {
@@ -27,7 +27,7 @@ pub fn missed(history: &History, calls: &[Call], uncovered: u64, judged: &Judged
     let (_, tried) = asked_of_majority(history, calls);
     if tried < gates.majority_calls_min {
         let min = gates.majority_calls_min;
-        missed.push(format!("{tried} calls were made while only a minority was out of order, under {min}"));
+        missed.push(format!("{tried} calls were made while only a minority was faulty, under {min}"));
     }
     if unknown * 100 > gates.unknown_percent_max * calls.len() as u64 {
         missed.push(format!(
@@ -49,23 +49,23 @@ pub fn missed(history: &History, calls: &[Call], uncovered: u64, judged: &Judged
     missed
 }
 
-/// The judges who had too little to judge: they are content with anything.
+/// Returns a message for each checker that had too little input.
 fn idle(judged: &Judged, min: &Judged) -> Vec<String> {
     let each = [
-        ("leases ran out", judged.expiries, min.expiries),
-        ("locks changed hands", judged.handovers, min.handovers),
-        ("answers list what only grows", judged.lists, min.lists),
+        ("leases expired", judged.expiries, min.expiries),
+        ("lock handovers", judged.handovers, min.handovers),
+        ("reads of the append-only service", judged.lists, min.lists),
         ("keys were searched", judged.keys, min.keys),
         ("entries are in the nodes' logs", judged.entries, min.entries),
         ("resumes were answered", judged.resumes, min.resumes),
         ("resumes were answered by a snapshot", judged.resets, min.resets),
-        ("changes of the past were told", judged.pasts, min.pasts),
+        ("changes were returned by history queries", judged.pasts, min.pasts),
     ];
     let too_few = each.into_iter().filter(|(_, count, min)| count < min);
     too_few.map(|(what, count, min)| format!("{count} {what}, under {min}")).collect()
 }
 
-/// Whether such a fault was both installed and healed.
+/// Returns whether a matching fault was both installed and healed.
 fn happened(history: &History, is_such: impl Fn(&Nemesis) -> bool) -> bool {
     history.episodes().iter().any(|episode| episode.healed.is_some() && is_such(episode.install))
 }
@@ -90,5 +90,5 @@ fn final_reads(history: &History, calls: &[Call]) -> Vec<String> {
         calls.iter().filter(|call| call.is_final_read() && call.ok().is_some()).collect();
     let nodes = history.header.nodes.iter();
     let silent = nodes.filter(|node| !answered.iter().any(|call| call.invoke.node.as_ref() == Some(*node)));
-    silent.map(|node| format!("{node} answered no final read of everything")).collect()
+    silent.map(|node| format!("{node} served no final read of the whole catalog")).collect()
 }

@@ -1,18 +1,18 @@
-//! E: leases end neither early nor late.
+//! Checks that leases expire neither early nor late.
 //!
-//! - E1: an incarnation whose last acknowledged renewal was called at t is not gone before t + TTL, by the fastest clock
-//!   that a node had meanwhile. What wall clocks show changes nothing (E7): they excuse nobody.
-//! - E6: an incarnation whose client never stopped trying is not gone at all, whatever the registry went through; unless
-//!   the network between clients and nodes was faulty, so that nobody may have heard the client.
-//! - E3: after its end no renewal of an incarnation is acknowledged; one that is told lost is gone in the end. Whoever registers
-//!   gets a new one.
-//! - E8: a lock, an instance that is registered only where none is, has one holder at a time, and each a higher token.
-//! - E2: an incarnation that nobody renews is gone by TTL + slack, and as much more as changes of leaders cost; also one
-//!   whose registration took effect and was never answered. When leaders changed the nodes' own logs say, if they are whole; else
-//!   whatever may have changed one counts.
+//! - E1: an incarnation whose last acknowledged renewal was invoked at t is not removed before t + TTL, measured by the
+//!   fastest clock of any node. Wall clock faults do not relax this (E7).
+//! - E6: an incarnation whose client kept sending heartbeats is never removed, whatever happens to the registry, unless
+//!   the network between clients and nodes was faulty.
+//! - E3: no renewal is acknowledged after an incarnation ends, a lease reported as lost is eventually removed, and each
+//!   registration creates a new incarnation.
+//! - E8: a lock (an instance registered only if absent) has one holder at a time, with increasing fencing tokens.
+//! - E2: an incarnation that is not renewed is removed within TTL + slack, plus the delay caused by leader changes.
+//!   This includes unacknowledged registrations that took effect. Leader changes come from the nodes' logs if those are
+//!   complete. Otherwise every fault that may have caused one counts.
 //!
-//! When it ended is when anybody first knew of it: never too soon, so E1 accuses nobody wrongly; for E2 the slack covers
-//! the way.
+//! The removal time is the time of its first observation. That is never too early, so E1 has no false positives. For
+//! E2, the slack covers the delivery delay.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -25,15 +25,15 @@ use crate::transcript::Change;
 /// The service whose instances are locks.
 pub const LOCK: &str = "lock";
 
-/// Slack with a stable leader, and again at each heal: expiry is promised within TTL + 1 s, propagation on top.
+/// The slack with a stable leader, added again at each heal. Expiry is guaranteed within TTL + 1 s, plus propagation.
 const SLACK: u64 = 1_500_000_000;
-/// A new leader within this after a fault.
+/// The time allowed for electing a leader after a fault.
 const FAILOVER: u64 = 3_000_000_000;
-/// Election time-out at most; a new leader arms every lease at TTL + this + TTL / 3.
+/// The maximum election timeout. A new leader resets every lease to TTL + this + TTL / 3.
 const ELECTION_MAX: u64 = 600_000_000;
-/// One that took longer may have been sent to two nodes. If the first was cut off, it still comes when it is healed.
+/// A slower heartbeat may have been sent to two nodes. If the first was partitioned, that copy arrives after the heal.
 const BEAT_MAX: u64 = 300_000_000;
-/// Leases longer than this are no leases in a run: they cannot run out.
+/// Leases longer than this cannot expire during a run.
 const TTL_MAX_MS: u64 = 60_000;
 
 /// One incarnation of a leased instance.
@@ -43,29 +43,28 @@ struct Lease<'a> {
     ttl: u64,
     /// The registration that granted it.
     granted: &'a Call,
-    /// It had taken effect by then.
+    /// A time by which the registration had taken effect.
     begun: u64,
     /// Heartbeats, in order of their invocation.
     beats: Vec<&'a Call>,
-    /// When somebody first asked for its end, or for another in its place, and was not refused.
+    /// The first invocation of a deregistration or replacement that did not fail.
     given_up: u64,
 }
 
-/// A stretch of time in which something was at work.
+/// A time interval with an active fault or leader change.
 #[derive(Clone, Copy)]
 struct Disturbance {
     from: u64,
     until: u64,
 }
 
-/// A stretch of time in which a node's monotonic clock ran too fast.
+/// A time interval in which a node's monotonic clock ran fast.
 pub(super) struct Haste {
     during: Disturbance,
     percent: u64,
 }
 
-/// Judges all leases. Gives how many of them ran out, and how often a lock changed hands. `changes` are those of leaders, if they
-/// are known.
+/// Checks all leases. Returns the number of expiries and of lock handovers. `changes` are the leader changes, if known.
 pub fn check(
     history: &History,
     calls: &[Call],
@@ -87,7 +86,7 @@ pub fn check(
     for lease in leases(calls).chain(unanswered(writes, log)) {
         let removal = removals.get(&(lease.key.to_owned(), lease.reg_rev));
         expiries += u64::from(removal.is_some_and(|removal| removal.end == End::Expired));
-        // Who was never told of it does not keep it.
+        // A client does not renew a lease whose grant it never received.
         if lease.granted.ok().is_some() {
             lease.judge_end(removal, &unheard, &hastes, findings);
         }
@@ -102,7 +101,7 @@ pub fn check(
     (expiries, locks_exclude(calls, &hastes, findings))
 }
 
-/// E8, by what holders were told and by time alone. Gives how often a lock changed hands.
+/// Checks E8 from the clients' results and times alone. Returns the number of lock handovers.
 fn locks_exclude(calls: &[Call], hastes: &[Haste], findings: &mut Findings) -> u64 {
     let held: Vec<Lease<'_>> = leases(calls).filter(|lease| service_of(lease.key) == LOCK).collect();
     let mut handovers = 0;
@@ -115,15 +114,15 @@ fn locks_exclude(calls: &[Call], hastes: &[Haste], findings: &mut Findings) -> u
         let until = runs_out.min(one.given_up);
         let (key, holder, other) = (one.key, one.reg_rev, next.reg_rev);
         if taken < one.granted.invoked() {
-            findings.add("E8", format!("{key} was given to {holder} after {other}: tokens must rise"));
+            findings.add("E8", format!("{key} was granted with token {holder} after token {other}; tokens must increase"));
         } else if taken < until {
-            findings.add("E8", format!("{key} was given to {other} while {holder} held it"));
+            findings.add("E8", format!("{key} was granted with token {other} while token {holder} still held it"));
         }
     }
     handovers
 }
 
-/// Those that clients were granted, by their keys and tokens.
+/// Returns the acknowledged leases, ordered by key and token.
 fn leases(calls: &[Call]) -> impl Iterator<Item = Lease<'_>> {
     let mut leases: BTreeMap<(&str, u64), Lease<'_>> = BTreeMap::new();
     for call in calls.iter().filter(|call| matches!(call.f(), F::Register | F::Cas)) {
@@ -143,7 +142,7 @@ fn leases(calls: &[Call]) -> impl Iterator<Item = Lease<'_>> {
             lease.beats.push(call);
         }
     }
-    // A swap that expects nothing ends nothing.
+    // A cas that expects no instance cannot end a lease.
     let ends =
         |call: &&Call| call.f().writes() && call.invoke.expected != Some(0) && call.kind() != Kind::Fail;
     for call in calls.iter().filter(ends) {
@@ -158,7 +157,7 @@ fn leases(calls: &[Call]) -> impl Iterator<Item = Lease<'_>> {
     leases.into_values()
 }
 
-/// Those whose registration nobody was told of, as watchers saw them.
+/// Returns the leases that watchers observed but whose registration was never acknowledged.
 fn unanswered<'a>(writes: &Writes<'a>, log: &'a Log) -> impl Iterator<Item = Lease<'a>> {
     let events = log.revisions.values().flat_map(|known| known.events.iter().map(move |it| (it, known.seen)));
     events.filter(|(event, _)| event.change == Change::Put).filter_map(move |(event, begun)| {
@@ -169,7 +168,7 @@ fn unanswered<'a>(writes: &Writes<'a>, log: &'a Log) -> impl Iterator<Item = Lea
     })
 }
 
-/// How long what `call` registers lives without a heartbeat, if it can run out at all.
+/// Returns the TTL of `call` in nanoseconds, if it is short enough to expire during a run.
 pub(super) fn ttl_of(call: &Call) -> Option<u64> {
     call.invoke.ttl_ms.filter(|ttl_ms| *ttl_ms <= TTL_MAX_MS).map(|ttl_ms| ttl_ms * 1_000_000)
 }
@@ -181,12 +180,12 @@ impl Lease<'_> {
         std::iter::once(self.granted).chain(self.beats.iter().filter(renewed).copied())
     }
 
-    /// Whether no heartbeat of its can still have been on its way when its client had an answer.
+    /// Returns whether every heartbeat succeeded quickly, so that no copy of one can still be in flight.
     fn was_heard_at_once(&self) -> bool {
         self.beats.iter().all(|call| call.ok().is_some_and(|ok| ok.time < call.invoked() + BEAT_MAX))
     }
 
-    /// When its client was first told that it is lost.
+    /// The time of the first response that reported the lease as lost.
     fn told_lost(&self) -> Option<u64> {
         let lost = |call: &&&Call| call.ok().is_some_and(|ok| ok.value == Value::Bool(false));
         self.beats.iter().filter(lost).filter_map(|call| call.returned()).min()
@@ -203,7 +202,7 @@ impl Lease<'_> {
         let by_client = |gone: &u64| match removal.map(|removal| removal.end) {
             Some(End::Deleted | End::Replaced) => true,
             Some(End::Expired) => false,
-            // How it ended nobody has seen.
+            // No watcher observed how the lease ended.
             Some(End::Unseen) | None => self.given_up <= *gone,
         };
         let gone = self.told_lost().into_iter().chain(removal.map(|it| it.seen)).min();
@@ -213,13 +212,13 @@ impl Lease<'_> {
             if gone < last + ttl {
                 let early = (last + ttl - gone) / 1_000_000;
                 findings
-                    .add("E1", format!("{key} of {reg_rev} was gone {early} ms before its lease ran out"));
+                    .add("E1", format!("{key} (reg_rev {reg_rev}) was removed {early} ms before its lease ran out"));
             } else if self.kept_trying(gone, hastes)
                 && !unheard.iter().any(|it| it.from <= gone && last <= it.until)
             {
                 findings.add(
                     "E6",
-                    format!("{key} of {reg_rev} is gone although its client never stopped trying"),
+                    format!("{key} (reg_rev {reg_rev}) was removed although its client kept sending heartbeats"),
                 );
             }
         }
@@ -227,11 +226,11 @@ impl Lease<'_> {
         if let Some(late) = self.renewals().skip(1).find(|call| call.invoked() > removal.seen) {
             let line = late.invoke.index;
             findings
-                .add("E3", format!("line {line} renewed {key} of {reg_rev}, gone at {}", removal.revision));
+                .add("E3", format!("line {line} renewed {key} (reg_rev {reg_rev}), which was removed at revision {}", removal.revision));
         }
     }
 
-    /// Whether attempts followed each other within half of its time, by any clock, from the grant up to `until`.
+    /// Returns whether heartbeats were attempted at most TTL / 2 apart, by every clock, from the grant to `until`.
     fn kept_trying(&self, until: u64, hastes: &[Haste]) -> bool {
         let granted = self.granted.returned().unwrap_or(u64::MAX);
         let attempts = self.beats.iter().map(|call| call.invoked()).filter(|called| *called <= until);
@@ -254,7 +253,7 @@ impl Lease<'_> {
         findings: &mut Findings,
     ) {
         let Self { key, reg_rev, ttl, .. } = self;
-        // An attempt of unknown outcome may have renewed it as late as it was given up, or a little later.
+        // An attempt with an unknown outcome may have renewed the lease as late as its timeout, or slightly later.
         let ends = |call: &&Call| call.outcome.as_ref().map_or(horizon, |op| op.time);
         let last = self.beats.iter().map(ends).fold(self.begun, u64::max);
         let deadline = deadline(last, *ttl, disturbances);
@@ -265,11 +264,12 @@ impl Lease<'_> {
         };
         if gone > deadline {
             let late = (gone - deadline) / 1_000_000;
-            let still = if removal.is_none() { "still there" } else { "gone" };
-            let what = format!("{key} of {reg_rev} was {still} {late} ms after it had to be gone");
-            // What has moved the deadline excuses all before the last TTL already.
+            let still = if removal.is_none() { "still registered" } else { "removed" };
+            let what = format!("{key} (reg_rev {reg_rev}) was {still} {late} ms after its deadline");
+            // The disturbances that extended the deadline already account for the time before the last TTL.
             let since = last.max(deadline.saturating_sub(ttl + SLACK));
-            // Who stands still may cost a leader its lead, and the next one arms the lease anew: that was the last moment for it.
+            // A stall can trigger an election, and the new leader resets the lease. The interval ends at the latest
+            // such stall that explains the removal time.
             let during = since..deadline.max(gone.saturating_sub(armed_anew(*ttl)));
             findings.late("E2", during, what);
         }
@@ -277,7 +277,7 @@ impl Lease<'_> {
             && let Some(told) =
                 self.told_lost().filter(|told| deadline_after(*told, *ttl, disturbances) < horizon)
         {
-            findings.add("E3", format!("{key} of {reg_rev} is still there, though called lost at {told} ns"));
+            findings.add("E3", format!("{key} (reg_rev {reg_rev}) is still registered but was reported lost at {told} ns"));
         }
     }
 }
@@ -286,7 +286,8 @@ fn deadline(last: u64, ttl: u64, disturbances: &[Disturbance]) -> u64 {
     deadline_after(last + ttl, ttl, disturbances)
 }
 
-/// `due` and its slack, moved on by every disturbance that begins before it and ends after the lease's last sign of life.
+/// Returns `due` plus slack, extended by each disturbance that starts before the deadline and ends after the last
+/// renewal.
 fn deadline_after(due: u64, ttl: u64, disturbances: &[Disturbance]) -> u64 {
     let since = due.saturating_sub(ttl);
     let mut deadline = due + SLACK;
@@ -298,19 +299,21 @@ fn deadline_after(due: u64, ttl: u64, disturbances: &[Disturbance]) -> u64 {
     deadline
 }
 
-/// How long a lease lasts from the beginning of a leader's term on, if nobody renews it.
+/// How long an unrenewed lease lasts from the start of a leader's term.
 fn armed_anew(ttl: u64) -> u64 {
     ttl + ELECTION_MAX + ttl / 3
 }
 
-/// What is done to a process and leaves its machine alone.
+/// Faults that affect only a process, not its machine or network.
 const OF_PROCESSES: [&str; 4] = ["kill", "term", "pause", "squeeze"];
 
-/// The `changes` of leaders, if they are known, and the faults that may have changed one or held up everybody, each until the others
-/// have had time to find a leader. What a follower alone has, short of a majority, does neither if it is of its process, or if one
-/// node led all the time and clients reached whom they asked. Else: one that merely loses its leader stands for election, what
-/// clients sent over a bad link may still arrive when it is healed, and a machine that is ill may lead before it is well.
-/// Wall clocks disturb nobody (E7), nor does a log that nobody reads.
+/// Returns the leader `changes`, if known, and the faults that may have changed the leader or delayed the cluster, each
+/// extended by the failover time.
+///
+/// A fault on a minority of followers is left out if it affects only their processes, or if the leader did not change
+/// and client links were intact. Other follower faults count: a partitioned follower starts an election, delayed client
+/// requests may arrive after the heal, and a node with a faulty machine may become leader. Wall clock faults (E7) and
+/// blocked log output never count.
 fn disturbances(history: &History, changes: Option<&[Range<u64>]>) -> Vec<Disturbance> {
     let majority = history.header.nodes.len() / 2 + 1;
     let mut open: BTreeMap<u64, (u64, usize, bool)> = BTreeMap::new();
@@ -343,13 +346,14 @@ fn disturbances(history: &History, changes: Option<&[Range<u64>]>) -> Vec<Distur
     found
 }
 
-/// When what a client sent may not have arrived, or not its answer.
+/// Returns the intervals in which client requests or responses may have been lost.
 fn unheard(history: &History) -> Vec<Disturbance> {
     let harms = |it: &Episode<'_>| it.install.value.concerns_clients() && !it.install.is_no_excuse();
     history.episodes().iter().filter(|it| harms(it)).map(during).collect()
 }
 
-/// The least that `ttl` from `since` on may have been: by a clock that has gained all that any has up to `gone`.
+/// Returns the shortest real duration of a `ttl` that starts at `since`, assuming that one clock gained all the time
+/// that any fast clock gained before `gone`.
 pub(super) fn shortest(ttl: u64, since: u64, gone: u64, hastes: &[Haste]) -> u64 {
     let gained = |it: &Haste| {
         let fast = it.during.until.min(gone).saturating_sub(it.during.from.max(since));
@@ -375,7 +379,7 @@ fn last_read(calls: &[Call]) -> u64 {
     reads.filter_map(|call| call.returned()).max().unwrap_or(0)
 }
 
-/// E3: an incarnation is named by the revision that made it, whatever was registered under its id before.
+/// Checks E3: a registration's incarnation is the revision that it created, even if the id was registered before.
 fn incarnations_are_new(calls: &[Call], findings: &mut Findings) {
     for call in calls.iter().filter(|call| matches!(call.f(), F::Register | F::Cas)) {
         let Some(ok) = call.ok() else { continue };
@@ -384,12 +388,12 @@ fn incarnations_are_new(calls: &[Call], findings: &mut Findings) {
         {
             let (line, key) = (ok.index, call.key().unwrap_or_default());
             findings
-                .add("E3", format!("line {line} registers {key} at {revision} as the incarnation {reg_rev}"));
+                .add("E3", format!("line {line} registered {key} at revision {revision} but got reg_rev {reg_rev}"));
         }
     }
 }
 
-/// What has a long lease, or was never registered with one, has no business expiring.
+/// Checks that instances with a long lease, or with no recorded lease, do not expire.
 fn unleased_do_not_expire(calls: &[Call], log: &Log, findings: &mut Findings) {
     let mut shortest: HashMap<&str, u64> = HashMap::new();
     for call in calls.iter().filter(|call| matches!(call.f(), F::Register | F::Cas)) {
@@ -400,7 +404,7 @@ fn unleased_do_not_expire(calls: &[Call], log: &Log, findings: &mut Findings) {
     for removal in log.removals().iter().filter(|removal| removal.end == End::Expired) {
         if shortest.get(removal.key.as_str()).is_none_or(|ttl_ms| *ttl_ms > TTL_MAX_MS) {
             findings
-                .add("E1", format!("{} expired at {}, long before its TTL", removal.key, removal.revision));
+                .add("E1", format!("{} expired at revision {}, long before its TTL", removal.key, removal.revision));
         }
     }
 }

@@ -1,23 +1,23 @@
-//! What was asked of a registry and what it acknowledged, key by key, and whether it still knows: promise D1.
+//! Checks D1 for power-loss tests by tracking the requested and acknowledged state of each key.
 //!
-//! Every key has one writer, one call at a time, and a key whose last call has an unknown outcome is left alone until
-//! it is known. So there are never more than two things a key may be: what was acknowledged last, or what was asked
-//! last. Pure: the run tells it what happened, in the order it happened.
+//! Each key has one writer with one call at a time, and is not written again while an outcome is unknown. A key
+//! therefore has at most two valid states: the last acknowledged and the last requested. This module does no I/O; the
+//! caller reports events in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Entry;
 
-/// What a key holds, as far as a client can know.
+/// The state of a key as seen by a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
-    /// It is not registered.
+    /// Not registered.
     Nothing,
-    /// It is registered with this value, since this revision.
+    /// Registered.
     Value {
         /// Unique in the run.
         value: u64,
-        /// The revision that wrote it; none while that is unknown.
+        /// The revision that wrote the value, if known.
         mod_rev: Option<u64>,
     },
 }
@@ -26,15 +26,15 @@ pub enum Held {
 struct Key {
     acked: Held,
     asked: Option<Held>,
-    /// The highest revision that any answer had named when it was asked last.
+    /// The highest revision in any response before the latest request.
     known: u64,
 }
 
-/// The account of one cluster.
+/// The expected state of one cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     keys: BTreeMap<String, Key>,
-    /// The highest revision that any answer named.
+    /// The highest revision in any response.
     revision: u64,
     values: u64,
     acked: u64,
@@ -43,13 +43,13 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A value that no key has had.
+    /// Returns a new unique value.
     pub fn value(&mut self) -> u64 {
         self.values += 1;
         self.values
     }
 
-    /// What a key held when it was last known; nothing if it was never asked for.
+    /// Returns the last known state of a key, or [`Held::Nothing`] if it was never written.
     pub fn held(&self, key: &str) -> Held {
         self.keys.get(key).map_or(Held::Nothing, |key| key.acked)
     }
@@ -64,20 +64,21 @@ impl Ledger {
         self.acked
     }
 
-    /// Writes so far whose outcome no answer told.
+    /// The number of writes with an unknown outcome.
     pub fn unknown(&self) -> u64 {
         self.unknown
     }
 
-    /// Before a write is sent: `value`, or to be deregistered.
+    /// Records a write before it is sent. `None` is a deregistration.
     pub fn ask(&mut self, name: &str, value: Option<u64>) {
         let asked = value.map_or(Held::Nothing, |value| Held::Value { value, mod_rev: None });
         let key = self.keys.entry(name.into()).or_insert(Key { acked: Held::Nothing, asked: None, known: 0 });
-        assert!(key.asked.is_none(), "{name} has a call of unknown outcome and must be left alone");
+        assert!(key.asked.is_none(), "{name} must not be written while an outcome is unknown");
         (key.asked, key.known) = (Some(asked), self.revision);
     }
 
-    /// The write was acknowledged at `revision`. `was_there` is what the answer to a deregistration said.
+    /// Records an acknowledgement at `revision`. For a deregistration, `was_there` is whether the response found the
+    /// instance.
     pub fn ack(&mut self, name: &str, revision: Option<u64>, was_there: Option<bool>) {
         self.acked += 1;
         self.revision = self.revision.max(revision.unwrap_or(0));
@@ -85,16 +86,16 @@ impl Ledger {
         let held = matches!(key.acked, Held::Value { .. });
         if was_there.is_some_and(|was_there| was_there != held) {
             self.troubles.push(format!(
-                "{name} was {:?} before it was deregistered, and the answer denies it",
+                "{name} was {:?} before it was deregistered, but the response disagrees",
                 key.acked
             ));
         }
-        // What took nothing out made no revision.
+        // A deregistration that removed nothing creates no revision.
         let least = key.known + u64::from(was_there != Some(false));
         if let Some(revision) = revision.filter(|revision| *revision < least) {
             let known = key.known;
             self.troubles
-                .push(format!("{name} was written at revision {revision}, and {known} was seen before"));
+                .push(format!("{name} was written at revision {revision}, but {known} was seen earlier"));
         }
         key.acked = match key.asked.take() {
             Some(Held::Value { value, .. }) => Held::Value { value, mod_rev: revision },
@@ -102,24 +103,24 @@ impl Ledger {
         };
     }
 
-    /// The write was refused, and certainly changed nothing.
+    /// Records that a write failed without effect.
     pub fn refused(&mut self, name: &str) {
         if let Some(key) = self.keys.get_mut(name) {
             key.asked = None;
         }
     }
 
-    /// No answer told what became of the write.
+    /// Records that a write has an unknown outcome.
     pub fn lost_track(&mut self) {
         self.unknown += 1;
     }
 
-    /// Compares everything with a linearizable read of everything, taken with no call open; `whom` is who answered. What was
-    /// unknown and shows is known from here on. Returns what is wrong.
+    /// Compares the ledger with a linearizable read of the whole catalog from `node`, taken with no call open, and
+    /// returns the violations. Unknown writes that appear in the read become known.
     pub fn judge(&mut self, whom: &str, revision: u64, entries: &[Entry]) -> Vec<String> {
         let mut wrong = std::mem::take(&mut self.troubles);
         if revision < self.revision {
-            wrong.push(format!("{whom} is at revision {revision}, and {} was seen before", self.revision));
+            wrong.push(format!("{whom} is at revision {revision}, but {} was seen earlier", self.revision));
         }
         self.revision = self.revision.max(revision);
         let mut absent: BTreeSet<&str> = self.keys.keys().map(String::as_str).collect();
@@ -127,7 +128,7 @@ impl Ledger {
             absent.remove(name.as_str());
             let found = Held::Value { value: value.unwrap_or(0), mod_rev: Some(*mod_rev) };
             match self.keys.get(name) {
-                None => wrong.push(format!("{whom} has {name}, which nobody asked for")),
+                None => wrong.push(format!("{whom} has {name}, which no client requested")),
                 Some(key) if key.acked == found || key.asked.is_some_and(|asked| same(asked, found)) => {}
                 Some(key) => wrong.push(unlike(whom, name, key, found)),
             }
@@ -142,7 +143,7 @@ impl Ledger {
         wrong
     }
 
-    /// An unknown write that shows has happened. One that does not may still come, from a queue that outlived its caller.
+    /// Resolves the unknown writes that appear in `entries`. The others stay unknown, because they may still be queued.
     fn learn(&mut self, entries: &[Entry]) {
         let found: BTreeMap<&str, Held> = entries
             .iter()
@@ -152,7 +153,7 @@ impl Ledger {
             .collect();
         for (name, key) in &mut self.keys {
             let found = found.get(name.as_str()).copied().unwrap_or(Held::Nothing);
-            // A deregistration of what was never there shows nothing either way, and harms nothing.
+            // Deregistering an absent key is harmless and cannot be observed.
             if key.asked.is_some_and(|asked| same(asked, found)) && key.acked != found {
                 (key.acked, key.asked) = (found, None);
             }
@@ -160,7 +161,7 @@ impl Ledger {
     }
 }
 
-/// The revision of something asked for is not known before it is found.
+/// Compares by value only, because the revision of an unacknowledged write is unknown.
 fn same(asked: Held, found: Held) -> bool {
     match (asked, found) {
         (Held::Value { value: asked, .. }, Held::Value { value: found, .. }) => asked == found,
@@ -169,6 +170,6 @@ fn same(asked: Held, found: Held) -> bool {
 }
 
 fn unlike(whom: &str, name: &str, key: &Key, found: Held) -> String {
-    let maybe = key.asked.map_or(String::new(), |asked| format!(", perhaps {asked:?}"));
-    format!("{whom} has {name} as {found:?}; acknowledged was {:?}{maybe}", key.acked)
+    let maybe = key.asked.map_or(String::new(), |asked| format!(", or possibly {asked:?}"));
+    format!("{whom} has {name} as {found:?}; the acknowledged state is {:?}{maybe}", key.acked)
 }

@@ -1,7 +1,7 @@
-//! Compare-and-set keys through the search for linearizability, key by key.
+//! Searches for a linearization of each compare-and-set key.
 //!
-//! A second opinion beside `revisions`: it knows values and times only. Unknown writes are resolved, because every
-//! unresolved one doubles the search: from the watchers' log, and where that has holes from the nodes' own.
+//! This cross-checks `revisions` using only values and times. Each unknown write doubles the search space, so unknown
+//! writes are resolved first: from the watchers' log or, where that has gaps, from the nodes' logs.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -15,10 +15,10 @@ use crate::transcript::Change;
 /// The service whose instances are judged here.
 pub const SERVICE: &str = "cas";
 
-/// Steps per key, in a run. A key of some hundred resolved calls takes a few thousand; this many take about a second.
+/// The search budget per key, about one second. A key with a few hundred resolved calls takes a few thousand steps.
 pub const STEPS_MAX: u64 = 2_000_000;
 
-/// Judges each key in `steps_max` steps; returns how many there were.
+/// Checks each key within `steps_max` steps and returns the number of keys.
 pub fn check(calls: &[Call], log: &Log, logs: &[NodeLog], steps_max: u64, findings: &mut Findings) -> u64 {
     let mut keys: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
     for call in calls {
@@ -32,12 +32,12 @@ pub fn check(calls: &[Call], log: &Log, logs: &[NodeLog], steps_max: u64, findin
         match wgl::search(&operations, steps_max) {
             Answer::Linearizable => {}
             Answer::Illegal => {
-                findings.add("S2", format!("the {} calls of {key} have no order", operations.len()))
+                findings.add("S2", format!("the {} calls of {key} are not linearizable", operations.len()))
             }
             Answer::Unknown => {
                 findings.add(
                     "S2",
-                    format!("no verdict on the {} calls of {key} in {steps_max} steps", operations.len()),
+                    format!("the linearizability search over the {} calls of {key} exceeded {steps_max} steps", operations.len()),
                 );
             }
         }
@@ -45,11 +45,11 @@ pub fn check(calls: &[Call], log: &Log, logs: &[NodeLog], steps_max: u64, findin
     keys.len() as u64
 }
 
-/// What is known of the effects of writes, by their values.
+/// The known effects of writes, by value.
 struct Effects {
-    /// When somebody knew of it.
+    /// A time by which each write had taken effect.
     known: HashMap<u64, u64>,
-    /// All that there may have been; nothing if nobody knows that.
+    /// All values that may have been written, or `None` if that set is unknown.
     possible: Option<HashSet<u64>>,
 }
 
@@ -69,7 +69,7 @@ impl Effects {
         effects
     }
 
-    /// What a node has applied was there when anybody knew of something after it.
+    /// Derives times from the nodes' logs: an entry took effect before any later entry was observed.
     fn learn_from(&mut self, logs: &[NodeLog], calls: &[Call]) {
         let acknowledged =
             calls.iter().filter_map(|call| Some((call.invoke.value.written()?, call.ok()?.time)));
@@ -80,12 +80,12 @@ impl Effects {
         written.sort_by_key(|(_, line)| (line.index, line.position));
         let mut known = u64::MAX;
         for (value, line) in written.into_iter().rev() {
-            // What was sent twice is there twice, and somebody may have known of it before the second came.
+            // A retried write appears twice, and may have been observed before its second entry.
             let times = [acknowledged.get(&value), self.known.get(&value)];
             for by in times.into_iter().flatten().filter(|_| line.effective()) {
                 known = known.min(*by);
             }
-            // Of what a snapshot holds nobody says whether it had an effect; a write without a condition had.
+            // The dump omits the effect of entries covered by a snapshot. An unconditional write always has one.
             let took_effect = line.changed.unwrap_or(line.command["expected_revision"].is_null());
             if took_effect && known < u64::MAX {
                 self.known.insert(value, known);

@@ -1,8 +1,7 @@
-//! What happened, in order: the log that all watch transcripts together tell.
+//! The ordered log of changes, merged from all watch transcripts.
 //!
-//! A watcher of everything that starts from a snapshot and goes on without a gap knows every revision from there. The
-//! log is the union of such pieces. Where no watcher was (all of them had to start anew from later snapshots) it has
-//! a hole, and says so: nothing is judged by replay inside a hole.
+//! An unfiltered watcher sees every revision after its snapshot until its next snapshot. The log is the union of these
+//! segments. If all watchers restarted from later snapshots, the log has a gap, and replay checks skip it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use super::Findings;
 use crate::history::{Call, Entry};
 use crate::transcript::{Body, Change, Event, Transcript};
 
-/// An instance as far as the judges care.
+/// The fields of an instance that the checkers use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The integer in its metadata.
@@ -38,9 +37,9 @@ pub fn state_of(entries: &[Entry]) -> State {
 /// The merged log.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
-    /// Every revision that a watcher of everything was told of.
+    /// Every revision that an unfiltered watcher received.
     pub revisions: BTreeMap<u64, Revision>,
-    /// Where the log is complete, in order, disjoint.
+    /// The complete parts of the log, ordered and disjoint.
     pub segments: Vec<Segment>,
 }
 
@@ -49,16 +48,16 @@ pub struct Log {
 pub struct Revision {
     /// In the order of the message.
     pub events: Vec<Event>,
-    /// When anybody first knew of it.
+    /// The time of its first observation.
     pub seen: u64,
 }
 
-/// A stretch without a gap.
+/// A range of revisions without a gap.
 #[derive(Clone, Debug)]
 pub struct Segment {
     /// The revision of `base`.
     pub start: u64,
-    /// The last revision that a watcher of the stretch vouches for.
+    /// The last revision that the segment covers.
     pub end: u64,
     /// The catalog at `start`.
     pub base: State,
@@ -71,11 +70,11 @@ pub struct Segment {
 pub enum End {
     /// Deregistered.
     Deleted,
-    /// Its lease ran out.
+    /// The lease expired.
     Expired,
     /// Registered again under the same id.
     Replaced,
-    /// Gone after a hole in the log.
+    /// Removed during a gap in the log.
     Unseen,
 }
 
@@ -86,17 +85,17 @@ pub struct Removal {
     pub key: String,
     /// The incarnation.
     pub reg_rev: u64,
-    /// The revision that ended it; after a hole the first one known afterwards.
+    /// The revision that ended it, or the first revision after the gap.
     pub revision: u64,
-    /// When anybody first knew of it.
+    /// The time of its first observation.
     pub seen: u64,
-    /// How.
+    /// The cause.
     pub end: End,
 }
 
 impl Log {
-    /// Merges the transcripts of the watchers of everything. Who disagrees with the first report of a revision is
-    /// found by `watches`.
+    /// Merges the transcripts of unfiltered watchers. The first report of a revision wins, and `watches` reports
+    /// disagreements.
     pub fn merge(transcripts: &[Transcript]) -> Self {
         let mut revisions: BTreeMap<u64, Revision> = BTreeMap::new();
         let mut pieces: Vec<Segment> = Vec::new();
@@ -115,7 +114,7 @@ impl Log {
                         extend(&mut piece, *revision);
                     }
                     Body::Progress { revision } => extend(&mut piece, *revision),
-                    // What lies between is not known from this one.
+                    // A forward jump ends the segment, because this watcher skips the revisions in between.
                     Body::Resume { revision } => {
                         pieces.extend(piece.take_if(|piece| piece.end < *revision));
                     }
@@ -126,7 +125,7 @@ impl Log {
         Self { revisions, segments: join(pieces) }
     }
 
-    /// Takes in when those who made a revision were told so: often before any watcher.
+    /// Updates observation times from write acknowledgements, which often arrive before the watch event.
     pub fn learn_from(&mut self, calls: &[Call]) {
         for call in calls {
             if let Some((revision, ok)) = call.wrote().zip(call.ok())
@@ -142,12 +141,12 @@ impl Log {
         self.segments.iter().any(|segment| segment.start <= revision && revision <= segment.end)
     }
 
-    /// Whether what `revision` changed is known: as [`Self::covers`], but a snapshot does not say what made it.
+    /// Like [`Self::covers`], but excludes a segment's first revision, because a snapshot does not show what changed.
     pub fn knows_change(&self, revision: u64) -> bool {
         self.segments.iter().any(|segment| segment.start < revision && revision <= segment.end)
     }
 
-    /// Whether there is no hole between the first snapshot and the end.
+    /// Returns whether the log has no gap after the first snapshot.
     pub fn is_whole(&self) -> bool {
         self.segments.len() == 1
     }
@@ -189,8 +188,8 @@ impl Log {
         removals
     }
 
-    /// Judges the log by itself: puts carry their revision, removals name what was there, and snapshots agree with
-    /// the replay up to them.
+    /// Checks internal consistency: puts carry their revision, removals match the stored record, and segments are
+    /// contiguous.
     pub fn check(&self, findings: &mut Findings) {
         for segment in &self.segments {
             self.check_contiguous(segment, findings);
@@ -208,7 +207,7 @@ impl Log {
                         .add(
                             "S1",
                             format!(
-                                "revision {revision} takes out {:?}, but {} was there",
+                                "revision {revision} removes {:?}, but the catalog had {}",
                                 event.entry,
                                 before.map_or("nothing".into(), |before| format!("{before:?}"))
                             ),
@@ -220,19 +219,19 @@ impl Log {
         }
     }
 
-    /// Each revision comes with at least one event, so a watcher of everything that lacks one was told too little.
+    /// Every revision has at least one event, so a revision missing from a segment is a lost event.
     fn check_contiguous(&self, segment: &Segment, findings: &mut Findings) {
         let mut last = segment.start;
         let known = self.revisions.keys().copied().filter(|it| segment.start < *it && *it <= segment.end);
         for revision in known.chain([segment.end + 1]) {
             if revision > last + 1 {
-                findings.add("W3", format!("no watcher was told of {} up to {}", last + 1, revision - 1));
+                findings.add("W3", format!("no watcher received revisions {} to {}", last + 1, revision - 1));
             }
             last = revision;
         }
     }
 
-    /// What changed in a stretch, in order: the revision, the event, and when anybody first knew of it.
+    /// Returns a segment's events in order, each with its revision and first observation time.
     pub(super) fn events_of(&self, segment: &Segment) -> impl Iterator<Item = (u64, &Event, u64)> {
         self.revisions
             .range(segment.start + 1..=segment.end.max(segment.start + 1))
@@ -243,7 +242,7 @@ impl Log {
     }
 }
 
-/// The catalog at one revision after another.
+/// Replays the catalog in revision order.
 #[derive(Debug)]
 pub struct Cursor<'a> {
     log: &'a Log,
@@ -253,7 +252,7 @@ pub struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    /// The catalog at `revision`, which must not be lower than that of the call before; nothing if it lies in a hole.
+    /// Returns the catalog at `revision`, or `None` inside a gap. `revision` must not decrease between calls.
     pub fn seek(&mut self, revision: u64) -> Option<&State> {
         let log = self.log;
         let holds = |segment: &Segment| segment.start <= revision && revision <= segment.end;
@@ -274,7 +273,7 @@ impl Cursor<'_> {
     }
 }
 
-/// Carries out one event.
+/// Applies one event to `state`.
 pub fn apply(state: &mut State, event: &Event) {
     match event.change {
         Change::Put => {
@@ -301,7 +300,7 @@ fn extend(piece: &mut Option<Segment>, revision: u64) {
     }
 }
 
-/// Joins pieces that overlap or touch. What lies before the first event of the earliest piece is its base.
+/// Joins segments that overlap or touch, keeping the base of the earliest.
 fn join(mut pieces: Vec<Segment>) -> Vec<Segment> {
     pieces.sort_by_key(|piece| (piece.start, piece.seen));
     let mut joined: Vec<Segment> = Vec::new();

@@ -1,23 +1,23 @@
-//! The judges: a history and its watch transcripts in, violations out.
+//! The checkers, which turn a history and its watch transcripts into violations.
 //!
-//! They share no code with the servers and no state with the run. Everything is judged by revision in O(n log n); a
-//! small search for linearizability ([`wgl`]) looks at compare-and-set keys with nothing but values and times, so
-//! that a wrong idea of revisions cannot hide.
+//! They share no code with the servers and no state with the run. Most checks use revisions and take O(n log n). A
+//! bounded linearizability search ([`wgl`]) checks the compare-and-set keys by values and times alone, in case the
+//! reasoning about revisions is itself wrong.
 //!
 //! ```text
-//! log        what happened, in order: merged from all transcripts; replay
-//! revisions  S1 S2 S3 S4 S8 S9   acknowledged writes, reads and the log agree
-//! durability D1                  nothing acknowledged is lost
-//! disks      D5                  who cannot write does not go on
-//! watches    W1..W12 R4          each transcript against the log
-//! leases     E1 E2 E3 E6 E8      expiry, neither early nor late; locks
-//! nodes      S1 S5 S8 D1 E4 E5   the nodes' own logs, against each other and the rest
-//! linear     S2                  compare-and-set keys through wgl
-//! proxy      B1..B9              balancers' pools, deliveries and answers, where requests were made
-//! append     S2                  lists of what is only added, by order alone
-//! availability C1 C2 C3          a majority serves, soon and for as long as a fault lasts, and in the end everybody
-//! gates                          the run exercised what it had to
-//! ledger     D1                  the same promise key by key, for power cuts, whose runs have no history
+//! log                              the order of changes, merged from all transcripts
+//! revisions     S1 S2 S3 S4 S8 S9  acknowledged writes, reads and the log agree
+//! durability    D1                 no acknowledged write is lost
+//! disks         D5                 a node exits after a failed fsync
+//! watches       W1..W12 R4         each transcript agrees with the log
+//! leases        E1 E2 E3 E6 E8     leases expire on time; locks are exclusive
+//! nodes         S1 S5 S8 D1 E4 E5  the Raft logs agree with each other and the history
+//! linear        S2                 compare-and-set keys are linearizable
+//! proxy         B1..B9             balancer pools, deliveries and responses
+//! append        S2                 lists of the append-only service agree
+//! availability  C1 C2 C3           a majority serves during faults, and all nodes afterwards
+//! coverage                         the run exercised enough to be conclusive
+//! ledger        D1                 durability per key for power-loss tests, which have no history
 //! ```
 
 use std::borrow::Cow;
@@ -49,52 +49,52 @@ mod tests;
 pub mod watches;
 pub mod wgl;
 
-/// A promise that was broken.
+/// A violated rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// Which promise: `S2`, `D1`, `W3`, ...
+    /// The rule id, such as `S2`, `D1` or `W3`.
     pub rule: Cow<'static, str>,
-    /// What shows it, with the index of the history line where there is one.
+    /// A description, with the index of the history line if there is one.
     pub what: String,
-    /// Of what only came too late, or not yet: when it was waited for, in nanoseconds since the start of the run. A machine that
-    /// stood still then may be to blame.
+    /// For a missed deadline, the interval of the wait in nanoseconds since the start of the run. A machine stall in
+    /// this interval may explain the violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub during: Option<Range<u64>>,
 }
 
 impl Violation {
-    /// One that no machine excuses.
+    /// Creates a violation that a stall cannot explain.
     pub fn new(rule: impl Into<Cow<'static, str>>, what: impl Into<String>) -> Self {
         Self { rule: rule.into(), what: what.into(), during: None }
     }
 }
 
-/// Of a pause, for which nobody is to blame if the whole machine stood still: then nothing at all happened in it.
+/// Returns the middle third of a pause. If no activity at all was recorded there, the whole machine stalled.
 fn middle_third(pause: Range<u64>) -> Range<u64> {
     let third = (pause.end - pause.start) / 3;
     pause.start + third..pause.end - third
 }
 
-/// Violations as they are found.
+/// Collects violations.
 #[derive(Debug, Default)]
 pub struct Findings {
     list: Vec<Violation>,
     more: HashMap<&'static str, u64>,
 }
 
-/// So many violations of one rule are worth reading; the rest is counted.
+/// The number of violations listed per rule. The rest are only counted.
 const SHOWN_PER_RULE: usize = 20;
-/// Who is late is excused if the machine stood still for so much of the time: half a second of it costs a leader its lead, and with
-/// it some of the 5 s that writes may pause. A hiccup explains nothing.
+/// A missed deadline is inconclusive if the machine stalled for at least this share of the wait. A stall of half a
+/// second triggers an election, which uses part of the 5 s allowed for a write pause. Shorter stalls explain nothing.
 const STOOD_STILL_PERCENT_MIN: u64 = 10;
 
 impl Findings {
-    /// Notes that `rule` was broken.
+    /// Records a violation of `rule`.
     pub fn add(&mut self, rule: &'static str, what: impl Into<String>) {
         self.note(rule, Violation::new(rule, what));
     }
 
-    /// Notes that what `rule` promises was waited for too long, `during` this time.
+    /// Records that a deadline of `rule` was missed while waiting `during` this interval.
     pub fn late(&mut self, rule: &'static str, during: Range<u64>, what: impl Into<String>) {
         self.note(rule, Violation { during: Some(during), ..Violation::new(rule, what) });
     }
@@ -107,24 +107,24 @@ impl Findings {
         }
     }
 
-    /// What was found, in the order it was found.
+    /// The violations in order of detection.
     pub fn list(&self) -> &[Violation] {
         &self.list
     }
 }
 
-/// The verdict on a run.
+/// The result of checking a run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
     /// Calls that were invoked.
     pub operations: u64,
-    /// Those acknowledged.
+    /// Acknowledged calls.
     pub ok: u64,
-    /// How many of these there were each second, from the first call to the last answer.
+    /// Acknowledged calls per second, from the first invocation to the last completion.
     pub ok_per_second: u64,
-    /// Those that certainly had no effect.
+    /// Calls that definitely had no effect.
     pub failed: u64,
-    /// Those whose outcome is unknown.
+    /// Calls with an unknown outcome.
     pub unknown: u64,
     /// Faults that were installed.
     pub faults: u64,
@@ -132,32 +132,32 @@ pub struct Report {
     pub watchers: u64,
     /// Revisions in the merged log.
     pub revisions: u64,
-    /// Acknowledged calls at revisions that no watcher covered: judged by order and durability only.
+    /// Acknowledged calls at revisions that no watcher covered. Only order and durability are checked for them.
     pub uncovered: u64,
-    /// What the nodes' own logs said.
+    /// Counts from the nodes' Raft logs.
     pub resolved: nodes::Resolved,
     /// Requests through balancers, if any were made.
     pub requests: Option<proxy::Tally>,
-    /// What there was to judge.
+    /// How much input each checker had.
     pub judged: Judged,
-    /// When the machine stood still, in nanoseconds since the start of the run. No two of them overlap.
+    /// Disjoint intervals in which the machine stalled, in nanoseconds since the start of the run.
     pub stalls: Vec<Range<u64>>,
-    /// Broken promises.
+    /// The listed violations.
     pub violations: Vec<Violation>,
     /// Violations beyond those listed.
     pub violations_more: u64,
-    /// Why the run does not count even without a violation.
+    /// Missed coverage requirements and harness errors, which make the run inconclusive.
     pub gates: Vec<String>,
 }
 
 impl Report {
-    /// Whether every check passed and the run counts.
+    /// Returns whether there are no violations and coverage is sufficient.
     pub fn passed(&self) -> bool {
         self.violations.is_empty() && self.gates.is_empty()
     }
 
-    /// Whether the machine alone may have made the run fail: too little happened, or something came late while the machine
-    /// stood still. If it fails so each time, it is no accident; nor is it if more is late than is listed.
+    /// Returns whether the machine alone may have caused the failure: coverage was too low, or deadlines were missed
+    /// during stalls. A run with unlisted violations is never inconclusive.
     pub fn proves_nothing(&self) -> bool {
         let is_excused = |violation: &Violation| {
             violation.during.as_ref().is_some_and(|during| self.explains_lateness(during))
@@ -172,7 +172,7 @@ impl Report {
         stood_still > 0 && stood_still * 100 >= (during.end - during.start) * STOOD_STILL_PERCENT_MIN
     }
 
-    /// The verdict in a word or two, for programs: `passed`, `failed` or `proves nothing`.
+    /// The `verdict` field of `results.json`: `passed`, `failed` or `proves nothing` (inconclusive).
     pub fn verdict(&self) -> &'static str {
         match (self.passed(), self.proves_nothing()) {
             (true, _) => "passed",
@@ -181,7 +181,7 @@ impl Report {
         }
     }
 
-    /// For how long the machine stood still in all, in milliseconds.
+    /// The total stall time in milliseconds.
     pub fn stall_ms(&self) -> u64 {
         self.stalls.iter().map(|stall| stall.end - stall.start).sum::<u64>() / 1_000_000
     }
@@ -191,13 +191,13 @@ impl Report {
         self.violations.iter().find(|violation| rules.iter().any(|rule| *rule == violation.rule))
     }
 
-    /// Broken promises, also those that are not listed.
+    /// The number of violations, including unlisted ones.
     pub fn violation_count(&self) -> u64 {
         self.violations.len() as u64 + self.violations_more
     }
 }
 
-/// The verdict in one line: the last one a run prints.
+/// The one-line summary that a run prints last.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
@@ -225,12 +225,12 @@ impl fmt::Display for Report {
         }
         match self.gates.len() {
             0 => Ok(()),
-            gates => write!(f, ", {gates} gates missed"),
+            gates => write!(f, ", {gates} coverage requirements missed"),
         }
     }
 }
 
-/// Judges a run. Fails if the history breaks its own rules: nothing could be concluded from it.
+/// Runs all checkers. Fails if the history is malformed.
 pub fn judge(
     history: &History,
     transcripts: &[Transcript],
@@ -247,7 +247,7 @@ pub fn judge(
     watches::in_time(history, &calls, transcripts, &log, &mut findings);
     disks::check(history, &mut findings);
     let (mut uncovered, mut resolved) = (0, nodes::Resolved::default());
-    // Where requests are made, services register themselves, and no call of theirs is in the history.
+    // In a proxy run the backends register themselves, so the history has no registry calls.
     if traffic.is_none() {
         let writes = Writes::index(&calls, &mut findings);
         uncovered = revisions::check(&calls, &writes, &log, &mut findings);
@@ -289,14 +289,14 @@ pub fn judge(
     })
 }
 
-/// Who wrote which value: every write of a run has its own.
+/// Maps each value to the call that wrote it. Values are unique within a run.
 #[derive(Debug)]
 pub struct Writes<'a> {
     by_value: HashMap<u64, &'a Call>,
 }
 
 impl<'a> Writes<'a> {
-    /// Indexes the writes of `calls`. Two writes of one value are an error of the run.
+    /// Indexes the writes of `calls`. A value written twice is a harness error (rule H).
     pub fn index(calls: &'a [Call], findings: &mut Findings) -> Self {
         let mut by_value = HashMap::new();
         for call in calls.iter().filter(|call| matches!(call.f(), F::Register | F::Cas)) {
@@ -311,11 +311,12 @@ impl<'a> Writes<'a> {
         Self { by_value }
     }
 
-    /// Why nobody may see `value` under `key` at `seen`, if so: never written there, refused, or not written yet.
+    /// Explains why observing `value` under `key` at time `seen` is invalid: it was never written there, its write
+    /// failed, or its write started later. Returns `None` if it is valid.
     pub fn objection(&self, key: &str, value: Option<u64>, seen: u64) -> Option<String> {
         let Some(value) = value else { return Some(format!("{key} without a value")) };
         let Some(call) = self.by_value.get(&value) else {
-            return Some(format!("{key}={value}, which nobody wrote"));
+            return Some(format!("{key}={value}, which no client wrote"));
         };
         let index = call.invoke.index;
         if call.key() != Some(key) {

@@ -1,7 +1,6 @@
-//! The nodes' own logs against each other, against what clients were told, and against what watchers saw.
+//! Compares the nodes' Raft logs with each other, with the clients' results and with the watchers' log.
 //!
-//! They say what became of writes whose outcome nobody was told, as far as they reach back: a node that makes snapshots
-//! forgets what is in them.
+//! The logs resolve writes with unknown outcomes, except for entries that were purged after a snapshot.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::{Range, RangeInclusive};
@@ -13,7 +12,7 @@ use crate::history::{Call, Entry, F, History, Kind};
 use crate::nodelog::{Line, NodeLog};
 use crate::transcript::Change;
 
-/// What the logs said about unknown writes.
+/// Counts from the comparison of the Raft logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Resolved {
     /// Lines of committed entries that were compared.
@@ -50,8 +49,8 @@ pub fn check(
     resolved
 }
 
-/// When leaders changed, each time between the last call that is in the log of one term and the first answer in the next. Nothing
-/// if the logs do not reach back to the beginning, not even together.
+/// Returns an interval for each leader change, from the last invocation logged in one term to the first response in the
+/// next. Returns `None` unless the combined logs are complete from index 0.
 pub fn changes_of_leader(logs: &[NodeLog], writes: &Writes<'_>) -> Option<Vec<Range<u64>>> {
     let committed = logs.iter().flat_map(|log| &log.lines).filter(|line| line.committed);
     let lines: BTreeMap<(u64, u64), &Line> =
@@ -63,20 +62,20 @@ pub fn changes_of_leader(logs: &[NodeLog], writes: &Writes<'_>) -> Option<Vec<Ra
             return None;
         }
         next = index + 1;
-        // What was sent twice may be there once more, long after its answer.
+        // A retried write may appear again long after its response.
         let written = line.writes().filter(|(_, value)| sent.insert(*value));
         let Some(call) = written.and_then(|(_, value)| writes.of(Some(value))) else { continue };
         let (answered, asked) = terms.entry(line.term).or_insert((u64::MAX, 0));
         *answered = call.returned().unwrap_or(u64::MAX).min(*answered);
         *asked = call.invoked().max(*asked);
     }
-    // A leader who has answered nobody changes nothing that the next one does not.
+    // A term without any response is merged into the next change.
     let known: Vec<(u64, u64)> = terms.into_values().filter(|(answered, _)| *answered < u64::MAX).collect();
     let changes = known.windows(2).map(|two| two[0].1..two[1].0);
     (next > 0).then(|| changes.collect())
 }
 
-/// S1: what is committed is the same on all nodes that have it. Gives it by index and position.
+/// Checks S1: committed entries are identical on all nodes. Returns them by index and position.
 fn agree<'a>(logs: &'a [NodeLog], findings: &mut Findings) -> BTreeMap<(u64, u64), &'a Line> {
     let mut agreed: BTreeMap<(u64, u64), (&str, &Line)> = BTreeMap::new();
     for log in logs {
@@ -84,7 +83,7 @@ fn agree<'a>(logs: &'a [NodeLog], findings: &mut Findings) -> BTreeMap<(u64, u64
             let (node, known) = *agreed.entry((line.index, line.position)).or_insert((&log.node, line));
             let same = (known.term, known.leader, &known.command, &known.client, known.seq)
                 == (line.term, line.leader, &line.command, &line.client, line.seq);
-            // What a snapshot holds already has no revision any more.
+            // Entries covered by a snapshot have no revision in the dump.
             let revisions = known.revision.zip(line.revision).is_none_or(|(one, other)| one == other);
             if !same || !revisions {
                 findings.add(
@@ -103,7 +102,7 @@ fn agree<'a>(logs: &'a [NodeLog], findings: &mut Findings) -> BTreeMap<(u64, u64
     agreed.into_iter().map(|(at, (_, line))| (at, line)).collect()
 }
 
-/// S1: revisions rise with the index, and those that are made rise by one.
+/// Checks S1: the revision grows by one with each effective command and is otherwise unchanged.
 fn revisions_rise(logs: &[NodeLog], findings: &mut Findings) {
     for log in logs {
         let mut last = None;
@@ -121,7 +120,7 @@ fn revisions_rise(logs: &[NodeLog], findings: &mut Findings) {
     }
 }
 
-/// S5: a numbered command takes effect once, however often it was sent.
+/// Checks S5: a command with a sequence number takes effect at most once.
 fn at_most_once(agreed: &BTreeMap<(u64, u64), &Line>, findings: &mut Findings) {
     let mut seen: HashMap<(&str, u64), u64> = HashMap::new();
     for line in agreed.values().filter(|line| line.effective()) {
@@ -135,17 +134,17 @@ fn at_most_once(agreed: &BTreeMap<(u64, u64), &Line>, findings: &mut Findings) {
     }
 }
 
-/// S8: what took effect was asked for, and not refused. Says whether nobody knew yet that it did.
+/// Checks S8: an applied write was requested and did not fail. Returns whether its outcome was unknown to the client.
 fn nobody_objects(line: &Line, writes: &Writes<'_>, findings: &mut Findings) -> bool {
     let Some((key, value)) = line.writes() else { return false };
     let Some(call) = writes.of(Some(value)) else {
-        findings.add("S8", format!("the log has {key}={value} at index {}, which nobody wrote", line.index));
+        findings.add("S8", format!("the log has {key}={value} at index {}, which no client wrote", line.index));
         return false;
     };
     if call.key() != Some(key) {
         findings.add(
             "S8",
-            format!("the log has {value} under {key}, which line {} wrote elsewhere", call.invoke.index),
+            format!("the log has {value} under {key}, which line {} wrote under another id", call.invoke.index),
         );
     }
     if call.kind() == Kind::Fail {
@@ -158,8 +157,8 @@ fn nobody_objects(line: &Line, writes: &Writes<'_>, findings: &mut Findings) -> 
     call.kind() == Kind::Info
 }
 
-/// D1: an acknowledged write is in the logs at its revision, where one of them reaches. There may be a gap between the log of a
-/// node that left early and what the others have kept.
+/// Checks D1: an acknowledged write is in the logs at its revision, if any log covers that revision. There may be a gap
+/// between the log of a removed node and the retained logs of the others.
 fn acknowledged_is_there(
     logs: &[NodeLog],
     calls: &[Call],
@@ -175,7 +174,7 @@ fn acknowledged_is_there(
             findings.add(
                 "D1",
                 format!(
-                    "line {} was acknowledged at {revision}, where the logs have something else",
+                    "line {} was acknowledged at {revision}, but the Raft logs have a different write there",
                     call.invoke.index
                 ),
             );
@@ -183,7 +182,7 @@ fn acknowledged_is_there(
     }
 }
 
-/// The first and the last revision of which a log says how they were made.
+/// Returns the range of revisions that a log covers.
 fn reach(log: &NodeLog) -> Option<RangeInclusive<u64>> {
     let committed = log.lines.iter().filter(|line| line.committed && line.effective());
     let mut made = committed.filter_map(|line| line.revision);
@@ -191,7 +190,7 @@ fn reach(log: &NodeLog) -> Option<RangeInclusive<u64>> {
     Some(first..=made.next_back().unwrap_or(first))
 }
 
-/// W3: what watchers were told of a revision is what the logs have there.
+/// Checks W3: the events of each revision match the Raft logs.
 fn watchers_saw_it(made: &BTreeMap<u64, &Line>, log: &Log, findings: &mut Findings) {
     for (revision, line) in made {
         let (Some((key, value)), Some(seen)) = (line.writes(), log.revisions.get(revision)) else { continue };
@@ -200,12 +199,12 @@ fn watchers_saw_it(made: &BTreeMap<u64, &Line>, log: &Log, findings: &mut Findin
             .iter()
             .any(|event| event.change == Change::Put && event.entry.0 == key && event.entry.1 == Some(value));
         if !told {
-            findings.add("W3", format!("watchers were not told that revision {revision} put {key}={value}"));
+            findings.add("W3", format!("watchers did not receive revision {revision}'s put of {key}={value}"));
         }
     }
 }
 
-/// E4: an expiry takes effect in the term of the leader that proposed it, on the incarnations that it names.
+/// Checks E4: an expiry applies only in the proposing leader's term, and only to the incarnations that it names.
 fn expiries_are_as_proposed(made: &BTreeMap<u64, &Line>, log: &Log, findings: &mut Findings) {
     for (revision, line) in made {
         let (index, command) = (line.index, &line.command);
@@ -223,14 +222,14 @@ fn expiries_are_as_proposed(made: &BTreeMap<u64, &Line>, log: &Log, findings: &m
         for Entry(id, _, reg_rev, _) in expired.filter(|entry| !named(entry)) {
             findings.add(
                 "E4",
-                format!("revision {revision} expired {id} of {reg_rev}, which index {index} does not name"),
+                format!("revision {revision} expired {id} (reg_rev {reg_rev}), which index {index} does not name"),
             );
         }
     }
 }
 
-/// E5: no lease runs out within its TTL of the beginning of a term. A term began after all that is in the log of earlier ones
-/// was asked for.
+/// Checks E5: no lease expires within one TTL of the start of a term. A term starts after the invocation of every write
+/// logged in earlier terms.
 fn new_leaders_wait(
     made: &BTreeMap<u64, &Line>,
     history: &History,
@@ -256,7 +255,7 @@ fn new_leaders_wait(
             let Some(ttl) = writes.of(*value).and_then(ttl_of) else { continue };
             if known.seen < began + shortest(ttl, began, known.seen, &hastes) {
                 let (term, after) = (line.term, known.seen.saturating_sub(began) / 1_000_000);
-                findings.add("E5", format!("{id} of {reg_rev} expired {after} ms after term {term} began"));
+                findings.add("E5", format!("{id} (reg_rev {reg_rev}) expired {after} ms after term {term} began"));
             }
         }
     }

@@ -1,7 +1,7 @@
-//! B1 to B9: what balancers know, whom they send to, and what becomes of requests.
+//! Checks B1 to B9: the balancers' pools, their choice of backends and the results of requests.
 //!
-//! Three accounts are held against each other: the clients', the backends', and the balancers' own; and against the
-//! registry's log as a watcher saw it. Only acts that harm requests by their nature excuse any ([`Act::harm`]).
+//! The records of clients, backends and balancers are compared with each other and with a watcher's log. A request may
+//! fail only as its scenario allows ([`Scenario::allowed_failures`]).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -12,46 +12,45 @@ use crate::history::History;
 use crate::plan::acts::{Act, Harm};
 use crate::traffic::{Method, Outcome, Pool, Received, Request, Traffic};
 
-/// After an act its requests may still be under way.
+/// How long requests affected by a scenario may remain in flight after it ends.
 const AFTER: u64 = 1_000_000_000;
-/// No new request goes to an instance later than this after its removal: 250 ms is promised, and as much again is for
-/// the way of a request that was sent before, on a busy machine.
+/// The latest arrival of a new request at a removed instance. The guarantee is 250 ms, plus 250 ms for a request in
+/// transit on a busy machine.
 const REMOVED_WITHIN: u64 = 500_000_000;
-/// The same where the watch may have to find another node first.
+/// The same limit when the balancer's watch may have to fail over to another node.
 const REMOVED_LATE_WITHIN: u64 = 3_500_000_000;
-/// How long such trouble lasts after the act itself.
+/// How long the longer limit applies after the scenario ends.
 const NEWS_LATE: u64 = 4_000_000_000;
-/// All balancers know everything so long after the last act.
+/// All balancers must be up to date within this time after the last scenario.
 const SETTLED_WITHIN: u64 = 5_000_000_000;
-/// So much of what balancers say, in percent, is at least of revisions that the log covers. Where its watcher fell silent, nothing could be
-/// held against them.
+/// The minimum percentage of pool samples at revisions that the log covers. Other samples cannot be checked.
 const COVERED_PERCENT_MIN: usize = 80;
-/// Attempts for each request, in percent, at most: the budget is 20 %.
+/// The maximum ratio of deliveries to requests, in percent. The retry budget is 20%.
 const ATTEMPTS_PERCENT_MAX: usize = 120;
 
-/// Requests of a run, counted.
+/// Request counts of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Tally {
-    /// Made.
+    /// All requests.
     pub requests: u64,
-    /// Of these with `POST`.
+    /// `POST` requests.
     pub posts: u64,
-    /// Answered, wholly and by their own answer.
+    /// Requests with a complete, matching response.
     pub answered: u64,
-    /// Not answered where an act by its nature costs answers.
+    /// Failures that a scenario allows.
     pub excused: u64,
-    /// Not answered, and nothing excuses it.
+    /// All other failures.
     pub failed: u64,
 }
 
-/// An act, from its beginning to its end.
+/// One execution of a scenario.
 struct Happened {
     act: Act,
     from: u64,
     until: u64,
 }
 
-/// Judges `traffic`, and counts it.
+/// Checks `traffic` and returns its counts.
 pub fn check(traffic: &Traffic, history: &History, log: &Log, findings: &mut Findings) -> Tally {
     let acts = happened(history);
     pools_are_true(traffic, log, findings);
@@ -64,7 +63,7 @@ pub fn check(traffic: &Traffic, history: &History, log: &Log, findings: &mut Fin
     answers(traffic, &acts, findings)
 }
 
-/// Why the run proves nothing, if so.
+/// Returns a message for each coverage requirement that the run missed.
 pub fn missed(traffic: &Traffic, history: &History, log: &Log) -> Vec<String> {
     let mut missed = Vec::new();
     let (requests, rate) = (&traffic.requests, traffic.header.rate);
@@ -72,7 +71,7 @@ pub fn missed(traffic: &Traffic, history: &History, log: &Log) -> Vec<String> {
     let (first, last) = (begun.clone().min().unwrap_or_default(), begun.max().unwrap_or_default());
     let per_second = requests.len() as f64 / (last.saturating_sub(first) as f64 / 1e9).max(0.001);
     if per_second < rate as f64 * 0.9 {
-        missed.push(format!("{per_second:.0} requests a second, where {rate} were to be made"));
+        missed.push(format!("{per_second:.0} requests per second, expected {rate}"));
     }
     for method in [Method::Get, Method::Post] {
         let ok = |request: &&Request| request.method == method && request.outcome == Outcome::Ok;
@@ -82,21 +81,21 @@ pub fn missed(traffic: &Traffic, history: &History, log: &Log) -> Vec<String> {
     }
     for balancer in &traffic.header.balancers {
         if !traffic.pools.iter().any(|pool| pool.balancer == *balancer) {
-            missed.push(format!("{balancer} never said what it knew"));
+            missed.push(format!("{balancer} never reported its pool"));
         }
     }
     let looks = traffic.pools.len();
     let covered = traffic.pools.iter().filter(|pool| log.covers(pool.revision)).count();
     if covered * 100 < looks * COVERED_PERCENT_MIN {
         missed.push(format!(
-            "the log covers {covered} of {looks} looks at pools, under {COVERED_PERCENT_MIN} %"
+            "the log covers {covered} of {looks} pool samples, under {COVERED_PERCENT_MIN} %"
         ));
     }
     let removals = log.removals();
     let shows =
         |act: &Happened| removals.iter().any(|it| is_final(it) && (act.from..=act.until).contains(&it.seen));
     if happened(history).iter().any(|it| it.act == Act::RemoveInstance && !shows(it)) {
-        missed.push("an instance was removed, and the log has no removal then".into());
+        missed.push("a scenario removed an instance, but the log shows no removal at that time".into());
     }
     missed
 }
@@ -110,7 +109,7 @@ fn happened(history: &History) -> Vec<Happened> {
     acts.collect()
 }
 
-/// B1: a pool shows those who are registered at the revision that it claims, and sends to nobody else.
+/// Checks B1: a pool contains every instance registered at its revision, and only those are in rotation.
 fn pools_are_true(traffic: &Traffic, log: &Log, findings: &mut Findings) {
     let mut pools: Vec<&Pool> = traffic.pools.iter().filter(|pool| log.covers(pool.revision)).collect();
     pools.sort_by_key(|pool| pool.revision);
@@ -124,25 +123,25 @@ fn pools_are_true(traffic: &Traffic, log: &Log, findings: &mut Findings) {
         for id in pool.in_rotation.iter().filter(|id| !state.contains_key(*id)) {
             findings.add(
                 "B1",
-                format!("{} sends to {id}, which is not there at revision {}", who(pool), pool.revision),
+                format!("{} sends to {id}, which is not registered at revision {}", who(pool), pool.revision),
             );
         }
     }
 }
 
-/// B2: one process never goes back.
+/// Checks B2: the revision of a balancer process never decreases.
 fn pools_go_forward(traffic: &Traffic, findings: &mut Findings) {
     let mut last: HashMap<(&str, i32), u64> = HashMap::new();
     for pool in &traffic.pools {
         let known = last.entry((&pool.balancer, pool.pid)).or_default();
         if pool.revision < *known {
-            findings.add("B2", format!("{} goes back from {known} to {}", who(pool), pool.revision));
+            findings.add("B2", format!("{} went back from revision {known} to {}", who(pool), pool.revision));
         }
         *known = pool.revision.max(*known);
     }
 }
 
-/// B4: all balancers know everything soon after the last act.
+/// Checks B4: all balancers are up to date soon after the last scenario.
 fn pools_settle(traffic: &Traffic, acts: &[Happened], log: &Log, findings: &mut Findings) {
     let Some(healed) = acts.iter().map(|act| act.until).filter(|until| *until < u64::MAX).max() else {
         return;
@@ -155,19 +154,19 @@ fn pools_settle(traffic: &Traffic, acts: &[Happened], log: &Log, findings: &mut 
             pool.balancer == *balancer && pool.time <= healed + SETTLED_WITHIN && pool.revision >= committed
         };
         if !traffic.pools.iter().any(|pool| knows(&pool)) {
-            let what = format!("{balancer} does not know revision {committed} 5 s after the last act");
+            let what = format!("{balancer} had not reached revision {committed} within 5 s of the last scenario");
             findings.late("B4", healed..healed + SETTLED_WITHIN, what);
         }
     }
 }
 
-/// B5: nobody's pool is ever empty, and a registry that is away, or out of reach, changes none.
+/// Checks B5: a pool is never empty, and does not change while the registry is down or unreachable.
 fn pools_stay(traffic: &Traffic, acts: &[Happened], findings: &mut Findings) {
     let mut began: BTreeMap<(&str, i32), bool> = BTreeMap::new();
     for pool in &traffic.pools {
         let had = began.entry((&pool.balancer, pool.pid)).or_default();
         if *had && pool.in_rotation.is_empty() {
-            findings.add("B5", format!("{} sends to nobody", who(pool)));
+            findings.add("B5", format!("{} has no endpoint in rotation", who(pool)));
         }
         *had |= !pool.in_rotation.is_empty();
     }
@@ -181,7 +180,7 @@ fn pools_stay(traffic: &Traffic, acts: &[Happened], findings: &mut Findings) {
                 if set(&pool.known) != set(&first.known) {
                     findings.add(
                         "B5",
-                        format!("{} has {:?} where it had {:?}", who(pool), pool.known, first.known),
+                        format!("{} has {:?} while the registry is unreachable, but previously had {:?}", who(pool), pool.known, first.known),
                     );
                 }
             }
@@ -189,12 +188,12 @@ fn pools_stay(traffic: &Traffic, acts: &[Happened], findings: &mut Findings) {
     }
 }
 
-/// Whether nobody took the place of who was removed.
+/// Returns whether the instance was removed rather than replaced.
 fn is_final(removal: &Removal) -> bool {
     matches!(removal.end, End::Deleted | End::Expired)
 }
 
-/// B3: no new request for whoever has been removed.
+/// Checks B3: a removed instance receives no new requests.
 fn removed_get_nothing(traffic: &Traffic, acts: &[Happened], log: &Log, findings: &mut Findings) {
     let mut received: HashMap<&str, Vec<&Received>> = HashMap::new();
     for one in &traffic.received {
@@ -216,8 +215,8 @@ fn removed_get_nothing(traffic: &Traffic, acts: &[Happened], log: &Log, findings
         let got = received.get(removal.key.as_str()).into_iter().flatten();
         let wrong: BTreeMap<_, _> =
             got.filter(|one| from < one.at && one.at < again).map(|one| (one.at, one)).collect();
-        // Whoever hears late of a removal sends hundreds meanwhile: the last one says how late. Nothing that came after the first
-        // one excuses that.
+        // A lagging balancer sends hundreds of requests. Report the last, which shows the delay, and the first, which a
+        // later stall cannot explain.
         let ends = [wrong.first_key_value(), wrong.last_key_value().filter(|_| wrong.len() > 1)];
         for (at, one) in ends.into_iter().flatten() {
             let late_ms = (at - removal.seen) / 1_000_000;
@@ -225,21 +224,21 @@ fn removed_get_nothing(traffic: &Traffic, acts: &[Happened], log: &Log, findings
                 "{} got request {} {late_ms} ms after revision {} removed it",
                 one.instance, one.id, removal.revision
             );
-            // What costs a leader its lead comes before the news is late for it.
+            // A stall that triggers an election precedes the delayed update.
             findings.late("B3", removal.seen.saturating_sub(FAILOVER)..*at, what);
         }
     }
 }
 
-/// B6: only those who are asked for get requests.
+/// Checks B6: instances of other services receive no requests.
 fn strangers_get_nothing(traffic: &Traffic, findings: &mut Findings) {
     let of_service = format!("{}-", traffic.header.service);
     for one in traffic.received.iter().filter(|one| !one.instance.starts_with(&of_service)) {
-        findings.add("B6", format!("{} got request {}, which was not for it", one.instance, one.id));
+        findings.add("B6", format!("{} got request {}, which was for another service", one.instance, one.id));
     }
 }
 
-/// B8: what may take effect once is delivered once, and there are no more attempts than the budget allows.
+/// Checks B8: a POST is delivered at most once, and retries stay within the budget.
 fn deliveries(traffic: &Traffic, findings: &mut Findings) {
     let mut posts: HashMap<&str, Vec<&str>> = HashMap::new();
     for one in traffic.received.iter().filter(|one| one.method == Method::Post) {
@@ -254,7 +253,8 @@ fn deliveries(traffic: &Traffic, findings: &mut Findings) {
     }
 }
 
-/// B7: nothing fails but by harm. B9: every answer is its request's, from somebody who got it.
+/// Checks B7: requests fail only as a scenario allows. Checks B9: each response matches its request and comes from a
+/// backend that received it.
 fn answers(traffic: &Traffic, acts: &[Happened], findings: &mut Findings) -> Tally {
     let got: HashSet<(&str, &str)> =
         traffic.received.iter().map(|one| (one.id.as_str(), one.instance.as_str())).collect();
@@ -300,8 +300,8 @@ impl Happened {
     }
 }
 
-/// Whether an act is to blame, and has not cost the client more than it may; `spent` has what each act, by its beginning, has cost
-/// each client.
+/// Returns whether a scenario allows this failure within its limit per client. `spent` counts failures by scenario
+/// start time and client.
 fn is_excused<'a>(
     request: &'a Request,
     acts: &[Happened],
@@ -330,7 +330,7 @@ fn who(pool: &Pool) -> String {
 }
 
 fn why(request: &Request) -> &str {
-    request.why.as_deref().unwrap_or("nobody says why")
+    request.why.as_deref().unwrap_or("no reason recorded")
 }
 
 fn set(ids: &[String]) -> BTreeSet<&str> {

@@ -1,12 +1,13 @@
-//! The revision judge: acknowledged calls, the log and real time agree.
+//! Checks that acknowledged calls, the merged log and real-time order agree on revisions.
 //!
 //! - S1: an acknowledged write is in the log at its revision, with its content.
-//! - S2: what returned before a call began is at or below the call's revision; strictly below if the call wrote.
-//! - S3: a linearizable read shows exactly the catalog at its revision, and so does who finds nothing to deregister. S4: a stale
-//!   read too, and one node does not go back before the eyes of one client.
-//! - S8: what is in the log was asked for, once. S9: a cas took effect on the revision it expected.
+//! - S2: a call's revision is at least that of every call that completed before it began, and greater if it is a write.
+//! - S3: a linearizable read, or a deregistration that finds nothing, reflects exactly the catalog at its revision.
+//! - S4: so does a stale read, and the revisions that one node returns to one client never decrease.
+//! - S8: every change in the log was requested and applied once.
+//! - S9: a cas applies only to the revision that it expected.
 //!
-//! One sort and one sweep each: O(n log n).
+//! Each check is one sort and one pass: O(n log n).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,7 +16,7 @@ use super::{Findings, Writes};
 use crate::history::{Call, Consistency, F, Kind, Op, Value, service_of};
 use crate::transcript::{Change, Event};
 
-/// Judges `calls` against `log`. Returns how many acknowledged calls lie at revisions that the log does not cover.
+/// Checks `calls` against `log`. Returns the number of acknowledged calls at revisions that the log does not cover.
 pub fn check(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Findings) -> u64 {
     unique(calls, findings);
     let presence = Presence::of(log);
@@ -29,7 +30,7 @@ pub fn check(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Find
     replay(calls, writes, log, findings)
 }
 
-/// Every acknowledged write made a revision of its own.
+/// Checks that each acknowledged write created a distinct revision.
 fn unique(calls: &[Call], findings: &mut Findings) {
     let mut made: HashMap<u64, u64> = HashMap::new();
     for call in calls {
@@ -47,15 +48,15 @@ fn unique(calls: &[Call], findings: &mut Findings) {
     }
 }
 
-/// When each key was there, as far as the log says: between two holes each time.
+/// The revisions at which each key existed, per log segment.
 struct Presence<'a> {
     stretches: Vec<Stretch<'a>>,
 }
 
-/// What the log says without a gap.
+/// Key presence within one segment.
 struct Stretch<'a> {
     segment: &'a Segment,
-    /// By key: from each of these revisions on it is there (or is not), in order.
+    /// For each key, the revisions at which it was written (`true`) or removed (`false`), in order.
     changes: HashMap<&'a str, Vec<(u64, bool)>>,
 }
 
@@ -76,7 +77,8 @@ impl<'a> Presence<'a> {
         Self { stretches }
     }
 
-    /// The first revision from `floor` on without `key`. `Err` if there is none, `Ok(None)` if that is not known.
+    /// Returns the first revision from `floor` on at which `key` is absent, `Err` if there is none, or `Ok(None)` if
+    /// unknown.
     fn absent_from(&self, key: &str, floor: u64) -> Result<Option<u64>, ()> {
         let holds = |it: &Stretch<'_>| it.segment.start <= floor && floor <= it.segment.end;
         let Some(at) = self.stretches.iter().position(holds) else { return Ok(None) };
@@ -87,28 +89,28 @@ impl<'a> Presence<'a> {
         }
         match changes[later..].iter().find(|(_, there)| !there) {
             Some((revision, _)) => Ok(Some(*revision)),
-            // It may have gone in the hole that follows.
+            // The key may have been removed in the next gap.
             None if at + 1 < self.stretches.len() => Ok(None),
             None => Err(()),
         }
     }
 }
 
-/// The key and the answer of a linearizable read that was told "not registered", without a revision.
+/// Returns the key and completion of a linearizable read that found nothing and has no revision.
 fn absence(call: &Call) -> Option<(&str, &Op)> {
     let linearizable = call.f() == F::Read && call.invoke.consistency != Some(Consistency::Stale);
     let ok = call.ok().filter(|ok| linearizable && ok.revision.is_none() && ok.value == Value::None)?;
     Some((call.key().unwrap_or_default(), ok))
 }
 
-/// The sweep of S2. Returns for every call the highest revision that anybody knew of when it began.
+/// Checks S2. Returns, for each call, the highest revision observed before it began.
 fn order(calls: &[Call], log: &Log, presence: &Presence<'_>, findings: &mut Findings) -> Vec<u64> {
     #[derive(PartialEq, Eq, PartialOrd, Ord)]
     enum Step {
-        // At the same instant a call began before the other returned: they may have been concurrent.
+        // On equal times, invocations sort first, because the calls may have been concurrent.
         Begin(usize),
         Learn(u64),
-        // Who was told "not registered" knows that the first such revision has been.
+        // A not-found result implies that the first revision without the key exists.
         Missed(usize),
     }
     let mut steps: Vec<(u64, Step)> = Vec::new();
@@ -147,14 +149,14 @@ fn order(calls: &[Call], log: &Log, presence: &Presence<'_>, findings: &mut Find
             if revision <= floor {
                 findings.add(
                     "S2",
-                    format!("line {index} wrote revision {revision}, but {floor} was known before it"),
+                    format!("line {index} wrote revision {revision}, but {floor} was observed before the call"),
                 );
             }
         } else if call.invoke.consistency != Some(Consistency::Stale)
             && call.f() != F::Renew
             && revision < floor
         {
-            findings.add("S2", format!("line {index} read at {revision}, but {floor} was known before it"));
+            findings.add("S2", format!("line {index} read at {revision}, but {floor} was observed before the call"));
         }
     }
     floors
@@ -178,13 +180,13 @@ fn acknowledged_are_in_log(calls: &[Call], log: &Log, findings: &mut Findings) {
             let index = call.ok().map_or(call.invoke.index, |ok| ok.index);
             findings.add(
                 "S1",
-                format!("line {index} was acknowledged at revision {revision}, the log has another"),
+                format!("line {index} was acknowledged at revision {revision}, but the log has a different change there"),
             );
         }
     }
 }
 
-/// Every change was asked for, before it was seen, and took effect once.
+/// Checks that each change was requested before it was observed, and applied once.
 fn log_was_asked_for(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Findings) {
     let mut removers: HashMap<&str, Vec<&Call>> = HashMap::new();
     for call in calls.iter().filter(|call| call.f() == F::Deregister && call.may_have_written()) {
@@ -198,7 +200,7 @@ fn log_was_asked_for(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &
                 Change::Delete => {
                     let removers = removers.get_mut(event.entry.0.as_str());
                     if !removers.is_some_and(|calls| removal_was_asked_for(event, known.seen, calls)) {
-                        findings.add("S8", format!("revision {revision} deletes {}, unasked", event.entry.0));
+                        findings.add("S8", format!("revision {revision} deletes {}, which no client requested", event.entry.0));
                     }
                 }
                 Change::Expire => {}
@@ -207,7 +209,7 @@ fn log_was_asked_for(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &
     }
 }
 
-/// Whether one of `calls` can have made this removal. It is taken out: each makes one.
+/// Returns whether one of `calls` can have caused this removal, and removes that call so that it is used only once.
 fn removal_was_asked_for(event: &Event, seen: u64, calls: &mut Vec<&Call>) -> bool {
     let asked = |call: &Call| {
         call.invoked() <= seen
@@ -215,7 +217,7 @@ fn removal_was_asked_for(event: &Event, seen: u64, calls: &mut Vec<&Call>) -> bo
             && call.invoke.reg_rev.is_none_or(|reg_rev| reg_rev == event.entry.2)
     };
     let able = calls.iter().enumerate().filter(|(_, call)| asked(call));
-    // Who was told so. Else who asked last: the others may have made an earlier one.
+    // Prefer the call acknowledged at this revision, then the latest call. Earlier calls may explain earlier removals.
     let by = able.max_by_key(|(_, call)| (call.wrote(), call.invoke.reg_rev, call.invoked()));
     let Some((at, _)) = by else { return false };
     calls.swap_remove(at);
@@ -247,8 +249,8 @@ fn put_was_asked_for(
     }
 }
 
-/// S4: what one node shows one client does not go back. Acknowledged writes do not count: a follower forwards them, and may
-/// answer a stale read before it has applied them.
+/// Checks S4: the revisions that one node returns to one client never decrease. Writes are excluded, because a follower
+/// forwards them and may serve a stale read before applying them.
 fn sessions(calls: &[Call], findings: &mut Findings) {
     let mut last: HashMap<(&str, &str), (u64, u64)> = HashMap::new();
     for call in calls.iter().filter(|call| matches!(call.f(), F::Read | F::List)) {
@@ -270,9 +272,9 @@ fn sessions(calls: &[Call], findings: &mut Findings) {
     }
 }
 
-/// When each revision can have happened at the earliest: not before its cause was asked for, and not before those below it.
-/// Expiries ask nobody. A removal belongs to who was told so; the others to calls of unknown outcome, each of which made at
-/// most one: the n-th of them needs n such calls.
+/// Returns the earliest possible time of each revision: after the invocation that caused it, and after all lower
+/// revisions. Expiries have no invocation. A removal belongs to the call acknowledged at its revision. Otherwise, the
+/// n-th such removal of a key needs n deregistrations with unknown outcomes.
 fn earliest(calls: &[Call], writes: &Writes<'_>, log: &Log) -> BTreeMap<u64, u64> {
     let mut owners: HashMap<u64, u64> = HashMap::new();
     let mut unknown: HashMap<&str, Vec<u64>> = HashMap::new();
@@ -305,18 +307,18 @@ fn earliest(calls: &[Call], writes: &Writes<'_>, log: &Log) -> BTreeMap<u64, u64
     earliest
 }
 
-/// S2 from the other side: nobody is told of a revision before it can have happened.
+/// Checks S2: no response carries a revision before its earliest possible time.
 fn nothing_from_the_future(calls: &[Call], earliest: &BTreeMap<u64, u64>, findings: &mut Findings) {
     for ok in calls.iter().filter_map(Call::ok) {
         let Some(revision) = ok.revision else { continue };
         if earliest.get(&revision).is_some_and(|earliest| *earliest > ok.time) {
             findings
-                .add("S2", format!("line {} tells of revision {revision} before it was asked for", ok.index));
+                .add("S2", format!("line {} returned revision {revision} before its write was invoked", ok.index));
         }
     }
 }
 
-/// "Not registered" without a revision: there must have been such a moment between call and return.
+/// Checks not-found results without a revision: the key must have been absent at some time during the call.
 fn absences(
     calls: &[Call],
     floors: &[u64],
@@ -334,12 +336,13 @@ fn absences(
             Err(()) => false,
         };
         if !possible {
-            findings.add("S3", format!("line {} did not find {key}, which was there", ok.index));
+            findings.add("S3", format!("line {} did not find {key}, which was registered", ok.index));
         }
     }
 }
 
-/// S3, S4, S9: what was read is the catalog at that revision; a cas met what it expected, whether it was answered or not.
+/// Checks S3, S4 and S9: a read matches the catalog at its revision, and a cas found its expected revision, even if
+/// unacknowledged.
 fn replay(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Findings) -> u64 {
     let mut questions: Vec<(u64, &Call)> = Vec::new();
     let mut uncovered = 0;
@@ -349,7 +352,7 @@ fn replay(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Finding
             F::Cas if log.covers(revision.saturating_sub(1)) => {
                 questions.push((revision.saturating_sub(1), call));
             }
-            // Who was told that there is nothing to deregister has read as well.
+            // A deregistration that finds nothing is also a read.
             F::Read | F::List | F::Deregister if log.covers(revision) && call.wrote().is_none() => {
                 questions.push((revision, call));
             }
@@ -382,7 +385,7 @@ fn replay(calls: &[Call], writes: &Writes<'_>, log: &Log, findings: &mut Finding
     uncovered
 }
 
-/// Swaps of unknown outcome that took effect, each with the revision before.
+/// Returns the cas calls with unknown outcomes that took effect, each with the preceding revision.
 fn unanswered_swaps<'a>(writes: &Writes<'a>, log: &Log) -> impl Iterator<Item = (u64, &'a Call)> {
     let events = log.revisions.values().flat_map(|known| &known.events);
     events.filter(|event| event.change == Change::Put).filter_map(move |event| {
@@ -399,13 +402,13 @@ fn shown(call: &Call) -> Vec<(&str, Option<u64>)> {
     }
 }
 
-/// Whether a swap took effect after `revision` on something else than it expected.
+/// Describes the mismatch if the catalog at `revision`, just before a cas, is not what the cas expected.
 fn swap_differs(call: &Call, revision: u64, state: &State) -> Option<String> {
     let (key, expected) = (call.key()?, call.invoke.expected?);
     let index = call.outcome.as_ref().map_or(call.invoke.index, |op| op.index);
     let found = state.get(key).map_or(0, |record| record.mod_rev);
     (found != expected).then(|| {
-        format!("line {index} swapped {key} at {revision} + 1 expecting {expected}, {found} was there")
+        format!("line {index} swapped {key} after revision {revision} expecting mod_rev {expected}, but it was {found}")
     })
 }
 
@@ -425,7 +428,7 @@ fn answer_differs(call: &Call, revision: u64, state: &State) -> Option<String> {
             let mut differing: Vec<String> = Vec::new();
             for (key, record) in state.iter().filter(|(key, _)| wanted(key)) {
                 if shown.get(key) != Some(record) {
-                    differing.push(format!("{key} {:?} where {record:?} was", shown.get(key)));
+                    differing.push(format!("{key} {:?}, expected {record:?}", shown.get(key)));
                 }
             }
             differing.extend(
@@ -436,7 +439,7 @@ fn answer_differs(call: &Call, revision: u64, state: &State) -> Option<String> {
             );
             let first = differing.first()?;
             Some(format!(
-                "line {index} lists revision {revision} wrongly in {} places: {first}",
+                "line {index} differs from revision {revision} in {} places: {first}",
                 differing.len()
             ))
         }
@@ -451,7 +454,7 @@ fn answer_differs(call: &Call, revision: u64, state: &State) -> Option<String> {
                 _ => None,
             };
             (shown.as_ref() != wanted)
-                .then(|| format!("line {index} read {key} at {revision} as {shown:?}, it was {wanted:?}"))
+                .then(|| format!("line {index} read {key} at {revision} as {shown:?}, expected {wanted:?}"))
         }
         (_, None) => None,
     }

@@ -1,16 +1,18 @@
-//! W: each watch transcript against the merged log, in one pass.
+//! Checks each watch transcript against the merged log in one pass.
 //!
-//! - W1 ordered by revision, never behind the watcher's position. W2 no (revision, instance) twice.
-//! - W3 no gap: between two positions exactly the log's events, filtered. W4 a revision comes in one message.
-//! - W5 after a reconnection the first event is beyond the position: the same check, since the transcript goes on; and so
-//!   where a watcher resumes at another revision by its own wish.
-//! - W6 a progress moves the position only over revisions that were delivered, and never back.
-//! - W7 a change says truly what was there before it, or that nothing was. Watchers who ask for an instance's past are told.
+//! - W1: events are ordered by revision and follow the watcher's position.
+//! - W2: no (revision, instance) pair is delivered twice.
+//! - W3: exactly the log's matching events are delivered between two positions.
+//! - W4: a revision is delivered in one message.
+//! - W5: after a reconnect or an explicit resume, the first event follows the position. The same checks cover this,
+//!   because the transcript continues.
+//! - W6: a progress message never skips undelivered events or moves the position back.
+//! - W7: an instance history query returns the correct previous record for each change.
 //! - W9, W10 a snapshot is complete, at or beyond the position, and equal to the replay up to it.
-//! - W11 nobody is left behind for good: who still lacks something long after everybody could know it will never hear of it.
-//! - W12 in time: a change within 200 ms, something every second, and everything in the end. Judged where no fault is at
-//!   work, and by far more than that: a busy machine is late.
-//! - R4 nobody is answered what only a bug explains.
+//! - W11: no watcher is left behind permanently.
+//! - W12: changes arrive within 200 ms, a message arrives every second, and every change arrives by the end. This is
+//!   checked only outside faults, with wide margins for a busy machine.
+//! - R4: no response indicates a bug in the node.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -20,16 +22,16 @@ use super::{Findings, middle_third};
 use crate::history::{Call, Entry, History, Judged, service_of};
 use crate::transcript::{Body, Change, Changed, Event, Message, Transcript};
 
-/// So late are 1 in 100 changes at most, as promised, and half of them on a busy machine.
+/// The guaranteed 99th percentile of delivery latency. To allow for a busy machine, only the median is checked.
 const LATE: u64 = 200_000_000;
-/// Fewer changes say nothing about half of them.
+/// The minimum sample for the median.
 const CHANGES_MIN: usize = 100;
-/// Twice as long as a client waits for a word before it goes elsewhere.
+/// Twice the time after which a client abandons a silent connection.
 const SILENCE: u64 = 6_000_000_000;
-/// Time enough to go elsewhere several times. A run waits 20 s for its watchers, so that who is merely late gets there.
+/// Long enough for several failovers. A run waits 20 s for its watchers, so a merely slow watcher catches up.
 const LEFT_BEHIND: u64 = 15_000_000_000;
 
-/// Judges every transcript against `log`. Gives what there was to judge that only those say who leap.
+/// Checks every transcript against `log`. Returns the counts of resumes and history results.
 pub fn check(transcripts: &[Transcript], log: &Log, findings: &mut Findings) -> Judged {
     transcripts.iter().for_each(|transcript| Walk::new(transcript, log, findings).all());
     snapshots(transcripts, log, findings);
@@ -37,7 +39,7 @@ pub fn check(transcripts: &[Transcript], log: &Log, findings: &mut Findings) -> 
     Judged { resumes, resets, pasts: pasts(transcripts, log, findings), ..Judged::default() }
 }
 
-/// How often somebody who resumed where it wanted was answered, and how often by a snapshot.
+/// Counts the explicit resumes that received a response, and those that received a snapshot.
 fn resumed(transcripts: &[Transcript]) -> (u64, u64) {
     let messages = transcripts.iter().flat_map(|transcript| transcript.messages.windows(2));
     let resumed = messages.filter(|two| matches!(two[0].body, Body::Resume { .. }));
@@ -50,7 +52,7 @@ struct Walk<'a> {
     transcript: &'a Transcript,
     log: &'a Log,
     findings: &'a mut Findings,
-    /// Nothing before the first snapshot.
+    /// `None` before the first snapshot.
     position: Option<u64>,
 }
 
@@ -88,7 +90,7 @@ impl<'a> Walk<'a> {
             let id = event.entry.0.as_str();
             if self.position.is_some_and(|position| event.revision <= position) {
                 let position = self.position.unwrap_or(0);
-                self.add("W1", time, format!("revision {} again or late, after {position}", event.revision));
+                self.add("W1", time, format!("revision {} is not after the position {position}", event.revision));
             } else if event.revision < last {
                 self.add("W1", time, format!("revision {} after {last}", event.revision));
             }
@@ -99,7 +101,7 @@ impl<'a> Walk<'a> {
                 self.add("W4", time, format!("an event of {} in a message up to {revision}", event.revision));
             }
             if self.transcript.service.as_deref().is_some_and(|service| service != service_of(id)) {
-                self.add("W8", time, format!("{id} is of another service"));
+                self.add("W8", time, format!("{id} belongs to another service"));
             }
             last = last.max(event.revision);
         }
@@ -120,7 +122,7 @@ impl<'a> Walk<'a> {
         self.position = Some(revision);
         let wanted: Vec<&Event> = self.log_between(position, revision);
         let mut got: Vec<&Event> = delivered.iter().filter(|event| event.revision > position).collect();
-        // Who follows one service may have been told what happened in a hole of the log: nobody can say whether it did.
+        // A filtered watcher may receive events from a gap in the log, which cannot be verified.
         let log = self.log;
         got.retain(|event| log.revisions.contains_key(&event.revision) || log.knows_change(event.revision));
         if got == wanted {
@@ -131,7 +133,7 @@ impl<'a> Walk<'a> {
         let what = match (missing, extra) {
             (Some(missing), _) => format!("lacks {missing:?}"),
             (None, Some(extra)) => format!("{extra:?} is not in the log"),
-            (None, None) => "order or number differ from the log".into(),
+            (None, None) => "the order or number of events differs from the log".into(),
         };
         self.add(rule, time, format!("between {position} and {revision}: {what}"));
     }
@@ -154,7 +156,8 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// W11 and W12, of those who do not leap: what they wait for their node may not know yet.
+/// Checks W11 and W12. Seeking watchers are skipped, because they may wait for a revision that their node has not
+/// reached.
 pub fn in_time(
     history: &History,
     calls: &[Call],
@@ -169,17 +172,17 @@ pub fn in_time(
         let id = &transcript.id;
         if let Some(count) = late_before_faults(history, transcript, log) {
             let first = history.nemeses().next().map_or(end, |nemesis| nemesis.time);
-            let late = "came more than 200 ms after somebody else had them";
+            let late = "arrived more than 200 ms after their first observation";
             findings.late("W12", 0..first, format!("watch {id}: half of {count} changes {late}"));
         }
         for (from, until) in silences_after_faults(history, transcript, transcripts) {
             let (began, took) = (from / 1_000_000, (until - from) / 1_000_000);
-            let what = format!("watch {id}: from {began} ms on it was told nothing for {took} ms");
+            let what = format!("watch {id}: received nothing from {began} ms for {took} ms");
             findings.late("W12", from..until, what);
         }
         let told = transcript.messages.iter().filter_map(|message| message.body.told()).max().unwrap_or(0);
         if let Some((read, at)) = read.filter(|(read, _)| *read > told) {
-            let what = format!("it was told nothing after revision {told}, and {read} was read in the end");
+            let what = format!("received nothing after revision {told}, but the final read was at {read}");
             let what = format!("watch {id}: {what}");
             match end > at + LEFT_BEHIND && others_were_told(transcripts, at..end) {
                 true => findings.add("W11", what),
@@ -189,7 +192,7 @@ pub fn in_time(
     }
 }
 
-/// How many changes came before the first fault, if most of them were late.
+/// Returns the number of changes before the first fault if their median latency was too high.
 fn late_before_faults(history: &History, transcript: &Transcript, log: &Log) -> Option<usize> {
     let first = history.nemeses().next().map_or(u64::MAX, |nemesis| nemesis.time);
     let mut lags = Vec::new();
@@ -203,7 +206,7 @@ fn late_before_faults(history: &History, transcript: &Transcript, log: &Log) -> 
     (lags.len() >= CHANGES_MIN && *half > LATE).then_some(lags.len())
 }
 
-/// From when to when it was told nothing after the last fault, though others were.
+/// Returns the long intervals after the last fault in which this watcher received nothing while others did.
 fn silences_after_faults(
     history: &History,
     transcript: &Transcript,
@@ -218,13 +221,13 @@ fn silences_after_faults(
     silences.filter(|(from, until)| others_were_told(others, *from..*until)).collect()
 }
 
-/// Whether anybody was told anything in the middle of a pause: else the machine stood still.
+/// Returns whether any watcher received a message in the middle of `pause`. If none did, the machine stalled.
 fn others_were_told(others: &[Transcript], pause: Range<u64>) -> bool {
     let middle = middle_third(pause);
     others.iter().flat_map(|other| &other.messages).any(|message| middle.contains(&message.time))
 }
 
-/// What the final reads of everything have seen, and when.
+/// Returns the highest revision of the final reads, and its time.
 fn last_read(calls: &[Call]) -> Option<(u64, u64)> {
     let reads = calls.iter().filter(|call| call.is_final_read()).filter_map(Call::ok);
     reads.filter_map(|ok| Some((ok.revision?, ok.time))).max()
@@ -250,14 +253,14 @@ fn snapshots(transcripts: &[Transcript], log: &Log, findings: &mut Findings) {
         }
         if state_of(instances) != wanted || instances.len() != wanted.len() {
             let id = &transcript.id;
-            let what = format!("watch {id}: the snapshot at {revision} is not the replay up to it");
+            let what = format!("watch {id}: the snapshot at {revision} differs from the replayed log");
             findings.add("W10", what);
         }
     }
 }
 
-/// W7, in one sweep over all that was told of the past. A removal tells in its event what was there. Gives how many changes that
-/// were.
+/// Checks W7 in one pass over all history results, and returns the number of changes checked. A removal carries the
+/// previous record in its event.
 fn pasts(transcripts: &[Transcript], log: &Log, findings: &mut Findings) -> u64 {
     let mut told: Vec<(&Transcript, &Changed)> = Vec::new();
     for transcript in transcripts {
@@ -275,12 +278,12 @@ fn pasts(transcripts: &[Transcript], log: &Log, findings: &mut Findings) -> u64 
         let (id, revision) = (&event.entry.0, event.revision);
         let mut add = |what: String| findings.add("W7", format!("watch {}: {what}", transcript.id));
         if !log.revisions.get(&revision).is_some_and(|known| known.events.contains(event)) {
-            add(format!("{event:?} of the past is not in the log"));
+            add(format!("{event:?} from a history query is not in the log"));
         }
         let before = state.get(id).copied().filter(|_| event.change == Change::Put);
         let said = previous.as_ref().map(Record::from);
         if said != before {
-            add(format!("revision {revision} found {before:?} under {id}, not {said:?}"));
+            add(format!("before revision {revision}, {id} was {before:?}, but the history query returned {said:?}"));
         }
     }
     count

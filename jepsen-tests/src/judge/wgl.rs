@@ -1,33 +1,34 @@
 //! A search for linearizability of one register, by values and times alone.
 //!
-//! Wing and Gong's algorithm with Lowe's cache of visited configurations (G. Lowe, "Testing for linearizability",
-//! CCPE 2017, section 4): calls and returns in one list by time; take a call that the state allows, go on from the
-//! front; at a return that was not taken go back. Exponential at worst, so it has a budget and may answer
-//! [`Answer::Unknown`]; the caller counts that as a failure.
+//! This is Wing and Gong's algorithm with Lowe's cache of visited configurations (G. Lowe, "Testing for
+//! linearizability", CCPE 2017, section 4). Calls and returns form one list in time order. The search linearizes a call
+//! that the state allows and restarts from the front, and backtracks when it reaches the return of a pending call. The
+//! worst case is exponential, so it has a step budget and may return [`Answer::Unknown`], which the caller treats as a
+//! failure.
 
 use std::collections::HashSet;
 
 /// The state of a register: a value, or nothing.
 pub type Value = Option<u64>;
 
-/// What a call does.
+/// An operation on the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Puts a value.
     Write(u64),
-    /// Puts `to` where `from` was.
+    /// Replaces `from` with `to`.
     Swap {
-        /// What must be there.
+        /// The expected value.
         from: Value,
-        /// What is there then.
+        /// The new value.
         to: u64,
     },
-    /// Takes the value out; `found` says whether there was one, if that is known.
+    /// Clears the register.
     Remove {
-        /// Nothing if the outcome is unknown.
+        /// Whether there was a value, or `None` if the outcome is unknown.
         found: Option<bool>,
     },
-    /// Saw this.
+    /// Reads this value.
     Read(Value),
 }
 
@@ -46,22 +47,22 @@ impl Action {
 /// A call of the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What it did, or would have done.
+    /// The operation and its result.
     pub action: Action,
-    /// When it began.
+    /// The invocation time.
     pub invoked: u64,
-    /// When it ended; nothing if its outcome is unknown: it may take effect at any time later, or never.
+    /// The completion time. `None` means that the operation may take effect at any later time, or never.
     pub returned: Option<u64>,
 }
 
-/// The verdict.
+/// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// There is an order.
+    /// A valid order exists.
     Linearizable,
-    /// There is none.
+    /// No valid order exists.
     Illegal,
-    /// The budget ran out first.
+    /// The step budget was exhausted.
     Unknown,
 }
 
@@ -130,13 +131,13 @@ struct Entry {
     is_call: bool,
 }
 
-/// Calls and returns by time, doubly linked, so that taking one out and putting it back is O(1). The last place is the
-/// sentinel: before the first and after the last.
+/// A doubly linked list of calls and returns in time order, with O(1) removal and reinsertion. The last slot is the
+/// sentinel.
 struct List {
     entries: Vec<Entry>,
     next: Vec<usize>,
     prev: Vec<usize>,
-    /// Of each operation, where its return is.
+    /// The index of each operation's return.
     return_of: Vec<Option<usize>>,
     /// Returns still in the list. While there is one, a walk from any entry meets it before the sentinel.
     returns: usize,
@@ -144,7 +145,7 @@ struct List {
 
 impl List {
     fn new(operations: &[Operation]) -> Self {
-        // At the same instant calls come first: they may have been concurrent.
+        // On equal times, calls sort first, because the operations may have been concurrent.
         let mut timed: Vec<(u64, bool, usize)> = Vec::new();
         for (at, operation) in operations.iter().enumerate() {
             timed.push((operation.invoked, false, at));
@@ -178,7 +179,7 @@ impl List {
         }
     }
 
-    /// Undoes the last [`Self::take`]: places come back in the opposite order.
+    /// Undoes the last [`Self::take`] by relinking in reverse order.
     fn give_back(&mut self, call: usize) {
         if let Some(at) = self.return_of[self.entries[call].operation] {
             self.link(at);

@@ -1,12 +1,10 @@
-//! The machine that a node believes to be on: its clocks, and how its disk syncs.
+//! A simulated machine for a node: its clocks and the behaviour of fsync.
 //!
-//! The functions at the end of this file bear names of the C library. A program that links this crate calls them in
-//! its place, because a program's own symbols come first; the standard library, tokio and sled ask them like any other. They
-//! pass everything on, unless the program was told by [`obey`] to follow a [`Machine`]: a page of memory that it shares
-//! with whoever made it. No other program, and nothing of the real machine, is touched.
+//! The functions at the end of this file override C library functions, because a program's own symbols take precedence.
+//! The standard library, tokio and sled all call them. They pass calls through unless [`attach`] has connected the
+//! process to a [`Machine`], a memory page shared with the harness. Other programs and the real clocks are unaffected.
 //!
-//! Out of reach are programs that were built without this crate, and system calls that are made without the C library. A thread
-//! that waits for a condition with a time-out waits by the real clock.
+//! System calls made without the C library are not intercepted, and condition variable timeouts use the real clock.
 
 use std::ffi::{c_int, c_void};
 use std::fs::OpenOptions;
@@ -26,17 +24,17 @@ use crate::plan::machines::Machine as Manner;
 #[cfg(test)]
 mod tests;
 
-/// Names the file of the [`Machine`] that a program is on.
+/// The environment variable with the path of the process's [`Machine`] file.
 pub(crate) const MACHINE_ENV: &str = "JEPSEN_MACHINE";
-/// Names the pipe that takes what a program writes to its standard output and error.
+/// The environment variable with the path of the pipe for the process's stdout and stderr.
 pub(crate) const OUTPUT_ENV: &str = "JEPSEN_OUTPUT";
 
-/// A clock that swings shows the wall's offset and the truth by turns, each for so long.
+/// A swinging wall clock alternates between the offset and the real time at this interval.
 const SWING_NS: i64 = 20_000_000;
-/// A sync that is late looks so often whether it still has to be.
+/// How often a delayed fsync rereads its delay.
 const SYNC_LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// What both sides share. Zeros are a machine that is well.
+/// The state shared by the harness and the node. All zeros means no faults.
 #[repr(C)]
 #[derive(Debug)]
 struct Page {
@@ -46,19 +44,19 @@ struct Page {
     faster_percent: AtomicI64,
     since: AtomicI64,
     shown: AtomicI64,
-    /// The wall clock is ahead by so much.
+    /// The wall clock's offset.
     wall_ns: AtomicI64,
-    /// Unless 0, it is so only every other moment.
+    /// If not 0, the offset applies only in every other [`SWING_NS`] interval.
     swings: AtomicU64,
-    /// Every sync takes so much longer, if that does not change meanwhile.
+    /// The delay added to each fsync. A change also affects calls in progress.
     sync_late_ns: AtomicU64,
-    /// So many syncs fail.
+    /// The number of upcoming fsync calls that fail.
     syncs_to_fail: AtomicU64,
-    /// Looks at a clock: written by those who are on this machine.
+    /// The number of clock reads, incremented by the node.
     looks: AtomicU64,
 }
 
-/// A machine for one node, told what to do from outside.
+/// The harness's handle to one node's simulated machine.
 #[derive(Debug)]
 pub(crate) struct Machine {
     page: NonNull<Page>,
@@ -70,14 +68,14 @@ unsafe impl Send for Machine {}
 unsafe impl Sync for Machine {}
 
 impl Machine {
-    /// A machine that is well, behind the file `path`, which is made.
+    /// Creates the file at `path` for a machine without faults.
     pub(crate) fn make(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
         file.set_len(size_of::<Page>() as u64)?;
         map(&file).map(|page| Self { page })
     }
 
-    /// From now on it behaves like this. The monotonic clock goes on from where it is.
+    /// Applies `behavior`. The monotonic clock continues from its current value.
     pub(crate) fn set(&self, manner: Manner) {
         let page = self.page();
         let real = now(libc::CLOCK_MONOTONIC);
@@ -93,17 +91,17 @@ impl Machine {
         page.sync_late_ns.store(nanos(manner.sync_late), Ordering::Relaxed);
     }
 
-    /// The next sync fails, once.
+    /// Makes the next fsync fail.
     pub(crate) fn fail_sync(&self) {
         self.page().syncs_to_fail.store(1, Ordering::Relaxed);
     }
 
-    /// No further sync fails. Says whether the one that should have did not come.
+    /// Cancels the fsync failure. Returns whether it was still pending.
     pub(crate) fn forgive_sync(&self) -> bool {
         self.page().syncs_to_fail.swap(0, Ordering::Relaxed) > 0
     }
 
-    /// How often somebody on it has looked at a clock: never, if nobody is on it.
+    /// The number of clock reads, which is 0 if no process is attached.
     pub(crate) fn looks(&self) -> u64 {
         self.page().looks.load(Ordering::Relaxed)
     }
@@ -122,20 +120,20 @@ impl Drop for Machine {
 }
 
 impl Page {
-    /// What the monotonic clock shows at `real`.
+    /// The simulated monotonic time at real time `real`.
     fn monotonic(&self, real: i64) -> i64 {
         let since = real - self.since.load(Ordering::Relaxed);
         let faster = self.faster_percent.load(Ordering::Relaxed);
         self.shown.load(Ordering::Relaxed) + since + since / 100 * faster
     }
 
-    /// What the wall clock shows at `real`.
+    /// The simulated wall time at real time `real`.
     fn wall(&self, real: i64) -> i64 {
         let swings = self.swings.load(Ordering::Relaxed) != 0;
         if swings && real / SWING_NS % 2 == 0 { real } else { real + self.wall_ns.load(Ordering::Relaxed) }
     }
 
-    /// What `clock` shows, all of one state of the clocks.
+    /// Reads the simulated `clock`, retrying if the settings change during the read.
     fn look(&self, clock: clockid_t) -> i64 {
         self.looks.fetch_add(1, Ordering::Relaxed);
         loop {
@@ -152,12 +150,12 @@ impl Page {
         }
     }
 
-    /// Before a sync: whether it may be done.
+    /// Applies the injected delay or failure before an fsync.
     fn sync(&self) -> Result<(), Errno> {
         let called = now(libc::CLOCK_MONOTONIC);
         let waited = || (now(libc::CLOCK_MONOTONIC) - called) as u64;
         while waited() < self.sync_late_ns.load(Ordering::Relaxed) {
-            #[expect(clippy::disallowed_methods, reason = "a slow disk holds up whoever waits for it")]
+            #[expect(clippy::disallowed_methods, reason = "a slow disk blocks the calling thread")]
             std::thread::sleep(SYNC_LOOK_EVERY);
         }
         let one_less = |left: u64| left.checked_sub(1);
@@ -168,38 +166,38 @@ impl Page {
     }
 }
 
-/// The machine that this program is on; none for the real one.
+/// The machine that this process is attached to, or null.
 static HERE: AtomicPtr<Page> = AtomicPtr::new(null_mut());
-/// The C library's own `clock_gettime`, which asks no kernel; none until [`obey`] has found it.
+/// The C library's `clock_gettime`, which avoids a system call. Null until [`attach`] resolves it.
 static CLOCK: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
 
-/// Puts the calling program on the machine that its environment names, if it does, with its output to the pipe that is named
-/// there. Call it first in `main`.
+/// Attaches this process to the simulated machine and output pipe named in its environment, if any. Call it first in
+/// `main`.
 pub fn obey() -> io::Result<()> {
     if let Some(path) = std::env::var_os(OUTPUT_ENV) {
-        // Both ends: it neither waits for a reader nor fails when that has gone.
+        // Open both ends, so that the process neither waits for a reader nor fails when the reader exits.
         let pipe = OpenOptions::new().read(true).write(true).open(path)?;
         dup2_stdout(&pipe)?;
         dup2_stderr(&pipe)?;
     }
-    // SAFETY: the name is a C string, and the library that it is looked for in is there as long as the program.
+    // SAFETY: the name is a C string, and the C library stays loaded for the life of the process.
     CLOCK.store(unsafe { libc::dlsym(libc::RTLD_NEXT, c"clock_gettime".as_ptr()) }, Ordering::Release);
     if let Some(path) = std::env::var_os(MACHINE_ENV) {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
-        // Never unmapped: threads look at it until the program ends.
+        // Never unmapped, because threads read it until the process exits.
         HERE.store(map(&file)?.as_ptr(), Ordering::Release);
     }
     Ok(())
 }
 
 fn here() -> Option<&'static Page> {
-    // SAFETY: `obey` stores only what it has mapped for ever, and all bytes are valid.
+    // SAFETY: `attach` stores only a mapping that is never unmapped, and every bit pattern is a valid `Page`.
     unsafe { HERE.load(Ordering::Acquire).as_ref() }
 }
 
 fn map(file: &std::fs::File) -> io::Result<NonNull<Page>> {
     let (protection, size) = (libc::PROT_READ | libc::PROT_WRITE, size_of::<Page>());
-    // SAFETY: a new mapping, at a place of the kernel's choice, of a file that is open meanwhile.
+    // SAFETY: this creates a new mapping at an address chosen by the kernel, and the file is open during the call.
     let at = unsafe { libc::mmap(null_mut(), size, protection, libc::MAP_SHARED, file.as_raw_fd(), 0) };
     if at == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
@@ -207,7 +205,7 @@ fn map(file: &std::fs::File) -> io::Result<NonNull<Page>> {
     NonNull::new(at.cast()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// What the real `clock` shows, in nanoseconds.
+/// Reads the real `clock`, in nanoseconds.
 fn now(clock: clockid_t) -> i64 {
     let mut time = timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the pointer is to a value on this stack frame.
@@ -225,7 +223,7 @@ unsafe fn real_clock(clock: clockid_t, time: *mut timespec) -> c_int {
     }
     // SAFETY: it is the address of the C library's function of this type.
     let real: unsafe extern "C" fn(clockid_t, *mut timespec) -> c_int = unsafe { std::mem::transmute(known) };
-    // SAFETY: what the caller promises.
+    // SAFETY: the caller guarantees that `time` is valid.
     unsafe { real(clock, time) }
 }
 
@@ -251,16 +249,16 @@ pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) ->
         )
     });
     let Some(page) = page else {
-        // SAFETY: what the caller promises.
+        // SAFETY: the caller guarantees that `time` is valid.
         return unsafe { real_clock(clock, time) };
     };
     let shown = page.look(clock);
-    // SAFETY: what the caller promises.
+    // SAFETY: the caller guarantees that `time` is valid.
     unsafe { time.write(timespec { tv_sec: shown / 1_000_000_000, tv_nsec: shown % 1_000_000_000 }) };
     0
 }
 
-/// epoll_wait(2): it waits by the machine's clock, and so do tokio's timers.
+/// epoll_wait(2), with the timeout scaled to the simulated clock. This also scales tokio's timers.
 ///
 /// # Safety
 /// As the C library's: `events` must be valid for writes of `max`.
@@ -269,7 +267,8 @@ pub unsafe extern "C" fn epoll_wait(epoll: c_int, events: *mut epoll_event, max:
     let faster = here().map_or(0, |page| page.faster_percent.load(Ordering::Relaxed));
     let ms =
         if ms > 0 { (i64::from(ms) * 100 / (100 + faster)).clamp(1, i32::MAX.into()) as c_int } else { ms };
-    // SAFETY: what the caller promises; no signal mask is given. Not every architecture has the call without one.
+    // SAFETY: the caller guarantees that `events` is valid, and the signal mask is null. `epoll_pwait` is used because
+    // some architectures lack `epoll_wait`.
     unsafe {
         libc::syscall(libc::SYS_epoll_pwait, epoll, events, max, ms, null::<c_void>(), 8_usize) as c_int
     }

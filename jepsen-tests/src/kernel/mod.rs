@@ -1,7 +1,7 @@
-//! What only the kernel can do, asked directly. The one place of this crate with `unsafe` in it.
+//! Direct system calls. This is the only module in the crate that uses `unsafe`.
 #![expect(
     unsafe_code,
-    reason = "neither ioctls, another's limits nor a function of the C library's name have a safe form"
+    reason = "ioctls, prlimit and overriding C library functions have no safe interface"
 )]
 
 use std::ffi::{c_int, c_short};
@@ -19,14 +19,14 @@ use nix::libc;
 pub mod machine;
 
 // The same number on ext4 (EXT4_IOC_SHUTDOWN, fs/ext4/ext4.h) and xfs (XFS_IOC_GOINGDOWN, fs/xfs/libxfs/xfs_fs.h):
-// `_IOR('X', 125, __u32)`, though it is the kernel that reads the word.
+// `_IOR('X', 125, __u32)`, although the kernel reads the argument rather than writing it.
 nix::ioctl_read!(shut_down, b'X', 125, u32);
 
-/// `EXT4_GOING_FLAGS_NOLOGFLUSH`, `XFS_FSOP_GOING_FLAGS_NOLOGFLUSH`: neither data nor journal is written any more.
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`, `XFS_FSOP_GOING_FLAGS_NOLOGFLUSH`: flush neither data nor the journal.
 const WITHOUT_FLUSHING: u32 = 2;
 
-/// Cuts the power of the file system mounted at `mount`, ext4 or xfs: what was not synced is lost, and every call on
-/// it fails from now on, until it is mounted again. Needs root.
+/// Simulates power loss on the ext4 or xfs file system at `mount`. Unsynced data is lost, and all I/O fails until it is
+/// mounted again. Requires root.
 pub(crate) fn cut_power(mount: &Path) -> io::Result<()> {
     let directory = File::open(mount)?;
     let mut how = WITHOUT_FLUSHING;
@@ -47,15 +47,15 @@ pub struct Interface {
     unused: [u8; 22],
 }
 
-/// IP packets, without a header of the device's own: `IFF_TUN | IFF_NO_PI`.
+/// `IFF_TUN | IFF_NO_PI`: raw IP packets without a packet information header.
 const PACKETS_ALONE: c_short = 0x0001 | 0x1000;
 
-/// Makes the TUN device `name` in the network namespace of the calling thread, by the clone device at `tun`. Reads give
-/// what is sent through it, one IP packet each, writes deliver one; both without waiting. The device goes with the file. Needs root.
+/// Creates the TUN device `name` in the calling thread's network namespace, using the clone device at `tun`. Each
+/// non-blocking read or write transfers one IP packet. Closing the file removes the device. Requires root.
 pub(crate) fn open_tun(tun: &Path, name: &str) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(tun)?;
     let mut interface = Interface { name: [0; 16], flags: PACKETS_ALONE, unused: [0; 22] };
-    // The last byte stays 0: the kernel wants an end.
+    // The last byte stays 0 to terminate the name.
     let space = interface.name.get_mut(..name.len().min(15)).ok_or(io::ErrorKind::InvalidInput)?;
     space.copy_from_slice(name.as_bytes().get(..space.len()).ok_or(io::ErrorKind::InvalidInput)?);
     // SAFETY: the descriptor is open for the whole call, and the kernel reads and writes no more than the 40 bytes of
@@ -64,8 +64,8 @@ pub(crate) fn open_tun(tun: &Path, name: &str) -> io::Result<File> {
     Ok(file)
 }
 
-/// From now on all that the process `pid` maps may be so many bytes, or as many as it may give itself. What it has stays; for
-/// more it is told that there is no memory. Needs root for others' processes.
+/// Limits the address space of process `pid` to `bytes`, or resets it to the hard limit. Existing mappings remain, and
+/// new ones beyond the limit fail. Requires root for another user's process.
 pub(crate) fn limit_size(pid: i32, bytes: Option<u64>) -> io::Result<()> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: nothing is read through the null pointer, and the other is to a value on this stack frame.

@@ -1,43 +1,43 @@
-//! What is done to a system that requests go through, one act after another, and what each may do to them.
+//! The scenarios of the proxy test, and the request failures that each one allows.
 
 use std::fmt;
 
 use super::links::{CLIENTS, Host, Link};
 
-/// Something that happens to whole groups of processes while requests go on.
+/// A fault or operation that is applied while requests flow through the balancers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Act {
-    /// Each backend is stopped and started again, one after the other.
+    /// Restart each backend in turn.
     RestartBackends,
-    /// Each registry node is.
+    /// Restart each registry node in turn.
     RestartNodes,
-    /// Each balancer is.
+    /// Restart each balancer in turn.
     RestartBalancers,
-    /// A backend is killed, and comes back.
+    /// Kill a backend, then start it again.
     KillBackend,
-    /// A backend is lost with its host, which nobody has heard for a while, and comes back.
+    /// Drop a backend's responses for a while, kill it as if its host had failed, then start it again.
     LoseBackend,
-    /// A balancer is killed, and comes back.
+    /// Kill a balancer, then start it again.
     KillBalancer,
-    /// The registry's leader is killed, and comes back.
+    /// Kill the registry leader, then start it again.
     KillLeader,
-    /// The registry's leader stands still for a while.
+    /// Pause the registry leader for a while.
     PauseLeader,
-    /// All registry nodes are killed, and come back.
+    /// Kill all registry nodes, then start them again.
     KillRegistry,
-    /// An instance is deregistered by somebody else while it runs; it registers again when it notices.
+    /// Deregister a running instance, which then registers again.
     RemoveInstance,
-    /// The balancers' configuration changes: first into one with a mistake, which changes nothing.
+    /// Reload the balancers' configuration, first with an invalid file that must be rejected.
     ReloadConfig,
-    /// The balancers' certificate is replaced: first by something that is none, which changes nothing.
+    /// Replace the balancers' certificate, first with an invalid file that must be rejected.
     RenewCertificate,
-    /// A balancer is cut off from the registry.
+    /// Partition a balancer from the registry.
     CutBalancer,
-    /// A backend is cut off from everybody, or from one balancer.
+    /// Partition a backend from all hosts, or from one balancer.
     CutBackend,
 }
 
-/// All of them.
+/// All scenarios.
 pub const ACTS: [Act; 14] = [
     Act::RestartBackends,
     Act::RestartNodes,
@@ -55,21 +55,21 @@ pub const ACTS: [Act; 14] = [
     Act::CutBackend,
 ];
 
-/// What requests may suffer by an act's nature, and by no other.
+/// The request failures that a scenario unavoidably causes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Harm {
-    /// Responses that have begun may break off.
+    /// Responses in progress may be truncated.
     pub breaks_off: bool,
-    /// What may have taken effect and cannot be sent again may fail.
+    /// POSTs, which cannot be retried, may fail.
     pub fails_posts: bool,
-    /// The connection to a balancer may end without a response.
+    /// The connection to a balancer may close without a response.
     pub loses: bool,
-    /// So many requests may it cost a client.
+    /// The maximum number of failed requests per client.
     pub requests: usize,
 }
 
 impl Act {
-    /// As the history names it: `kill`, `backend`.
+    /// The action and scope recorded in the history, such as `("kill", "backend")`.
     pub fn name(self) -> (&'static str, &'static str) {
         match self {
             Self::RestartBackends => ("restart", "backends"),
@@ -89,14 +89,14 @@ impl Act {
         }
     }
 
-    /// The act that the history names so.
+    /// Finds the scenario with this recorded action and scope.
     pub fn of(f: &str, scope: &str) -> Option<Self> {
         ACTS.into_iter().find(|act| act.name() == (f, scope))
     }
 
-    /// What it may do to requests. Whatever happens in order does nothing: a balancer that stops answers what is on its way, and
-    /// leaves everybody time to notice that it closes. A client has one request on its way; but that a host is gone a balancer
-    /// learns from one, and may send it the next over another connection meanwhile.
+    /// Returns the failures that this scenario may cause. Graceful operations allow none: a stopping balancer finishes
+    /// its requests and gives clients time to notice the close. A client has one request in flight. A lost host may
+    /// cost two, because the balancer detects the loss from the first and may send the next on another connection.
     pub fn harm(self) -> Harm {
         let one = Harm { breaks_off: true, fails_posts: true, loses: false, requests: 1 };
         match self {
@@ -107,18 +107,19 @@ impl Act {
         }
     }
 
-    /// Whether balancers may hear of changes late meanwhile.
+    /// Returns whether catalog updates may reach the balancers late.
     pub fn delays_news(self) -> bool {
         matches!(self, Self::RestartNodes | Self::KillLeader | Self::PauseLeader) || self.silences_registry()
     }
 
-    /// Whether a balancer hears nothing of the registry meanwhile.
+    /// Returns whether a balancer cannot reach the registry at all.
     pub fn silences_registry(self) -> bool {
         matches!(self, Self::KillRegistry | Self::CutBalancer)
     }
 
-    /// The links that it cuts if those whom it is about live on the hosts `hit`: both ways, but for whoever is to be lost, who
-    /// still hears. There are `hosts` beside the clients', and the first are those of the `nodes`.
+    /// Returns the links to cut when the targets run on the hosts `hit`. Links are cut in both directions, except that
+    /// a lost backend still receives packets. `hosts` excludes the clients' host, and the first `nodes` hosts run the
+    /// registry.
     pub fn links(self, hit: &[Host], nodes: usize, hosts: usize) -> Vec<Link> {
         let (one, others): (Host, Vec<Host>) = match (self, hit) {
             (Self::LoseBackend, [one]) => (*one, (nodes + 1..=hosts).filter(|other| other != one).collect()),
@@ -140,14 +141,14 @@ impl fmt::Display for Act {
     }
 }
 
-/// Those that there can be, or `only` one of them: nobody is cut off where all share a host.
+/// Returns the available scenarios, restricted to `only` if given. Partitions require a simulated network.
 pub fn possible(has_network: bool, only: Option<Act>) -> Vec<Act> {
     let needs_network = |act: &Act| matches!(act, Act::LoseBackend | Act::CutBalancer | Act::CutBackend);
     let wanted = ACTS.into_iter().filter(|act| only.is_none_or(|only| only == *act));
     wanted.filter(|act| has_network || !needs_network(act)).collect()
 }
 
-/// All of `deck` in an order drawn from the seed, again and again.
+/// Yields `deck` endlessly, reshuffled from the seed for each round.
 pub fn acts(seed: u64, deck: Vec<Act>) -> impl Iterator<Item = Act> {
     let mut rng = super::rng(seed, "acts");
     std::iter::repeat_with(move || {

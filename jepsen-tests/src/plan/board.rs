@@ -1,30 +1,30 @@
-//! Whom a fault can hit now.
+//! Chooses the target nodes of a fault.
 
 use std::collections::BTreeMap;
 
 use super::faults::{Action, Kind, Scope};
 
-/// Which nodes have a fault now that excludes others, and which one. Of the others they may have any number.
+/// Tracks which nodes have an exclusive fault. A node can have any number of non-exclusive faults.
 #[derive(Debug)]
 pub struct Board {
     nodes: Vec<String>,
     faulty: BTreeMap<String, u64>,
-    /// The fault that may have cost a node its memory, until that node is whole again.
+    /// The fault that may have destroyed a node's data, until that node has recovered.
     forgetful: Option<u64>,
 }
 
 impl Board {
-    /// All nodes are well.
+    /// Starts with all nodes healthy.
     pub fn new(nodes: Vec<String>) -> Self {
         Self { nodes, faulty: BTreeMap::new(), forgetful: None }
     }
 
-    /// The nodes that have none.
+    /// The nodes without an exclusive fault.
     pub fn well(&self) -> impl Iterator<Item = &String> {
         self.nodes.iter().filter(|node| !self.faulty.contains_key(*node))
     }
 
-    /// Whom a fault can hit now; nothing if it must wait until others are healed or a leader is known.
+    /// Chooses the targets of a fault. Returns `None` if it must wait for a heal or for a leader.
     pub fn choose(
         &self,
         (action, scope): Kind,
@@ -58,18 +58,18 @@ impl Board {
         (!well.is_empty()).then_some(well)
     }
 
-    /// `fault` does `action` to `nodes`, which excludes others.
+    /// Records the exclusive `fault` on `nodes`.
     pub fn install(&mut self, fault: u64, action: Action, nodes: &[String]) {
         if action.costs_memory() {
             self.forgetful = Some(fault);
         }
         for node in nodes {
             let before = self.faulty.insert(node.clone(), fault);
-            assert!(before.is_none(), "{node} has fault {before:?} already, {fault} must wait");
+            assert!(before.is_none(), "{node} already has fault {before:?}; fault {fault} must wait");
         }
     }
 
-    /// The nodes that `fault` hit are well again.
+    /// Marks the targets of `fault` as healthy.
     pub fn heal(&mut self, fault: u64) {
         self.faulty.retain(|_, by| *by != fault);
         self.forgetful.take_if(|by| *by == fault);

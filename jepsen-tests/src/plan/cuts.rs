@@ -1,11 +1,11 @@
-//! Which power cuts come in a run: on which file system, of whom, and when. Drawn before anything starts, from one seed.
+//! Generates the power cuts of a run from a seed: the file system, nodes and timing of each.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::rng;
 
-/// What the nodes' disks are.
+/// The file system of the nodes' disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Fs {
     /// ext4.
@@ -14,59 +14,59 @@ pub enum Fs {
     Xfs,
 }
 
-/// Whose power is cut, and what happens to the others.
+/// Which nodes lose power, and what happens to the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
-    /// The only node there is.
+    /// The node of a single-node cluster.
     Single,
-    /// One of three; the others go on.
+    /// One of three nodes. The others keep running.
     Minority,
-    /// All three at the same moment: the whole rack.
+    /// All three nodes at once.
     All,
     /// One of three, and the others are killed at the same moment.
     MinorityAndKill,
 }
 
-/// A power cut to come.
+/// A planned power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Whose.
+    /// Which nodes lose power.
     pub mode: Mode,
-    /// The node that is hit, where it is one of several; counted from 0.
+    /// The zero-based target node, for modes that affect one of several.
     pub node: usize,
-    /// Comes after so many acknowledged writes since the last one was judged, so that there is something to lose ...
+    /// The number of newly acknowledged writes to wait for, so that there is data to lose.
     pub acks: u64,
-    /// ... and then after so long, so that it falls anywhere between two syncs.
+    /// A further delay, so that the cut falls anywhere between two fsyncs.
     pub after: Duration,
-    /// So long the nodes go on without their disks before they die.
+    /// How long the nodes run without their disks before they are killed.
     pub limps: Duration,
 }
 
-/// A cluster on its own disks, and the cuts that it lives through.
+/// A cluster on its own disks, with its planned power cuts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rig {
-    /// Counted from 1, in the whole run.
+    /// The one-based number within the run.
     pub number: usize,
-    /// What its disks are.
+    /// The file system of its disks.
     pub fs: Fs,
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// One after the other.
+    /// The cuts in order.
     pub cuts: Vec<Cut>,
 }
 
-/// A cluster lives through no more than these: every lifetime begins with the first write to an empty disk, which is
-/// the moment with the most directories to sync.
+/// The maximum number of cuts per cluster. New clusters matter because the first write to an empty disk has the most
+/// directories to sync.
 pub const CUTS_PER_RIG_MAX: usize = 15;
 
-/// Deals `cycles` cuts evenly to the file systems and the modes. `nodes` (1 or 3) leaves only the modes of that size.
+/// Spreads `cycles` cuts evenly over file systems and modes. `nodes` (1 or 3) selects the modes of that cluster size.
 pub fn plan(seed: u64, cycles: usize, fs: &[Fs], nodes: Option<usize>) -> Vec<Rig> {
     let modes: Vec<Mode> = [Mode::Minority, Mode::All, Mode::MinorityAndKill, Mode::Single]
         .into_iter()
         .filter(|mode| nodes.is_none_or(|nodes| nodes == mode.nodes()))
         .collect();
     let mut draw = rng(seed, "power cuts");
-    // A hand of every mode on every file system; the last hand may not be whole, so it is shuffled.
+    // Each round has every mode on every file system. It is shuffled because the last round may be partial.
     let mut hand: Vec<(Fs, Mode)> = fs.iter().flat_map(|fs| modes.iter().map(|mode| (*fs, *mode))).collect();
     let mut dealt = Vec::with_capacity(cycles);
     while dealt.len() < cycles {
@@ -99,7 +99,7 @@ fn cut(mode: Mode, draw: &mut fastrand::Rng) -> Cut {
 }
 
 impl Mode {
-    /// How many nodes it takes.
+    /// The cluster size for this mode.
     pub fn nodes(self) -> usize {
         if self == Mode::Single { 1 } else { 3 }
     }

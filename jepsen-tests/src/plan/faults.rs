@@ -1,4 +1,4 @@
-//! What a fault is: what is done to whom, and what that does to links and machines.
+//! Fault definitions: the action, the choice of nodes, and the effect on links and machines.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,140 +6,140 @@ use std::time::Duration;
 use super::links::{CLIENTS, Host, Link, Rule};
 use super::machines::Machine;
 
-/// What is done.
+/// What a fault does to its target nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Action {
-    /// SIGKILL, and a new start as the heal.
+    /// SIGKILL. The heal starts the node again.
     Kill,
-    /// SIGTERM, and a new start as the heal.
+    /// SIGTERM. The heal starts the node again.
     Term,
-    /// SIGSTOP, and SIGCONT as the heal.
+    /// SIGSTOP. The heal sends SIGCONT.
     Pause,
-    /// Both by turns, so that they get a twentieth of a processor.
+    /// Alternates SIGSTOP and SIGCONT, leaving the node 5% of a CPU.
     Starve,
-    /// They get no more memory, and a crowd of clients makes them want some. Memory as the heal, and a new start if one has
-    /// ended for want of it.
+    /// Caps the node's memory while clients make it allocate. The heal lifts the cap and restarts the node if it
+    /// aborted.
     Squeeze,
-    /// Nobody reads what they log, and there is no more room for it. They must go on all the same.
+    /// Fills the node's log pipe and stops reading it. The node must keep serving.
     Mute,
-    /// The nodes are cut off from the other nodes; all of them: each from every other.
+    /// Partitions the targets from the other nodes. With all nodes as targets, isolates each one.
     Cut,
-    /// They are heard by the other nodes, but do not hear them.
+    /// Drops packets from the other nodes to the targets.
     CutIn,
-    /// They hear the other nodes, but are not heard.
+    /// Drops packets from the targets to the other nodes.
     CutOut,
-    /// Cut off from all other nodes but one. If they are a minority, that leaves two halves that share one node.
+    /// Partitions the targets from all other nodes but one. For a minority, this leaves two halves that share one node.
     Bridge,
-    /// Each node keeps its neighbours of a ring, so that each sees a majority, and no two the same one.
+    /// Leaves each node connected to its neighbours in a ring, so that each reaches a different majority.
     Ring,
-    /// The nodes are cut off from the other nodes one after another, and healed in another order: one fault for each.
+    /// Partitions nodes one after another and heals them in a different order. Each node is a separate fault.
     Swizzle,
-    /// Cut off from everybody, clients too.
+    /// Partitions the targets from the other nodes and the clients.
     Unplug,
-    /// Cut off from clients alone.
+    /// Partitions the targets from the clients only.
     Clients,
-    /// What clients send does not reach them.
+    /// Drops packets from the clients to the targets.
     Requests,
-    /// What they answer does not reach clients.
+    /// Drops packets from the targets to the clients.
     Answers,
-    /// Packets to and from them are late.
+    /// Delays packets to and from the targets.
     Delay,
-    /// Packets to and from them vanish.
+    /// Drops some packets to and from the targets.
     Lose,
-    /// Packets to and from them arrive twice.
+    /// Duplicates some packets to and from the targets.
     Duplicate,
-    /// Packets to and from them are overtaken.
+    /// Reorders some packets to and from the targets.
     Reorder,
-    /// Packets to and from them have flipped bits.
+    /// Flips bits in some packets to and from the targets.
     Corrupt,
-    /// Connections to and from them break, by a reset.
+    /// Resets TCP connections to and from the targets.
     Reset,
-    /// Links to and from them carry 64 kbit/s.
+    /// Throttles links to and from the targets to 64 kbit/s.
     Narrow,
-    /// Connections to and from them go silent; new ones work.
+    /// Blackholes existing connections to and from the targets. New connections work.
     Silence,
-    /// A little of everything that links do.
+    /// Combines mild delay, loss, duplication, reordering and corruption.
     Mess,
-    /// Their wall clocks are an hour or a day off, ahead or behind.
+    /// Moves the wall clock forward or back by an hour or a day.
     Jump,
-    /// Their wall clocks are so by turns, 25 times a second.
+    /// Applies and removes such a jump 25 times per second.
     Swing,
-    /// Their monotonic clocks run twice as fast.
+    /// Runs the monotonic clock at double speed.
     Fast,
-    /// Their monotonic clocks run half as fast.
+    /// Runs the monotonic clock at half speed.
     Slow,
-    /// Their syncs take longer.
+    /// Delays every fsync.
     LateSync,
-    /// Their syncs do not return before the heal.
+    /// Blocks every fsync until the heal.
     HangSync,
-    /// One sync fails, which must end the process; a new start as the heal.
+    /// Fails one fsync, after which the node must exit. The heal starts it again.
     BadSync,
-    /// Their disks are nearly full, so that a leader refuses writes.
+    /// Nearly fills the disk, so that a leader rejects writes.
     Fill,
-    /// Their disks are full. Room again as the heal, and a new start if one has ended.
+    /// Fills the disk completely. The heal frees the space and restarts the node if it exited.
     Full,
-    /// Their disks lose power and what was not synced, and they are killed; power and a new start as the heal.
+    /// Discards unsynced data and kills the node. The heal remounts the disk and starts the node.
     Power,
-    /// SIGKILL, and a bit of what they have stored flips. As the heal of this and the next three a new start, or a new node
-    /// if the old one refuses.
+    /// Kills the node and flips a bit in its data. For this and the next three actions, the heal starts the node, or
+    /// replaces it if it refuses to start.
     Flip,
-    /// SIGKILL, and a page of what they have stored is zeros.
+    /// Kills the node and zeroes a page of its data.
     Zero,
-    /// SIGKILL, and a file of theirs is shorter.
+    /// Kills the node and truncates one of its files.
     Shorten,
-    /// SIGKILL, and a file of theirs is gone.
+    /// Kills the node and deletes one of its files.
     Delete,
-    /// SIGKILL, and everything that they have stored is gone. A new node as the heal.
+    /// Kills the node and deletes all its data. The heal replaces it with a new node.
     Wipe,
-    /// No member any more, though the process runs on. A new node as the heal.
+    /// Removes the node from the membership while its process keeps running. The heal replaces it with a new node.
     Remove,
-    /// One node more joins and votes. As the heal these leave, a new node takes their place, and the one that came leaves too.
+    /// Adds a voter. The heal replaces the target with a new node, then removes the added voter.
     Grow,
-    /// Hand over the lead.
+    /// Transfers leadership.
     Transfer,
-    /// Make a snapshot now, and purge the log behind it.
+    /// Takes a snapshot and purges the log that it covers.
     Snapshot,
-    /// Stopped and started, one after another.
+    /// Performs a rolling restart.
     Roll,
 }
 
-/// Which nodes are hit.
+/// How the target nodes are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Scope {
-    /// The one that leads.
+    /// The leader.
     Leader,
-    /// One that does not lead.
+    /// One follower.
     Follower,
-    /// Any one.
+    /// Any one node.
     One,
-    /// As many as can be spared.
+    /// The largest minority.
     Minority,
-    /// One half of them, the smaller one if they are odd.
+    /// Half of the nodes, rounded down.
     Half,
-    /// So many that the rest has no quorum.
+    /// Enough nodes that the rest have no quorum.
     Majority,
-    /// All that are not faulty already.
+    /// All nodes that are not already faulty.
     All,
 }
 
-/// A fault to come.
+/// A scheduled fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Counted from 1.
+    /// The one-based id.
     pub id: u64,
-    /// When, counted from the first moment of the fault phase.
+    /// The start time, relative to the start of the fault phase.
     pub at: Duration,
     /// How long until it is healed.
     pub lasts: Duration,
-    /// What is done.
+    /// The action.
     pub action: Action,
-    /// To whom.
+    /// How the targets are chosen.
     pub scope: Scope,
-    /// What the links that it concerns do meanwhile; nothing special if it concerns none.
+    /// The behaviour of the affected links.
     pub rule: Rule,
-    /// What the machines that it hits do meanwhile.
+    /// The behaviour of the targets' machines.
     pub machine: Machine,
-    /// Before it comes all others are healed, and none comes before it is.
+    /// Whether the fault must not overlap any other fault.
     pub alone: bool,
 }
 
@@ -152,8 +152,8 @@ const DAY_S: i64 = 24 * HOUR_S;
 const NARROW_BYTES_PER_S: u32 = 8_000;
 
 impl Action {
-    /// Whether a node can have one such fault at a time: what is done to processes, and what comes to one node after
-    /// another. All others are done to links and machines, as many at once as come.
+    /// Returns whether a node can have only one such fault at a time. This applies to process and data faults and to
+    /// swizzles. Other link and machine faults may overlap freely.
     pub fn is_exclusive(self) -> bool {
         match self {
             Self::Swizzle => true,
@@ -163,18 +163,19 @@ impl Action {
         }
     }
 
-    /// Whether it is done to one node after another, and undone so: the others are needed, or counted.
+    /// Returns whether the action is applied and healed one node at a time, because it needs the other nodes for a
+    /// quorum.
     pub fn goes_in_turn(self) -> bool {
         matches!(self, Self::Roll | Self::Remove)
     }
 
-    /// Whether a node may forget what it has promised: more than a minority at a time must not.
+    /// Returns whether a node may lose acknowledged state. At most a minority may do so at a time.
     pub(super) fn costs_memory(self) -> bool {
         let damage = matches!(self, Self::Flip | Self::Zero | Self::Shorten | Self::Delete);
         damage || matches!(self, Self::Wipe | Self::Remove | Self::Grow)
     }
 
-    /// What a link does.
+    /// Generates the link behaviour for this action.
     pub(super) fn rule(self, rng: &mut fastrand::Rng) -> Rule {
         let none = Rule::default();
         let ms = Duration::from_millis;
@@ -205,7 +206,7 @@ impl Action {
         }
     }
 
-    /// What a machine does.
+    /// Generates the machine behaviour for this action.
     pub(super) fn machine(self, rng: &mut fastrand::Rng) -> Machine {
         let well = Machine::default();
         let mut off = || [-DAY_S, -HOUR_S, HOUR_S, DAY_S][rng.usize(..4)];
@@ -222,12 +223,12 @@ impl Action {
 }
 
 impl Fault {
-    /// As the gates name it: `kill-leader`.
+    /// The name used in coverage requirements, such as `kill-leader`.
     pub fn name(&self) -> String {
         format!("{}-{}", self.action, self.scope)
     }
 
-    /// The directions that follow its rule when it hits these nodes of so many.
+    /// Returns the affected link directions when the targets are `hit` in a cluster of `nodes`.
     pub fn links(&self, hit: &[Host], nodes: usize) -> Vec<Link> {
         let is = |host: Host| hit.contains(&host);
         let spared: Vec<Host> = (1..=nodes).filter(|host| !is(*host)).collect();

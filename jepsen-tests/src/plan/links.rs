@@ -1,43 +1,43 @@
-//! What a link does to packets, and which links a fault concerns. Hosts are numbers: 0 is the clients', n the node n's.
+//! Network fault rules for links. Hosts are numbered: 0 runs the clients, and n runs node n.
 
 use std::fmt;
 use std::time::Duration;
 
 /// A host of the network.
 pub type Host = usize;
-/// Where all clients and watchers live.
+/// The host that runs all clients and watchers.
 pub const CLIENTS: Host = 0;
 
 /// One direction between two hosts: from, to.
 pub type Link = (Host, Host);
 
-/// What one direction of a link does to packets. The default carries them at once, whole and in order.
+/// How one direction of a link treats packets. The default delivers them immediately, intact and in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// Nothing arrives.
+    /// Drops all packets.
     pub cut: bool,
-    /// TCP connections that began before the rule go silent; new ones work. As after a firewall lost its memory.
+    /// Drops packets of TCP connections that began before the rule, like a firewall that lost its state.
     pub silent: bool,
-    /// Every packet is so late.
+    /// The fixed delay of every packet.
     pub delay: Duration,
-    /// And up to so much later. Does not change the order.
+    /// The maximum additional random delay. Packet order is preserved.
     pub jitter: Duration,
-    /// Share of packets that vanish, in percent.
+    /// The percentage of packets dropped.
     pub loss: u8,
-    /// Share of packets that arrive twice, in percent.
+    /// The percentage of packets duplicated.
     pub duplicate: u8,
-    /// Share of packets that are overtaken, in percent.
+    /// The percentage of packets reordered.
     pub reorder: u8,
-    /// Share of packets that arrive with a flipped bit, in percent.
+    /// The percentage of packets with a flipped bit.
     pub corrupt: u8,
-    /// Share of TCP segments that arrive as a reset, in percent: the connection breaks.
+    /// The percentage of TCP segments turned into resets.
     pub reset: u8,
-    /// No more than this passes; what does not fit a buffer of a second vanishes.
+    /// The bandwidth limit. Packets that exceed a one-second buffer are dropped.
     pub bytes_per_s: Option<u32>,
 }
 
 impl Rule {
-    /// A link that carries nothing.
+    /// Drops all packets.
     pub const CUT: Self = Self {
         cut: true,
         silent: false,
@@ -51,7 +51,7 @@ impl Rule {
         bytes_per_s: None,
     };
 
-    /// Both at once: of everything the worse.
+    /// Combines two rules, taking the worse value of each field.
     pub fn and(self, other: Self) -> Self {
         Self {
             cut: self.cut || other.cut,
@@ -68,7 +68,7 @@ impl Rule {
     }
 }
 
-/// As histories and logs say it: `delay 40ms, jitter 12ms, loss 5 %`.
+/// The form used in histories and logs, such as `delay 40ms, jitter 12ms, loss 5 %`.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let flag = |on: bool, name: &str| on.then(|| name.to_owned());

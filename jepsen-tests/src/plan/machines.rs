@@ -1,18 +1,18 @@
-//! What the machine of a node does to it: to its clocks, and to whatever it syncs.
+//! Clock and fsync faults of a node's simulated machine.
 
 use std::fmt;
 use std::time::Duration;
 
-/// How a machine behaves. The default is well.
+/// The behaviour of a simulated machine. The default has no faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// The wall clock is ahead by so many seconds, or behind.
+    /// The wall clock's offset in seconds.
     pub wall_s: i64,
-    /// It is so only every other moment, and right in between.
+    /// Whether the wall clock alternates between the offset and the real time.
     pub swings: bool,
-    /// How fast the monotonic clock runs: 100 is right. At least 10.
+    /// The speed of the monotonic clock in percent. Must be at least 10.
     pub clock_percent: u32,
-    /// Every sync takes so much longer, but none longer than until the machine is well: with [`Duration::MAX`] they hang.
+    /// The delay added to each fsync, cut short by the heal. [`Duration::MAX`] blocks until the heal.
     pub sync_late: Duration,
 }
 
@@ -23,7 +23,7 @@ impl Default for Machine {
 }
 
 impl Machine {
-    /// Both at once: the offsets of the wall clock add up, of everything else the worse.
+    /// Combines two behaviours. Wall clock offsets are added, and the other fields take the worse value.
     pub fn and(self, other: Self) -> Self {
         let off = |machine: &Self| machine.clock_percent.abs_diff(100);
         Self {
@@ -35,10 +35,10 @@ impl Machine {
     }
 }
 
-/// As histories and logs say it: `wall clock +3600 s, clock at 200 %`.
+/// The form used in histories and logs, such as `wall clock +3600 s, clock at 200 %`.
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let swings = if self.swings { " by turns" } else { "" };
+        let swings = if self.swings { " (alternating)" } else { "" };
         let late = self.sync_late;
         let parts = [
             (self.wall_s != 0).then(|| format!("wall clock {:+} s{swings}", self.wall_s)),
@@ -47,7 +47,7 @@ impl fmt::Display for Machine {
             (!late.is_zero() && late < Duration::MAX).then(|| format!("syncs {late:?} late")),
         ];
         let said: Vec<String> = parts.into_iter().flatten().collect();
-        f.write_str(if said.is_empty() { "well" } else { "" })?;
+        f.write_str(if said.is_empty() { "no faults" } else { "" })?;
         f.write_str(&said.join(", "))
     }
 }

@@ -1,6 +1,10 @@
-//! What happens in a run, as data drawn from one seed: what each client does next ([`workload`]), which fault ([`faults`])
-//! comes when ([`nemesis`]) and can hit whom ([`board`]), what it does to the network ([`links`]) and to machines ([`machines`]),
-//! which power cuts come ([`cuts`]), what requests are put through ([`acts`]). Pure: the run carries it out.
+//! The generators, which derive everything that happens in a run from one seed. They do no I/O.
+//!
+//! - [`workload`]: client operations
+//! - [`faults`], [`nemesis`], [`targets`]: fault definitions, their schedule and the choice of nodes
+//! - [`links`], [`machines`]: the effects of faults on the network, clocks and fsync
+//! - [`power_loss`]: the cuts of the power-loss test
+//! - [`scenario`]: the scenarios of the proxy test
 
 pub mod acts;
 pub mod board;
@@ -13,9 +17,9 @@ pub mod nemesis;
 mod tests;
 pub mod workload;
 
-/// A generator for one purpose of a run: the same seed and name always draw the same.
+/// Returns a random number generator for one purpose. The same seed and name always give the same sequence.
 pub fn rng(seed: u64, name: &str) -> fastrand::Rng {
-    // FNV-1a, so that purposes with similar names draw differently.
+    // FNV-1a, so that similar names give different sequences.
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     });

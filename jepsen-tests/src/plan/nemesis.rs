@@ -1,39 +1,38 @@
-//! Which fault comes when.
+//! Generates the nemesis's fault schedule.
 //!
-//! The schedule is drawn before the run; whom a fault hits is chosen when it comes ([`super::board`]), because only then is
-//! it known who leads. Faults overlap. The kinds are dealt like cards, so a run meets all of them before it meets one twice;
-//! where several decks are dealt side by side, each has its own pace.
+//! The schedule is fixed before the run. Targets are chosen at injection time ([`super::targets`]), when the leader is
+//! known. Faults may overlap. Fault kinds are drawn from a shuffled deck, so each occurs once before any repeats. A
+//! profile may use several decks concurrently, each at its own rate.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::faults::{Action, Fault, Kind, Scope};
 
-/// Which faults a run has.
+/// The set of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Profile {
-    /// Nodes are killed, stopped and paused.
+    /// Kill, stop and pause nodes.
     Processes,
-    /// Nodes lose each other: one, several or all, both ways or one way. Needs root.
+    /// Partition one, several or all nodes, in one or both directions. Requires root.
     Partition,
-    /// Clients lose nodes that are well among themselves. Needs root.
+    /// Partition clients from a healthy cluster. Requires root.
     Clients,
-    /// Packets are late, lost, doubled, overtaken, corrupted, throttled; connections go silent or break. Needs root.
+    /// Delay, drop, duplicate, reorder, corrupt and throttle packets; blackhole and reset connections. Requires root.
     Links,
-    /// Wall clocks jump and swing, monotonic ones run too fast or too slowly.
+    /// Make wall clocks jump and oscillate, and monotonic clocks run fast or slow.
     Clocks,
-    /// Disks are slow, fail, run full and lose their power. Needs root.
+    /// Make disks slow, fail, fill up and lose power. Requires root.
     Disks,
-    /// One node's files are damaged while it is down.
+    /// Corrupt one node's files while it is down.
     Damage,
-    /// Nodes are lost for good and replaced, taken out and replaced, of five also two at a time; one more comes and goes. Others
-    /// are killed meanwhile.
+    /// Wipe or remove nodes (two at once from five nodes) and replace them, and add a temporary node. Includes process
+    /// faults.
     Members,
-    /// What an operator does: the lead is handed over, snapshots are made, all nodes are restarted in turn. And what a
-    /// crowded machine does: nodes get next to nothing of its processors, no more memory, nobody to read their logs, or all
-    /// stand still for a moment.
+    /// Transfer leadership, take snapshots and do rolling restarts. Also starve nodes of CPU or memory, block their log
+    /// output, and briefly pause all of them.
     Operations,
-    /// Processes, networks, clocks and disks at once. Needs root.
+    /// Combine process, network, clock and disk faults. Requires root.
     Everything,
 }
 
@@ -150,10 +149,10 @@ const OPERATIONS: [Kind; 12] = [
     (Action::Pause, Scope::All),
 ];
 
-/// What a run may end with: each leaves a majority well.
+/// The candidates for the long final fault. Each leaves a healthy majority.
 const LASTING_ONES: [Kind; 3] =
     [(Action::Pause, Scope::Leader), (Action::Kill, Scope::Leader), (Action::HangSync, Scope::Leader)];
-/// The same where there is a network: whoever leads is not gone, but others see another part of the cluster than it does.
+/// The candidates with a simulated network. The leader stays up, but the nodes have different views of the cluster.
 const LASTING_CUTS: [Kind; 7] = [
     (Action::HangSync, Scope::Leader),
     (Action::Cut, Scope::Leader),
@@ -164,35 +163,35 @@ const LASTING_CUTS: [Kind; 7] = [
     (Action::Pause, Scope::Leader),
 ];
 
-/// Between two faults. Eight of the longest are 28 s: a run of 30 s meets every kind of process fault.
+/// The interval between faults. Eight maximum intervals take 28 s, so a 30 s run covers every process fault.
 const INTERVAL_MS: std::ops::RangeInclusive<u64> = 2_000..=3_500;
-/// Where decks are dealt side by side, each takes so long: a minute meets every kind of every deck.
+/// With several decks, the time to draw each deck once, so that a 60 s run covers every fault.
 const DECK_MS: u64 = 58_000;
-/// The first comes soon: the calm before it is the run's warm-up.
+/// The start of the first fault. The warm-up already provides a fault-free period.
 const FIRST_MS: u64 = 500;
-/// From well below an election time-out to several of them, so that both outcomes of the race are met.
+/// Fault durations range from well below one election timeout to several, to cover both outcomes of that race.
 const LASTS_MS: std::ops::RangeInclusive<u64> = 200..=3_500;
-/// One pause in three is so many times shorter: over before anybody misses the node, in the middle of what it was about.
+/// One pause in three is shortened by this factor, so that it interrupts the node's work without triggering a timeout.
 const BLINK: u64 = 20;
-/// Nodes that a swizzle cuts off, so long after each other.
+/// The number of nodes that a swizzle partitions, [`SWIZZLE_EVERY`] apart.
 const SWIZZLED: u32 = 3;
 const SWIZZLE_EVERY: Duration = Duration::from_millis(300);
-/// What comes last leaves the others time to find a leader, and to serve for as long again. A node that stands still for so long
-/// wakes up after every lease that it knew of has run out.
+/// The duration of the final fault: enough to elect a leader and then serve for as long again. A node paused for this
+/// long resumes after all of its leases have run out.
 const LASTING: Duration = Duration::from_secs(10);
 
 impl Profile {
-    /// Whether the nodes need hosts of their own.
+    /// Returns whether the profile needs a simulated network.
     pub fn needs_network(self) -> bool {
         matches!(self, Self::Partition | Self::Clients | Self::Links | Self::Everything)
     }
 
-    /// Whether the nodes need disks of their own.
+    /// Returns whether each node needs its own disk.
     pub fn needs_disks(self) -> bool {
         matches!(self, Self::Disks | Self::Everything)
     }
 
-    /// The decks that are dealt, by name: a deck draws the same in every profile.
+    /// The profile's decks. The name seeds a deck, so it is shuffled the same way in every profile.
     fn decks(self) -> Vec<(&'static str, &'static [Kind])> {
         let processes: (_, &'static [Kind]) = ("nemesis", &PROCESSES);
         let partition: (_, &'static [Kind]) = ("partition", &PARTITION);
@@ -214,40 +213,40 @@ impl Profile {
         }
     }
 
-    /// What a run ends with: one fault for long enough that nobody can wait until it is over, and no other, so that a majority
-    /// is well and owes its service.
+    /// Generates the final fault. It is too long to wait out and overlaps no other fault, so the healthy majority must
+    /// serve.
     fn last(self, seed: u64, nodes: usize, limit: Duration) -> Option<Fault> {
         let deck: &[Kind] = if self.needs_network() { &LASTING_CUTS } else { &LASTING_ONES };
         let (mut rng, at, lasts) = (super::rng(seed, "lasting"), limit, LASTING);
         let (action, scope) = rng.choice(possible(deck, nodes))?;
         let (rule, machine) = (action.rule(&mut rng), action.machine(&mut rng));
-        // Of fewer than three nodes none can be spared.
+        // A cluster of fewer than three nodes tolerates no faulty node.
         (nodes >= 3).then_some(Fault { id: 0, at, lasts, action, scope, rule, machine, alone: true })
     }
 
-    /// The kinds that a cluster of so many nodes can have.
+    /// Returns the fault kinds that apply to a cluster of this size.
     pub fn kinds(self, nodes: usize) -> Vec<Kind> {
         self.decks().into_iter().flat_map(|(_, deck)| possible(deck, nodes)).collect()
     }
 }
 
-/// The kinds of `deck` that mean something to a cluster of so many nodes.
+/// Returns the kinds in `deck` that apply to a cluster of this size.
 fn possible(deck: &[Kind], nodes: usize) -> Vec<Kind> {
     let fits = |(action, scope): &Kind| match (action, scope) {
-        // Below five a ring is whole.
+        // With fewer than five nodes, a ring is fully connected.
         (Action::Ring, _) => nodes >= 5,
-        // With two, all others but one are none.
+        // With two nodes, a bridge cuts no link.
         (Action::Bridge, _) => nodes >= 3,
         (Action::Swizzle, _) => nodes >= SWIZZLED as usize,
-        // An odd number's smaller half is a minority.
+        // With an odd number of nodes, this duplicates the minority partition.
         (Action::Cut, Scope::Half) => nodes.is_multiple_of(2),
         (Action::Cut, Scope::Minority) => nodes >= 3,
         (Action::Cut | Action::CutIn | Action::CutOut, _) => nodes > 1,
-        // Below five it is one node, as above.
+        // With fewer than five nodes, this duplicates the removal of one node.
         (Action::Remove, Scope::Minority) => nodes >= 5,
-        // Nine are the most that there can be.
+        // A cluster has at most nine nodes.
         (Action::Grow, _) => (3..9).contains(&nodes),
-        // Two others must be left that remember.
+        // Two other nodes must keep the data.
         (action, _) if action.costs_memory() => nodes >= 3,
         (Action::Transfer, _) => nodes > 1,
         (_, Scope::Follower) => nodes > 1,
@@ -256,7 +255,7 @@ fn possible(deck: &[Kind], nodes: usize) -> Vec<Kind> {
     deck.iter().copied().filter(fits).collect()
 }
 
-/// The faults that begin within `limit`, in order, and the one that comes then.
+/// Returns the faults that start within `limit`, in order, followed by the long final fault.
 pub fn schedule(profile: Profile, seed: u64, nodes: usize, limit: Duration) -> Vec<Fault> {
     let decks = profile.decks();
     let side_by_side = decks.len() > 1;
@@ -274,7 +273,7 @@ pub fn schedule(profile: Profile, seed: u64, nodes: usize, limit: Duration) -> V
     faults
 }
 
-/// Such that so many of the longest fit [`DECK_MS`].
+/// Returns an interval range with which `kinds` faults always fit into [`DECK_MS`].
 fn shared_interval(kinds: usize) -> std::ops::RangeInclusive<u64> {
     let longest = DECK_MS / kinds.max(1) as u64;
     longest / 2..=longest
@@ -297,10 +296,10 @@ fn dealt(
             deck = kinds.to_vec();
             rng.shuffle(&mut deck);
         }
-        let (action, scope) = deck.pop().expect("a new deck has cards");
+        let (action, scope) = deck.pop().expect("the deck was just refilled");
         let faults_of_card = if action == Action::Swizzle { SWIZZLED } else { 1 };
         for nth in 0..faults_of_card {
-            // The first is not healed before the last has come.
+            // The first partition of a swizzle is not healed before the last one starts.
             let lasts = lasts(action, rng.u64(LASTS_MS)) + SWIZZLE_EVERY * (faults_of_card - 1);
             let (rule, machine) = (action.rule(&mut rules), action.machine(&mut rules));
             let at = at + SWIZZLE_EVERY * nth;
@@ -312,7 +311,7 @@ fn dealt(
     faults
 }
 
-/// How long a fault lasts that was drawn `ms`.
+/// Converts a random `ms` into the fault's duration.
 fn lasts(action: Action, ms: u64) -> Duration {
     let blinks = action == Action::Pause && ms.is_multiple_of(3);
     Duration::from_millis(if blinks { ms / BLINK } else { ms })

@@ -13,7 +13,7 @@ use super::workload::{Fate, Keeper, Mixed};
 use crate::history::F;
 
 #[test]
-fn a_seed_is_a_schedule() {
+fn seed_determines_schedule() {
     let lines: Vec<String> = schedule(Profile::Processes, 1, 3, Duration::from_secs(12))
         .iter()
         .map(|fault| format!("{} {:>6?} for {:?}: {}", fault.id, fault.at, fault.lasts, fault.name()))
@@ -32,7 +32,7 @@ fn a_seed_is_a_schedule() {
 }
 
 #[test]
-fn thirty_seconds_meet_every_process_fault_and_a_minute_everything() {
+fn schedule_covers_every_fault_kind_in_time() {
     let met = |profile: Profile, nodes, seed, seconds| {
         let faults = schedule(profile, seed, nodes, Duration::from_secs(seconds));
         assert!(faults.iter().map(|fault| fault.id).eq(1..=faults.len() as u64));
@@ -49,9 +49,9 @@ fn thirty_seconds_meet_every_process_fault_and_a_minute_everything() {
     }
 }
 
-/// What a majority owes shows then, and can be waited for.
+/// The final fault gives the availability checker a period in which a majority must serve.
 #[test]
-fn a_run_ends_with_a_fault_that_lasts_and_comes_alone() {
+fn run_ends_with_long_isolated_fault() {
     let limit = Duration::from_secs(60);
     let ends = |profile: Profile, nodes| {
         let mut names = BTreeSet::new();
@@ -87,7 +87,7 @@ fn every_profile_has_its_faults() {
         format!("{profile}: {}", kinds.collect::<Vec<_>>().join(" "))
     };
     let profiles = <Profile as clap::ValueEnum>::value_variants();
-    let (everything, others) = profiles.split_last().expect("there are some");
+    let (everything, others) = profiles.split_last().expect("there is at least one profile");
     let said: Vec<String> = others.iter().map(|profile| of(*profile)).collect();
     expect![[r#"
         processes: kill-leader kill-follower kill-majority kill-all term-one pause-leader pause-one pause-majority
@@ -112,7 +112,7 @@ fn every_profile_has_its_faults() {
 }
 
 #[test]
-fn a_fault_has_its_own_name() {
+fn fault_names_are_unique() {
     let mut kinds = Profile::Everything.kinds(6);
     kinds.extend(Profile::Operations.kinds(6));
     kinds.sort();
@@ -122,7 +122,7 @@ fn a_fault_has_its_own_name() {
 }
 
 #[test]
-fn a_single_node_has_nobody_to_lose_but_its_clients() {
+fn single_node_gets_only_applicable_faults() {
     for fault in schedule(Profile::Everything, 3, 1, Duration::from_secs(60)) {
         assert_ne!(fault.scope, Scope::Follower);
         let harms = !fault.links(&[1], 1).is_empty() || fault.machine != Machine::default();
@@ -131,7 +131,7 @@ fn a_single_node_has_nobody_to_lose_but_its_clients() {
 }
 
 #[test]
-fn what_is_cut() {
+fn faults_affect_expected_links() {
     let cut = |action, scope, hit: &[usize], nodes| {
         let (at, lasts) = (Duration::ZERO, Duration::ZERO);
         let (rule, machine) = (Rule::CUT, Machine::default());
@@ -181,10 +181,10 @@ fn a_bridge_leaves_two_halves_that_share_one_node() {
     let reached = |nodes: usize| {
         let faults = schedule(Profile::Partition, 1, nodes, Duration::from_secs(60));
         let bridge = faults.iter().find(|fault| fault.action == Action::Bridge && !fault.alone);
-        let bridge = bridge.expect("a minute meets every kind");
+        let bridge = bridge.expect("a 60 s schedule has every fault kind");
         let board = Board::new((1..=nodes).map(|node| node.to_string()).collect());
         let hit = board.choose((bridge.action, bridge.scope), None, &mut super::rng(1, "test"));
-        let hit = hit.expect("all are well");
+        let hit = hit.expect("all nodes are healthy");
         let hit: Vec<usize> = hit.iter().map(|node| node.parse().expect("a number")).collect();
         let cut = bridge.links(&hit, nodes);
         let lost = |node: usize| cut.iter().filter(|(from, _)| *from == node).count();
@@ -192,14 +192,14 @@ fn a_bridge_leaves_two_halves_that_share_one_node() {
         reached.sort_unstable();
         reached
     };
-    // Each reaches its own half and the one that both share, and that one everybody.
+    // Each node reaches its own half and the shared node, which reaches all nodes.
     assert_eq!(reached(3), [1, 1, 2]);
     assert_eq!(reached(5), [2, 2, 2, 2, 4]);
     assert_eq!(reached(7), [3, 3, 3, 3, 3, 3, 6]);
 }
 
 #[test]
-fn what_acts_cut() {
+fn scenarios_cut_expected_links() {
     // Three nodes, two balancers, five backends.
     let cut = |act: Act, hit: &[usize]| {
         let links = act.links(hit, 3, 10);
@@ -223,7 +223,7 @@ fn what_acts_cut() {
 }
 
 #[test]
-fn every_act_comes_once_before_any_comes_twice_and_cuts_only_in_a_network() {
+fn scenarios_run_in_rounds_and_partitions_need_network() {
     for seed in 0..20 {
         let of = |has_network| -> Vec<Act> {
             let deck = possible(has_network, None);
@@ -241,7 +241,7 @@ fn every_act_comes_once_before_any_comes_twice_and_cuts_only_in_a_network() {
 }
 
 #[test]
-fn a_swizzle_has_cut_off_all_of_its_nodes_before_it_heals_any() {
+fn swizzle_cuts_all_nodes_before_first_heal() {
     let mut in_order = HashSet::new();
     for seed in 0..20 {
         let faults = schedule(Profile::Partition, seed, 3, Duration::from_secs(60));
@@ -252,11 +252,11 @@ fn a_swizzle_has_cut_off_all_of_its_nodes_before_it_heals_any() {
             in_order.insert(heals.is_sorted());
         }
     }
-    assert_eq!(in_order, HashSet::from([true, false]), "heals have an order of their own");
+    assert_eq!(in_order, HashSet::from([true, false]), "the heal order must vary");
 }
 
 #[test]
-fn links_may_have_several_faults_and_the_worst_counts() {
+fn link_rules_combine_to_worst_values() {
     let slow =
         Rule { delay: Duration::from_millis(40), loss: 3, bytes_per_s: Some(9_000), ..Rule::default() };
     let bad = Rule { jitter: Duration::from_millis(7), loss: 5, bytes_per_s: Some(8_000), ..Rule::default() };
@@ -267,19 +267,19 @@ fn links_may_have_several_faults_and_the_worst_counts() {
 }
 
 #[test]
-fn machines_may_have_several_faults_too() {
+fn machine_faults_combine() {
     let ahead = Machine { wall_s: 86_400, swings: true, clock_percent: 50, ..Machine::default() };
     let behind = Machine { wall_s: -3_600, sync_late: Duration::from_millis(90), ..Machine::default() };
     let both = ahead.and(behind);
-    assert_eq!(both.to_string(), "wall clock +82800 s by turns, clock at 50 %, syncs 90ms late");
+    assert_eq!(both.to_string(), "wall clock +82800 s (alternating), clock at 50 %, syncs 90ms late");
     assert_eq!(both, behind.and(ahead));
     assert_eq!(both.and(Machine::default()), both);
     assert_eq!(Machine { sync_late: Duration::MAX, ..Machine::default() }.to_string(), "syncs hang");
-    assert_eq!(Machine::default().to_string(), "well");
+    assert_eq!(Machine::default().to_string(), "no faults");
 }
 
 #[test]
-fn nobody_is_hit_twice_at_once() {
+fn exclusive_faults_do_not_overlap_on_a_node() {
     let mut rng = super::rng(7, "test");
     let names = ["node-1", "node-2", "node-3"].map(str::to_owned);
     let mut board = Board::new(names.to_vec());
@@ -301,7 +301,7 @@ fn nobody_is_hit_twice_at_once() {
     hit(&mut board, 3, Scope::Majority, leader);
     board.heal(2);
     hit(&mut board, 3, Scope::Majority, leader);
-    // Links are another matter.
+    // Link faults are not exclusive.
     let mut draw = super::rng(7, "test");
     let cut = board.choose((Action::Cut, Scope::Leader), leader, &mut draw);
     assert_eq!(cut, Some(vec!["node-2".to_owned()]));
@@ -345,7 +345,7 @@ fn values_are_unique_over_all_clients() {
 }
 
 #[test]
-fn a_workload_has_every_call_and_swaps_only_what_it_saw() {
+fn workload_covers_all_calls_and_reads_before_cas() {
     for seed in 0..20 {
         let mut client = Mixed::new(seed, 1, true);
         let mut calls = BTreeSet::new();
@@ -358,7 +358,7 @@ fn a_workload_has_every_call_and_swaps_only_what_it_saw() {
                     client.learn(&key, Some((1, 1)));
                     seen.insert(key);
                 }
-                (F::Cas, Some(key)) => assert!(seen.remove(&key), "swap of {key} without a look at it"),
+                (F::Cas, Some(key)) => assert!(seen.remove(&key), "cas of {key} without a preceding read"),
                 _ => {}
             }
         }
@@ -368,7 +368,7 @@ fn a_workload_has_every_call_and_swaps_only_what_it_saw() {
 }
 
 #[test]
-fn even_keepers_keep_odd_ones_end_every_way() {
+fn even_lease_clients_keep_and_odd_ones_end_leases() {
     assert_eq!(Keeper::new(1, 10).life().fate, Fate::Kept);
     let mut odd = Keeper::new(1, 11);
     let fates: HashSet<String> = (0..40).map(|_| format!("{:?}", odd.life().fate)).collect();
@@ -376,7 +376,7 @@ fn even_keepers_keep_odd_ones_end_every_way() {
 }
 
 #[test]
-fn cuts_are_dealt_evenly_and_by_the_seed_alone() {
+fn power_cuts_are_even_and_deterministic() {
     use super::cuts::{CUTS_PER_RIG_MAX, Fs, Mode, plan};
 
     let both = [Fs::Ext4, Fs::Xfs];

@@ -1,9 +1,9 @@
-//! What each client does next.
+//! The generators of client operations.
 //!
-//! A [`Mixed`] client writes, swaps, removes, reads and lists records that live for ever; all mixed clients share the
-//! same few keys, so they meet. Keys are used up after a number of calls that differs from key to key, so
-//! that their histories stay short and drift apart. Now and then it adds an instance that is never taken out, or lists those. A
-//! [`Keeper`] lives through one short lease after another; a [`Locker`] takes locks that others want too.
+//! A [`MixedGenerator`] registers, swaps, deregisters, reads and lists long-lived records. All such clients contend for
+//! the same few keys. Each key is retired after its own number of calls, so that histories stay short and keys change
+//! at different times. It also appends to and lists the append-only service. A [`LeaseGenerator`] holds one short lease
+//! after another, and a [`LockGenerator`] competes for locks.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,36 +16,36 @@ use crate::judge::linear::SERVICE as CAS;
 pub const REGISTER: &str = "register";
 /// The service of leased instances.
 pub const LEASE: &str = "lease";
-/// Long enough that a record of [`REGISTER`] or the cas service never runs out.
+/// A TTL that cannot expire during a run.
 pub const TTL_FOREVER: Duration = Duration::from_secs(3_600);
 /// The shortest lease the registry grants.
 pub const TTL_LEASE: Duration = Duration::from_secs(3);
-/// Attempts to renew: five in a lease, so that one that times out does not end it.
+/// The heartbeat interval. There are five per TTL, so one timeout does not end a lease.
 pub const BEAT_EVERY: Duration = Duration::from_millis(600);
 
 /// Keys in use at once per service.
 const SLOTS: u64 = 6;
 /// Calls of one client until a slot moves on to a new key.
 const SLOT_CALLS: std::ops::RangeInclusive<u64> = 40..=90;
-/// Values of one client are beneath this; more calls than any run makes.
+/// The size of each client's value range, which exceeds the number of calls in any run.
 const VALUES_PER_CLIENT: u64 = 10_000_000;
 
 /// A call to make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What.
+    /// The operation type.
     pub f: F,
-    /// Of which instance; of a list, of which service or nothing for all.
+    /// The instance id. For a list, the service, or `None` for all services.
     pub key: Option<String>,
-    /// What to write.
+    /// The value to write.
     pub value: Option<u64>,
-    /// Of a cas: the record it depends on, as last seen; `(value, mod_rev)`, or nothing for "not registered".
+    /// For a cas, the last observed `(value, mod_rev)`, or `None` for not registered.
     pub depends: Option<(u64, u64)>,
-    /// Of reads.
+    /// For a read or list, the consistency level.
     pub consistency: Option<Consistency>,
 }
 
-/// A client of records that live for ever.
+/// Generates reads and writes of long-lived records.
 #[derive(Debug)]
 pub struct Mixed {
     rng: fastrand::Rng,
@@ -72,7 +72,8 @@ enum Choice {
 }
 
 impl Mixed {
-    /// The client `number` of a run. `may_read_stale`: it is bound to one node, so a stale read says something.
+    /// Creates the generator of client `number`. Set `may_read_stale` for a client bound to one node, whose stale reads
+    /// can be checked.
     pub fn new(seed: u64, number: u64, may_read_stale: bool) -> Self {
         let mut shared = super::rng(seed, "keys");
         let slot_calls = (0..SLOTS * 2).map(|_| shared.u64(SLOT_CALLS)).collect();
@@ -145,14 +146,14 @@ impl Mixed {
         }
     }
 
-    /// What a call showed to be under a key, `(value, mod_rev)`: the next swap depends on it.
+    /// Records the observed `(value, mod_rev)` of a key for the next cas.
     pub fn learn(&mut self, key: &str, found: Option<(u64, u64)>) {
         if crate::history::service_of(key) == CAS {
             self.known.insert(key.to_owned(), found);
         }
     }
 
-    /// How long to wait before the next call: about 25 ms, uneven, so that clients do not march in step.
+    /// The delay before the next call: about 25 ms, randomized to keep clients out of lockstep.
     pub fn pause(&mut self) -> Duration {
         Duration::from_millis(self.rng.u64(5..=45))
     }
@@ -182,7 +183,7 @@ impl Mixed {
     }
 }
 
-/// A client that keeps a leased instance alive, then ends it in one of several ways, and begins anew.
+/// Generates leases that are renewed for a while and then ended in one of several ways.
 #[derive(Debug)]
 pub struct Keeper {
     rng: fastrand::Rng,
@@ -190,39 +191,39 @@ pub struct Keeper {
     lives: u64,
 }
 
-/// One incarnation in the care of a keeper.
+/// The plan for one lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Life {
     /// The id.
     pub key: String,
-    /// What is written when it is registered.
+    /// The value to register.
     pub value: u64,
-    /// How often it is renewed.
+    /// The number of renewals.
     pub beats: u64,
-    /// What happens then.
+    /// How the lease ends.
     pub fate: Fate,
 }
 
-/// How a life ends.
+/// How a lease ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The keeper goes on until the run ends.
+    /// The client renews it until the run ends.
     Kept,
-    /// The keeper goes away without a word: it must expire.
+    /// The client stops renewing it, so it must expire.
     Abandoned,
-    /// The keeper deregisters this very incarnation.
+    /// The client deregisters this incarnation.
     Deregistered,
-    /// The id is registered again; then the old incarnation's late heartbeat must be refused.
+    /// The client registers the id again. A late heartbeat for the old incarnation must then be rejected.
     Replaced,
 }
 
 impl Keeper {
-    /// The keeper `number` of a run; its number is distinct from those of mixed clients.
+    /// Creates the generator of client `number`, which must be unique among all clients.
     pub fn new(seed: u64, number: u64) -> Self {
         Self { rng: super::rng(seed, &format!("keeper {number}")), number, lives: 0 }
     }
 
-    /// The next life. Every other keeper keeps its first instance to the end.
+    /// Plans the next lease. Even-numbered clients keep their first lease until the end.
     pub fn life(&mut self) -> Life {
         self.lives += 1;
         let fate = match self.rng.u64(0..4) {
@@ -239,7 +240,7 @@ impl Keeper {
         }
     }
 
-    /// The value with which the id of the current life is registered again.
+    /// The value for registering the current id again.
     pub fn again(&self) -> u64 {
         self.fresh(1)
     }
@@ -249,7 +250,7 @@ impl Keeper {
     }
 }
 
-/// A client that takes a lock, keeps it for a while, and gives it back or lets it run out.
+/// Generates attempts to take a lock, hold it, and then release it or let it expire.
 #[derive(Debug)]
 pub struct Locker {
     rng: fastrand::Rng,
@@ -257,24 +258,24 @@ pub struct Locker {
     claims: u64,
 }
 
-/// An attempt to take a lock, and what is done with it.
+/// The plan for one attempt to take a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The lock.
     pub key: String,
-    /// What is written.
+    /// The value to register.
     pub value: u64,
-    /// How often it is renewed.
+    /// The number of renewals.
     pub beats: u64,
-    /// Whether it is given back.
+    /// Whether the lock is released rather than left to expire.
     pub gives_back: bool,
 }
 
-/// Fewer than those who want them.
+/// Fewer locks than clients, to ensure contention.
 const LOCKS: u64 = 2;
 
 impl Locker {
-    /// The client `number` of a run; its number is distinct from all others.
+    /// Creates the generator of client `number`, which must be unique among all clients.
     pub fn new(seed: u64, number: u64) -> Self {
         Self { rng: super::rng(seed, &format!("locker {number}")), number, claims: 0 }
     }

@@ -1,4 +1,4 @@
-//! The page of power cuts: for each cluster what its ledger tells of writes, cuts and losses.
+//! The HTML report of a power-loss test: the writes, cuts and losses of each cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -13,28 +13,28 @@ use crate::files;
 use crate::history::Error;
 use crate::judge::Violation;
 
-/// How the names of ledgers begin.
+/// The prefix of the ledger file names.
 pub(crate) const LEDGER: &str = "ledger-";
 
-/// What a ledger tells. Times are nanoseconds since the cluster was ready.
+/// The events in a ledger file. Times are nanoseconds since the cluster was ready.
 #[derive(Default)]
 struct Told {
     end: u64,
-    /// When a write was acknowledged (0), refused (1) or given up (2).
+    /// The time and outcome of each write: acknowledged (0), failed (1) or unknown (2).
     writes: Vec<(u64, usize)>,
     /// Nodes without power.
     dark: BTreeMap<String, Vec<Hit>>,
     lost: Vec<(u64, Violation)>,
 }
 
-/// The page of a run that left its ledgers in `dir`; `sum` is the line that it prints last.
+/// Renders the report from the ledgers in `dir`. `sum` is the run's summary line.
 pub fn page(dir: &Path, seed: u64, passed: bool, sum: &str) -> Result<String, Error> {
     let mut rigs = Vec::new();
     for (rig, path) in files::named(dir, LEDGER, ".jsonl")? {
         rigs.push((rig, Told::read(files::open(&path)?)?));
     }
     let mut page = String::new();
-    write_page(&mut page, &rigs, (seed, passed, sum)).expect("a String takes everything");
+    write_page(&mut page, &rigs, (seed, passed, sum)).expect("writing to a String cannot fail");
     Ok(page)
 }
 
@@ -59,7 +59,7 @@ fn write_page(
 }
 
 impl Told {
-    /// A line that is none is the last one of a run that was broken off.
+    /// Skips invalid lines, because an interrupted run may truncate its last line.
     fn read(from: impl BufRead) -> std::io::Result<Self> {
         let mut told = Self::default();
         for line in from.split(b'\n') {
@@ -89,7 +89,7 @@ impl Told {
         }
     }
 
-    /// Whoever is without power has it from `time` on.
+    /// Ends all open outages at `time`.
     fn restore(&mut self, time: u64) {
         self.dark.values_mut().flatten().for_each(|hit| hit.until = hit.until.min(time));
     }

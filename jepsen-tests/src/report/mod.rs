@@ -1,10 +1,7 @@
-//! The page that every run ends with: one file of HTML that needs nothing else.
+//! The self-contained HTML report of a run.
 //!
-//! ```text
-//! mod        the page: verdict, violations, tables
-//! cuts       the page of power cuts, whose runs have no history
-//! timeline   one drawing: who was hurt when, what came of calls and requests meanwhile, where violations were seen
-//! ```
+//! This file renders the result, violations and tables. `timeline` draws faults, calls and violations over time.
+//! `power_loss` renders the report of a power-loss test, which has no history.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
@@ -18,13 +15,13 @@ pub mod cuts;
 mod tests;
 mod timeline;
 
-/// What a page needs beside the report.
+/// The inline style sheet.
 const STYLE: &str = include_str!("style.css");
 
-/// The page of a run.
+/// Renders the report of a run.
 pub fn page(evidence: &Evidence, report: &Report) -> String {
     let mut page = String::new();
-    write_page(&mut page, evidence, report).expect("a String takes everything");
+    write_page(&mut page, evidence, report).expect("writing to a String cannot fail");
     page
 }
 
@@ -40,9 +37,9 @@ fn write_page(out: &mut String, evidence: &Evidence, report: &Report) -> fmt::Re
         Text(&header.argv.join(" "))
     )?;
     if !report.stalls.is_empty() {
-        write!(out, "<p>The machine stood still for {} ms.", report.stall_ms())?;
+        write!(out, "<p>The machine stalled for {} ms.", report.stall_ms())?;
     }
-    list(out, "Why the run does not count", &report.gates, |out, gate| write!(out, "<li>{}", Text(gate)))?;
+    list(out, "Missed coverage requirements", &report.gates, |out, gate| write!(out, "<li>{}", Text(gate)))?;
     violations(out, &report.violations, report.violations_more)?;
     timeline::draw(out, evidence, &report.violations)?;
     calls(out, evidence)?;
@@ -53,7 +50,7 @@ fn write_page(out: &mut String, evidence: &Evidence, report: &Report) -> fmt::Re
     Ok(())
 }
 
-/// Everything down to the verdict; `sum` is the line that the run prints last.
+/// Writes the document head and the result banner. `sum` is the run's summary line.
 fn begin(out: &mut String, seed: u64, passed: bool, sum: &str) -> fmt::Result {
     let verdict = if passed { "passed" } else { "failed" };
     write!(
@@ -65,7 +62,7 @@ fn begin(out: &mut String, seed: u64, passed: bool, sum: &str) -> fmt::Result {
     )
 }
 
-/// A heading and a list; nothing of nothing.
+/// Writes a heading and a list, unless `items` is empty.
 fn list<T>(
     out: &mut String,
     title: &str,
@@ -83,7 +80,7 @@ fn list<T>(
     Ok(())
 }
 
-/// Each has the number, counted from 1, by which the timeline marks it.
+/// Lists the violations, with the one-based anchors that the timeline links to.
 fn violations(out: &mut String, violations: &[Violation], more: u64) -> fmt::Result {
     let numbered: Vec<(usize, &Violation)> = (1..).zip(violations).collect();
     list(out, "Violations", &numbered, |out, (number, violation)| {
@@ -109,7 +106,7 @@ fn calls(out: &mut String, evidence: &Evidence) -> fmt::Result {
         return Ok(());
     }
     out.push_str(
-        "<h2>Calls</h2><table><tr><th>call<th>ok<th>failed<th>unknown<th>p50 of those ok<th>p99<th>longest",
+        "<h2>Calls</h2><table><tr><th>call<th>ok<th>failed<th>unknown<th>p50 (ok calls)<th>p99<th>max",
     );
     for (name, calls) in by_name {
         let count = |kind| calls.iter().filter(|call| call.kind() == kind).count();
@@ -134,7 +131,7 @@ fn calls(out: &mut String, evidence: &Evidence) -> fmt::Result {
     Ok(())
 }
 
-/// Of sorted values.
+/// Returns quantile `q` of sorted values.
 fn quantile(sorted: &[u64], q: f64) -> Option<u64> {
     let last = sorted.len().checked_sub(1)?;
     Some(sorted[((last as f64 * q).ceil() as usize).min(last)])
@@ -144,7 +141,7 @@ fn requests(out: &mut String, report: &Report) -> fmt::Result {
     let Some(tally) = report.requests else { return Ok(()) };
     write!(
         out,
-        "<h2>Requests</h2><table><tr><th>made<th>of these POST<th>answered<th>excused by harm<th>failed\
+        "<h2>Requests</h2><table><tr><th>total<th>POST<th>answered<th>allowed failures<th>failed\
          <tr><td>{}<td>{}<td>{}<td>{}<td>{}</table>",
         tally.requests, tally.posts, tally.answered, tally.excused, tally.failed
     )
@@ -157,7 +154,7 @@ fn faults(out: &mut String, evidence: &Evidence) -> fmt::Result {
     if begun.is_empty() {
         return Ok(());
     }
-    out.push_str("<h2>Faults</h2><table><tr><th>#<th>what<th>whom<th>who led<th>from<th>until");
+    out.push_str("<h2>Faults</h2><table><tr><th>#<th>fault<th>targets<th>leader<th>from<th>until");
     for line in begun {
         let until = match healed.get(&line.value.fault) {
             Some(Some(at)) => Seconds(*at).to_string(),
@@ -182,7 +179,7 @@ fn faults(out: &mut String, evidence: &Evidence) -> fmt::Result {
 
 fn watchers(out: &mut String, evidence: &Evidence) -> fmt::Result {
     use crate::transcript::Body;
-    out.push_str("<h2>Watchers</h2><table><tr><th>watcher<th>of<th>snapshots<th>changes<th>progress");
+    out.push_str("<h2>Watchers</h2><table><tr><th>watcher<th>service<th>snapshots<th>changes<th>progress");
     for transcript in evidence.transcripts() {
         let bodies = || transcript.messages.iter().map(|message| &message.body);
         let changes: usize =
@@ -200,7 +197,7 @@ fn watchers(out: &mut String, evidence: &Evidence) -> fmt::Result {
     Ok(())
 }
 
-/// Text between tags and in attributes.
+/// Escapes text for HTML content and attributes.
 struct Text<'a>(&'a str);
 
 impl Display for Text<'_> {

@@ -1,4 +1,4 @@
-//! What a page shows.
+//! Tests of the HTML reports.
 
 use super::timeline::when;
 use super::{cuts, page};
@@ -18,15 +18,15 @@ const TRANSCRIPT: &str = r#"{"time":10,"kind":"open","service":null,"endpoints":
 {"time":1900000000,"kind":"events","revision":1,"events":[{"revision":1,"change":"put","entry":["web-1",10,1,1]}]}
 "#;
 
-/// A page of a run that lost something: its verdict, the violation and where it is, the fault and the calls.
+/// The report of a failed run shows the result, the violation and its position, the fault and the calls.
 #[test]
-fn a_page_shows_what_went_wrong_and_when() {
+fn report_shows_violation_and_timeline() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("history.jsonl");
     std::fs::write(&file, HISTORY).expect("write");
     std::fs::write(dir.path().join("watch-w1.jsonl"), TRANSCRIPT).expect("write");
-    let evidence = Evidence::read(&file).expect("it can be read");
-    let report = evidence.judge().expect("it can be judged");
+    let evidence = Evidence::read(&file).expect("the files are readable");
+    let report = evidence.judge().expect("the history is well-formed");
     let page = page(&evidence, &report);
     for shown in [
         "<title>failed: seed 7</title>",
@@ -40,16 +40,16 @@ fn a_page_shows_what_went_wrong_and_when() {
     ] {
         assert!(page.contains(shown), "{shown} is not in {page}");
     }
-    assert!(!page.contains("http") && !page.contains("<script"), "it needs nothing else");
+    assert!(!page.contains("http") && !page.contains("<script"), "the report must be self-contained");
 }
 
-/// A violation is marked where it was seen, not as many milliseconds after the start as it came too late.
+/// A delay in a violation's message must not be mistaken for a timestamp.
 #[test]
-fn how_long_something_took_is_no_time() {
+fn duration_in_message_is_not_a_timestamp() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("history.jsonl");
     std::fs::write(&file, HISTORY).expect("write");
-    let evidence = Evidence::read(&file).expect("it can be read");
+    let evidence = Evidence::read(&file).expect("the files are readable");
     let seconds = |what| when(&evidence, what).map(|time| time / 1_000_000_000);
     assert_eq!(seconds("it expired 100 ms before its lease ran out (line 3)"), Some(4));
     assert_eq!(seconds("it was there 3495 ms after it had to be gone, at 5000 ms"), Some(5));
@@ -64,12 +64,12 @@ const LEDGER: &str = r#"{"ask":"a-1","value":1,"ms":100.0}
 {"violations":["node-2 lacks a-1"],"ms":3000.0}
 {"ask":"a-2","val"#;
 
-/// A drawing for each cluster, also of one that was broken off in the middle of a line.
+/// Each cluster gets a timeline, even if its ledger ends in a truncated line.
 #[test]
-fn a_page_of_power_cuts_shows_who_had_no_power_and_what_was_lost() {
+fn power_loss_report_shows_outages_and_losses() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(dir.path().join("ledger-rig-1-ext4-3.jsonl"), LEDGER).expect("write");
-    let page = cuts::page(dir.path(), 7, false, "FAILED: rig 1: 1 violations").expect("it can be read");
+    let page = cuts::page(dir.path(), 7, false, "FAILED: rig 1: 1 violations").expect("the files are readable");
     for shown in [
         "<title>failed: seed 7</title>",
         "<p>rig 1: 1 violations</p>",

@@ -1,5 +1,5 @@
-//! The drawing: a lane for each process that faults hit, below it what came of calls and requests in every slice of
-//! time, and a mark where a violation was seen.
+//! The SVG timeline: a lane of faults for each process, bars of call and request outcomes per time slice, and a mark
+//! for each violation.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -10,18 +10,18 @@ use crate::history::Kind;
 use crate::judge::Violation;
 use crate::traffic::Outcome;
 
-/// The drawing is so wide, in its own units; a browser makes it fit.
+/// The width in SVG units. The browser scales it to fit.
 const WIDTH: f64 = 1_200.0;
-/// Names of lanes are left of it.
+/// The left margin, which holds the lane names.
 const LEFT: f64 = 110.0;
 const LANE: f64 = 22.0;
 const BARS: f64 = 110.0;
 const GAP: f64 = 26.0;
-/// Slices of time at most.
+/// The maximum number of time slices.
 const SLICES_MAX: u64 = 400;
 const SLICE_MIN: u64 = 100_000_000;
 
-/// Places things by time.
+/// Maps times to x coordinates.
 pub(super) struct Scale {
     pub(super) end: u64,
 }
@@ -31,19 +31,19 @@ impl Scale {
         LEFT + (WIDTH - LEFT) * time.min(self.end) as f64 / self.end.max(1) as f64
     }
 
-    /// How long a slice is.
+    /// The duration of a slice in nanoseconds.
     pub(super) fn slice(&self) -> u64 {
         (self.end / SLICES_MAX).max(SLICE_MIN)
     }
 }
 
-/// What is counted in a slice, from the bottom up.
+/// The counts of three outcomes in a slice, stacked from the bottom.
 pub(super) type Counts = [u64; 3];
 
-/// What was counted in each slice, with its name and the classes of its bars.
+/// A bar chart: its name, the CSS class of each outcome, and the counts per slice.
 pub(super) type Counted = (&'static str, [&'static str; 3], BTreeMap<u64, Counts>);
 
-/// A fault that somebody had.
+/// A fault's interval in a lane.
 pub(super) struct Hit {
     pub(super) from: u64,
     pub(super) until: u64,
@@ -70,7 +70,7 @@ pub(super) fn draw(out: &mut String, evidence: &Evidence, violations: &[Violatio
     chart(out, &scale, &hits(evidence, end), &counted, &seen)
 }
 
-/// The heading, and what the colours say.
+/// Writes the heading and the legend.
 pub(super) fn key(out: &mut String) {
     out.push_str(
         "<h2>Timeline</h2><p class=\"key\"><span><i style=\"background:var(--ok)\"></i>ok</span>\
@@ -80,7 +80,7 @@ pub(super) fn key(out: &mut String) {
     );
 }
 
-/// One drawing: lanes, bars and time from the top down, and marks through all of it.
+/// Draws lanes, bars and the time axis from top to bottom, with violation marks across them.
 pub(super) fn chart(
     out: &mut String,
     scale: &Scale,
@@ -102,14 +102,14 @@ pub(super) fn chart(
     )
 }
 
-/// When the last thing happened.
+/// The time of the last recorded event.
 fn last(evidence: &Evidence) -> u64 {
     let told = evidence.history().lines.iter().map(|line| line.time()).max().unwrap_or_default();
     let asked = evidence.traffic().and_then(|traffic| traffic.requests.iter().map(|it| it.ended).max());
     told.max(asked.unwrap_or_default())
 }
 
-/// Who was hit, and when; what nobody has healed lasts until `end`.
+/// Returns the fault intervals of each process. An unhealed fault lasts until `end`.
 fn hits(evidence: &Evidence, end: u64) -> BTreeMap<String, Vec<Hit>> {
     let nodes = evidence.history().header.nodes.iter();
     let mut hits: BTreeMap<String, Vec<Hit>> = nodes.map(|node| (node.clone(), Vec::new())).collect();
@@ -148,7 +148,7 @@ fn lanes(out: &mut String, scale: &Scale, hits: &BTreeMap<String, Vec<Hit>>) -> 
                 LANE - 4.0,
                 name = Text(&hit.name)
             )?;
-            // Only where it has room.
+            // Draw the label only if it fits.
             if until - from > 6.0 * hit.name.len() as f64 {
                 write!(
                     out,
@@ -191,7 +191,7 @@ fn count_requests(evidence: &Evidence, scale: &Scale) -> BTreeMap<u64, Counts> {
     counts
 }
 
-/// One bar for each slice, as high as what was counted in it.
+/// Draws one stacked bar per slice.
 fn bars(
     out: &mut String,
     scale: &Scale,
@@ -215,7 +215,7 @@ fn bars(
         let x = scale.x(slice * scale.slice());
         let mut y = bottom;
         for (class, count) in classes.iter().zip(counts).filter(|(_, count)| **count > 0) {
-            // What is rare must be seen as well.
+            // A minimum height keeps rare outcomes visible.
             let height = (BARS * *count as f64 / most as f64).max(2.0);
             y -= height;
             write!(
@@ -261,7 +261,8 @@ fn marks(out: &mut String, scale: &Scale, seen: &[Mark<'_>], bottom: f64) -> fmt
     Ok(())
 }
 
-/// When a violation was seen, from the first `line N` or `N ms` of its words; how long before or after something is no time.
+/// Derives a violation's time from the first `line N` or `N ms` in its message. `N ms before` and `N ms after` are
+/// durations and are skipped.
 pub(super) fn when(evidence: &Evidence, what: &str) -> Option<u64> {
     let words = what.split(|char: char| char.is_whitespace() || ",():;".contains(char));
     let words: Vec<&str> = words.chain([""]).collect();

@@ -1,4 +1,4 @@
-//! Clients: they carry out what the plan says, and record what they asked and learned.
+//! Clients that execute generated operations and record them in the history.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::recorder::Recorder;
 use crate::history::{Consistency, Entry, F, Kind, Op, Value};
 use crate::plan::workload::{BEAT_EVERY, Fate, Keeper, Locker, Mixed, Step, TTL_FOREVER, TTL_LEASE};
 
-/// A client: one door, one call at a time.
+/// A client that makes one call at a time and records its invocation and completion.
 #[derive(Debug)]
 pub(super) struct Client {
     door: Door,
@@ -28,7 +28,7 @@ impl Client {
         Self { door, recorder: recorder.clone(), name, node, process, seq: 0, last: false }
     }
 
-    /// From here on its calls are final ones, which must succeed.
+    /// Marks all further calls as final calls, which must succeed.
     pub(super) fn last(mut self) -> Self {
         self.last = true;
         self
@@ -46,7 +46,7 @@ impl Client {
         self.put_ended(invoke, outcome.map(|found| found.value)).map(|entry| entry.2)
     }
 
-    /// Swaps the record that was last seen, or the absence of one, and returns the new one.
+    /// Replaces the last observed record, or its absence, and returns the new record.
     async fn cas(
         &mut self,
         key: &str,
@@ -63,7 +63,7 @@ impl Client {
         self.put_ended(invoke, outcome.map(|found| found.value))
     }
 
-    /// Deregisters, and says whether something was there. Nothing if there was no answer.
+    /// Deregisters and returns whether the instance existed, or `None` on error.
     pub(super) async fn deregister(&mut self, key: &str, reg_rev: Option<u64>) -> Option<bool> {
         let invoke = Op { reg_rev, ..self.op(F::Deregister, key) };
         self.invoke(&invoke);
@@ -79,7 +79,7 @@ impl Client {
         }
     }
 
-    /// Renews a lease. Nothing if it is not known whether that worked.
+    /// Renews a lease and returns whether it still existed, or `None` on error.
     async fn renew(&mut self, key: &str, reg_rev: u64) -> Option<bool> {
         let invoke = Op { reg_rev: Some(reg_rev), ..self.op(F::Renew, key) };
         self.invoke(&invoke);
@@ -95,7 +95,7 @@ impl Client {
         }
     }
 
-    /// Reads one instance; the outer nothing means that there was no answer.
+    /// Reads one instance. The outer `None` means an error.
     pub(super) async fn read(&mut self, key: &str) -> Option<Option<Entry>> {
         let invoke = Op { consistency: Some(Consistency::Linearizable), ..self.op(F::Read, key) };
         self.invoke(&invoke);
@@ -121,7 +121,7 @@ impl Client {
         }
     }
 
-    /// Lists, and returns the revision that the answer is about. Nothing if there was none.
+    /// Lists instances and returns the response's revision, or `None` on error.
     pub(super) async fn list(&mut self, service: Option<&str>, consistency: Consistency) -> Option<u64> {
         let key = service.map(str::to_owned);
         let invoke = Op { key, consistency: Some(consistency), ..self.op(F::List, "") };
@@ -208,7 +208,7 @@ impl Client {
         self.recorder.op(Op { kind: Kind::Ok, ..op });
     }
 
-    /// A read that got no answer had no effect either way.
+    /// Records an error. A failed read never has an effect, so its outcome is `fail` rather than `info`.
     fn troubled(&mut self, op: Op, trouble: &Trouble) {
         let certain = trouble.no_effect || matches!(op.f, F::Read | F::List);
         let kind = if certain { Kind::Fail } else { Kind::Info };
@@ -219,7 +219,7 @@ impl Client {
     }
 }
 
-/// Carries out `plan`, its pauses divided by `haste`, until `stop`; the call in hand is finished.
+/// Executes `plan` until `stop`, dividing its pauses by `speedup`. The current call is completed.
 pub(super) async fn mix(mut client: Client, mut plan: Mixed, haste: u32, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let step = plan.step();
@@ -232,7 +232,7 @@ pub(super) async fn mix(mut client: Client, mut plan: Mixed, haste: u32, stop: C
     }
 }
 
-/// Keeps leases until `stop`; then goes away without a word. No new life begins after `last_orders`.
+/// Holds leases until `stop`, then abandons the current one. No new lease starts after `stop_acquiring`.
 pub(super) async fn keep(
     mut client: Client,
     mut plan: Keeper,
@@ -262,7 +262,7 @@ pub(super) async fn keep(
     }
 }
 
-/// Takes locks until `last_orders`: an instance that only one can register as long as it is there.
+/// Takes locks until `stop_acquiring`. A lock is an instance that is registered only if absent.
 pub(super) async fn lock(
     mut client: Client,
     mut plan: Locker,
@@ -281,7 +281,8 @@ pub(super) async fn lock(
     }
 }
 
-/// Renews `beats` times, an attempt every [`BEAT_EVERY`], at once after one that failed late. False if the lease was lost.
+/// Renews `beats` times, every [`BEAT_EVERY`] or immediately after a slower attempt. Returns `false` if the lease was
+/// lost.
 async fn beat(client: &mut Client, key: &str, reg_rev: u64, beats: u64, stop: &CancellationToken) -> bool {
     let mut every = tokio::time::interval(BEAT_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

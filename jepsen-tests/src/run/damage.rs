@@ -1,4 +1,4 @@
-//! One fault in what a stopped node has stored, wherever that is: a file is found by looking, not by name.
+//! Corrupts a stopped node's data. Files are found by scanning the directory, so no storage layout is assumed.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -8,14 +8,14 @@ use std::time::SystemTime;
 
 use crate::plan::faults::Action;
 
-/// What a disk loses at once.
+/// The unit in which a disk loses data.
 const PAGE: u64 = 4_096;
 
-/// Damages one file below `dir`, and says how.
+/// Corrupts one file below `dir` and returns a description of the damage.
 pub(super) fn damage(action: Action, dir: &Path, rng: &mut fastrand::Rng) -> io::Result<String> {
     let mut files = Vec::new();
     find(dir, &mut files)?;
-    // What was written last is what the node needs; the others may be leftovers.
+    // Prefer recently modified files, because older ones may be unused.
     files.sort_by(|one, other| other.cmp(one));
     let newer = rng.usize(..files.len().max(1)).min(rng.usize(..files.len().max(1)));
     let Some((_, path)) = files.get(newer) else { return Err(io::ErrorKind::NotFound.into()) };
@@ -52,7 +52,7 @@ fn flip(file: &File, at: u64, bit: u32) -> io::Result<()> {
     file.write_all_at(&[byte[0] ^ (1 << bit)], at)
 }
 
-/// Every file below `dir` that has something in it, with the time of its last change.
+/// Collects every non-empty file below `dir`, with its modification time.
 fn find(dir: &Path, files: &mut Vec<(SystemTime, PathBuf)>) -> io::Result<()> {
     for entry in dir.read_dir()? {
         let (entry, path) = entry.map(|entry| (entry.metadata(), entry.path()))?;
@@ -69,7 +69,7 @@ fn find(dir: &Path, files: &mut Vec<(SystemTime, PathBuf)>) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// What a directory of two files looks like after one fault.
+    /// Damages a directory of two files, and returns the description and the files' contents.
     fn damaged(action: Action, seed: u64) -> (String, Vec<Vec<u8>>) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let below = dir.path().join("below");
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn one_file_has_one_fault() {
+    fn exactly_one_file_is_damaged() {
         for seed in 0..50 {
             for (action, changed) in [
                 (Action::Flip, 1..=1),
@@ -95,7 +95,7 @@ mod tests {
                 let kept = files.iter().flatten().filter(|byte| **byte == 7).count();
                 assert!(
                     whole == 1 && changed.contains(&(18_000 - kept)),
-                    "{how}: {kept} bytes are as they were"
+                    "{how}: {kept} bytes are unchanged"
                 );
             }
         }

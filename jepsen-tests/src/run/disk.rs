@@ -1,12 +1,12 @@
-//! A disk of one's own whose power can be cut, and which can be full: a file system in a file, mounted through a loop device.
+//! A loop-mounted file system image that can lose power or be filled.
 //!
-//! Needs root, `mount` and `mkfs.ext4` or `mkfs.xfs`. Everything is undone when the value is dropped; what a killed run
-//! left behind the next one sweeps: the image's name tells whose it was.
+//! Requires root, `mount`, and `mkfs.ext4` or `mkfs.xfs`. Dropping the value unmounts it. The image's name identifies
+//! its owner, so the next run can clean up after a killed one.
 //!
-//! # What a cut keeps
-//! What the file system has handed to its device counts as kept, as if the device had no cache of its own. So bytes that were
-//! written back over older ones without a barrier survive here, and might not on a real disk; sizes, names and new
-//! extents, which need the journal, do not survive.
+//! # What survives a power cut
+//! Data that the file system has written to its device survives, as if the device had no cache. In-place overwrites
+//! that were written back without an fsync therefore survive here, but might not on a real disk. Sizes, names and new
+//! extents depend on the journal and do not survive.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,12 +22,12 @@ use tokio::process::Command;
 use crate::kernel;
 use crate::plan::cuts::Fs;
 
-/// Images are called so, then by the pid of their owner, the moment that one began, and a name.
+/// The prefix of image names, followed by the owner's pid, its start time and a name.
 const PREFIX: &str = "flux-power-";
-/// What a node keeps in a run is a few MiB. The images are sparse; xfs refuses less than 300 MiB.
+/// A node stores a few MiB per run. The images are sparse, and xfs requires at least 300 MiB.
 const EXT4_BYTES: u64 = 256 << 20;
 const XFS_BYTES: u64 = 320 << 20;
-/// A killed process may hold its files a moment longer than its pid.
+/// A killed process's files may stay open briefly after its pid disappears.
 const BUSY_WITHIN: Duration = Duration::from_secs(10);
 const BUSY_POLL: Duration = Duration::from_millis(5);
 
@@ -40,7 +40,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Makes a file system in an image below `dir` and mounts it at `at`, which is made.
+    /// Creates a file system image in `dir`, creates the directory `at`, and mounts the image there.
     pub(super) async fn make(fs: Fs, dir: &Path, name: &str, at: PathBuf) -> anyhow::Result<Self> {
         let me = Pid::me();
         let image = dir.join(format!("{PREFIX}{}-{}-{name}.img", me.pid, me.started));
@@ -64,7 +64,7 @@ impl Disk {
         kernel::cut_power(&self.at).with_context(what)
     }
 
-    /// Brings the power back: what the journal has is replayed. Nobody may have a file of it open any more.
+    /// Remounts the file system, which replays its journal. All its files must be closed.
     pub(super) async fn restore(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + BUSY_WITHIN;
         while let Err(error) = tool(Command::new("umount").arg(&self.at)).await {
@@ -74,7 +74,7 @@ impl Disk {
         self.mount().await
     }
 
-    /// Proves that a cut here is one: a file that was synced survives it, one that was not does not.
+    /// Verifies that a power cut keeps a synced file and loses an unsynced one.
     pub(super) async fn prove(&self) -> anyhow::Result<()> {
         let (kept, lost) = (self.at.join("synced"), self.at.join("not-synced"));
         let write = |path: &Path| -> std::io::Result<std::fs::File> {
@@ -89,12 +89,12 @@ impl Disk {
         let holds = |path: &Path| std::fs::read(path).is_ok_and(|bytes| bytes == PROOF);
         anyhow::ensure!(
             holds(&kept),
-            "the rig is broken: a synced file did not survive a power cut on {}",
+            "power cut self-test failed on {}: a synced file was lost",
             self.fs
         );
         anyhow::ensure!(
             !holds(&lost),
-            "the rig is broken: a file that was never synced survived a power cut on {}, so this proves nothing",
+            "power cut self-test failed on {}: an unsynced file survived, so data loss cannot be simulated",
             self.fs
         );
         for path in [kept, lost] {
@@ -106,13 +106,13 @@ impl Disk {
         Ok(())
     }
 
-    /// Takes up all its room but `spare_bytes`.
+    /// Allocates all free space except `spare_bytes`.
     pub(super) fn fill(&self, spare_bytes: u64) -> anyhow::Result<()> {
         let file =
-            std::fs::File::create(self.at.join(FILLER)).context("cannot make a file that fills a disk")?;
+            std::fs::File::create(self.at.join(FILLER)).context("cannot create the filler file")?;
         let free = statvfs(&self.at)?;
         let mut left = (free.blocks_free() * free.fragment_size()).saturating_sub(spare_bytes);
-        // What the file system needs to keep account of the file is not there for the file.
+        // The filler's own metadata takes space too, so reduce the step on ENOSPC.
         let (mut taken, mut step) = (0, FILL_STEP_BYTES);
         while step >= free.fragment_size() && left >= free.fragment_size() {
             let more = step.min(left);
@@ -125,24 +125,24 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives back what [`Self::fill`] took, for good: a power cut does not bring it back.
+    /// Frees the space taken by [`Self::fill`] durably, so that a power cut does not restore the filler.
     pub(super) fn empty(&self) -> std::io::Result<()> {
         std::fs::remove_file(self.at.join(FILLER))?;
         self.sync()
     }
 
-    /// Makes what is there now survive a power cut, names too.
+    /// Syncs the root directory, so that its entries survive a power cut.
     fn sync(&self) -> std::io::Result<()> {
         std::fs::File::open(&self.at)?.sync_all()
     }
 
     async fn mount(&self) -> anyhow::Result<()> {
-        // `-o loop` frees the device with the mount, and so its cache.
+        // With `-o loop`, unmounting frees the loop device and drops its cache.
         tool(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.at)).await
     }
 }
 
-/// Beside what a node stores.
+/// The file that fills the disk, next to the node's data.
 const FILLER: &str = "filler";
 const FILL_STEP_BYTES: u64 = 32 << 20;
 const PROOF: &[u8] = b"what was synced is kept, what was not is lost";
@@ -153,7 +153,7 @@ impl Drop for Disk {
     }
 }
 
-/// Unmounts what can be unmounted; what somebody still has open goes when they close it.
+/// Unmounts `at`, lazily if files are still open.
 fn unmount(at: &Path) {
     let run = |args: &[&str]| {
         let done = std::process::Command::new("umount").args(args).arg(at).output();
@@ -186,7 +186,7 @@ pub(super) fn sweep() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether this is an image of ours whose owner has gone.
+/// Returns whether `image` was created by a run whose process has exited.
 fn is_left_over(image: &Path) -> bool {
     let name = image.file_name().unwrap_or_default().to_string_lossy();
     let Some(mut parts) = name.strip_prefix(PREFIX).map(|rest| rest.split('-')) else { return false };
@@ -197,13 +197,14 @@ fn is_left_over(image: &Path) -> bool {
     !Pid { pid, started }.is_running()
 }
 
-/// Where `source` is mounted, by a line of `/proc/self/mountinfo` (proc(5)): the fifth field, and the second after the dash.
+/// Returns the mount point if this line of `/proc/self/mountinfo` is for `source`. See proc(5): the mount point is the
+/// fifth field, and the source is the second after the dash.
 fn mounted(line: &str, source: &str) -> Option<PathBuf> {
     let (about, what) = line.split_once(" - ")?;
     (what.split(' ').nth(1)? == source).then(|| about.split(' ').nth(4).map(PathBuf::from))?
 }
 
-/// Runs a tool; its words are the error.
+/// Runs a command and returns its stderr as the error if it fails.
 async fn tool(command: &mut Command) -> anyhow::Result<()> {
     let program = command.as_std().get_program().to_string_lossy().into_owned();
     let output = command.output().await.with_context(|| {
@@ -219,18 +220,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_disk_that_has_room_again_keeps_it_over_a_power_cut() {
+    async fn freed_space_survives_power_cut() {
         if !nix::unistd::geteuid().is_root() {
-            assert!(std::env::var_os("CI").is_none(), "a disk of one's own needs root");
-            return eprintln!("NOT RUN: a disk of one's own needs root");
+            assert!(std::env::var_os("CI").is_none(), "mounting a disk image requires root");
+            return eprintln!("NOT RUN: mounting a disk image requires root");
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
         let made = Disk::make(Fs::Ext4, dir.path(), "room", dir.path().join("disk")).await;
         let disk = made.expect("a disk");
-        disk.fill(0).and_then(|()| Ok(disk.sync()?)).expect("it is full");
-        disk.empty().expect("it has room");
-        disk.cut().expect("it has no power");
-        disk.restore().await.expect("it has power again");
+        disk.fill(0).and_then(|()| Ok(disk.sync()?)).expect("fill the disk");
+        disk.empty().expect("free the space");
+        disk.cut().expect("cut the power");
+        disk.restore().await.expect("remount the disk");
         assert!(!disk.at.join(FILLER).exists());
     }
 }

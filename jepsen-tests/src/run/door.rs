@@ -1,5 +1,4 @@
-//! The ways into the registry, with one set of answers: through flux, which follows the leader, call by call or on one
-//! stream, and through one node's REST API.
+//! One interface over three ways to call the registry: flux calls, a flux pipeline, and one node's REST API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,41 +8,41 @@ use flux::{Code, Instance, WriteOptions};
 use super::rest::Rest;
 use crate::history::{Consistency, Entry, VALUE, service_of};
 
-/// How a client calls.
+/// A client of the registry.
 #[derive(Clone, Debug)]
 pub(super) enum Door {
-    /// The SDK: any node, preferably the leader.
+    /// The SDK, which fails over between nodes and prefers the leader.
     Flux(flux::Client),
-    /// The same, but that what is registered is numbered, and sent again if it is not answered.
+    /// The SDK, with registrations sent through a pipeline that numbers and retries them.
     Pipeline {
-        /// For everything else: the answer to a deregistration that was sent again does not say which revision it
-        /// made.
+        /// Used for all other calls, because the response to a retried deregistration lacks the revision that it
+        /// created.
         client: flux::Client,
-        /// With a limit that leaves time for a second sending.
+        /// Has a timeout long enough for one retry.
         writes: flux::Pipeline,
     },
-    /// This node or none.
+    /// One node's REST API, without failover.
     Node(Box<Rest>),
 }
 
-/// An answer and the revision that it is about, if it says so.
+/// A result and its revision, if the response has one.
 #[derive(Debug)]
 pub(super) struct Found<T> {
     pub(super) revision: Option<u64>,
     pub(super) value: T,
 }
 
-/// Why there is no answer.
+/// A failed call.
 #[derive(Debug)]
 pub(super) struct Trouble {
     /// Whether the call certainly changed nothing.
     pub(super) no_effect: bool,
-    /// The stable name, or empty.
+    /// The registry's error code, or empty.
     pub(super) code: String,
     pub(super) message: String,
 }
 
-/// A record to put.
+/// The parameters of a registration.
 #[derive(Debug)]
 pub(super) struct Write<'a> {
     pub(super) key: &'a str,
@@ -148,18 +147,18 @@ impl Door {
     }
 }
 
-/// What the history keeps of an instance.
+/// Converts an instance to its history form.
 pub(super) fn entry(instance: &Instance) -> Entry {
     let value = value_of(&instance.metadata, instance.port);
     Entry(instance.id.clone(), value, instance.reg_rev, instance.mod_rev)
 }
 
-/// The port under which `value` is registered: it says the value once more.
+/// Derives an instance's port from `value`, as a redundant copy for [`value_of`].
 pub(super) fn port_of(value: u64) -> u16 {
     (value % u64::from(u16::MAX)) as u16 + 1
 }
 
-/// The value of a record with this `metadata`; none if its `port` is another one's, so that records have been mixed up.
+/// Returns the value in `metadata`, or `None` if `port` does not match it, which means that records were mixed up.
 pub(super) fn value_of(metadata: &BTreeMap<String, String>, port: u16) -> Option<u64> {
     let value = metadata.get(VALUE)?.parse().ok()?;
     (port == port_of(value)).then_some(value)

@@ -1,4 +1,4 @@
-//! Carries out the schedule of faults, on processes, links and machines, and heals everything at the end.
+//! The nemesis: injects the scheduled faults into processes, links and machines, and heals them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,28 +24,28 @@ use crate::plan::faults::Fault;
 use crate::plan::links::{CLIENTS, Host, Link, Rule};
 use crate::plan::machines::Machine;
 
-/// A fault that cannot be installed by then (no leader, or too many nodes faulty) is skipped. The run does not count if no other of
-/// its name comes, nor without the one that lasts.
+/// A fault that finds no target within this time (no leader, or too many faulty nodes) is skipped. The run is then
+/// inconclusive, unless another fault of that name is installed. The long final fault is always required.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Between two looks for a leader.
+/// The interval between attempts to find the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The one who breaks things.
+/// Executes a fault schedule.
 pub(super) struct Nemesis<'a> {
     ground: Ground<'a>,
-    /// Where links can be broken.
+    /// The simulated network, if the profile has one.
     network: Option<&'a Network>,
     /// Names and REST addresses.
     nodes: &'a [(String, String)],
     board: Board,
     rng: fastrand::Rng,
-    /// What is in effect.
+    /// The active faults, by id.
     open: HashMap<u64, Open>,
-    /// What is being undone, which takes as long as it takes.
+    /// Heals in progress.
     mending: FuturesUnordered<LocalBoxFuture<'a, anyhow::Result<Mended>>>,
 }
 
-/// A fault that is over, and whom it hit.
+/// A healed fault and its targets.
 type Mended = (Fault, Target);
 
 /// A fault in effect.
@@ -69,9 +69,9 @@ impl<'a> Nemesis<'a> {
         Self { ground, network, nodes, board, rng, open: HashMap::new(), mending }
     }
 
-    /// Installs and heals as scheduled; returns when everything is healed. The phase of faults begins now and ends
-    /// after `limit`, or later by as much as a fault had to wait for somebody to hit, or others for one that comes alone: they
-    /// keep their distance.
+    /// Executes `schedule` and returns when all faults are healed. The fault phase starts now and lasts for `limit`.
+    /// Time spent installing a fault or waiting for an isolated one shifts all later faults, which preserves their
+    /// spacing.
     pub(super) async fn run(&mut self, schedule: &[Fault], limit: Duration) -> anyhow::Result<()> {
         let mut began = Instant::now();
         for fault in schedule {
@@ -92,7 +92,7 @@ impl<'a> Nemesis<'a> {
         self.heal_all().await
     }
 
-    /// Waits until everything is healed when it is due, and every node runs.
+    /// Heals each active fault when it is due, then verifies that every node is running.
     async fn heal_all(&mut self) -> anyhow::Result<()> {
         while let Some(next) = self.next_heal() {
             self.heal_until(next).await?;
@@ -135,7 +135,7 @@ impl<'a> Nemesis<'a> {
             }
             if Instant::now() > patience {
                 info!(fault = fault.id, name = fault.name(), "skipped");
-                let error = Some(format!("nobody to hit within {PATIENCE:?}"));
+                let error = Some(format!("no eligible target within {PATIENCE:?}"));
                 self.record(fault, &Target { error, ..target(fault, Vec::new(), leader) }, Phase::Skipped);
                 return Ok(());
             }
@@ -159,7 +159,7 @@ impl<'a> Nemesis<'a> {
         }
         let told = self.strike(fault, target.nodes.clone()).await?;
         if !told.is_empty() {
-            info!(fault = fault.id, told = told.join("; "), "done");
+            info!(fault = fault.id, details =told.join("; "), "done");
             target.rule = Some(told.join("; "));
         }
         let until = Instant::now() + fault.lasts;
@@ -168,7 +168,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Others are healed meanwhile: what takes long may need them.
+    /// Injects a fault while continuing to heal others, because a slow injection may need those nodes.
     async fn strike(&mut self, fault: &Fault, nodes: Vec<String>) -> anyhow::Result<Vec<String>> {
         let (ground, action, draw) = (self.ground, fault.action, self.rng.u64(..));
         let mut struck = std::pin::pin!(ground.strike(action, &nodes, draw));
@@ -180,7 +180,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Begins to undo what is due.
+    /// Starts healing the faults that are due.
     fn heal(&mut self, due: Instant) {
         let due: Vec<u64> =
             self.open.iter().filter(|(_, open)| open.until <= due).map(|(id, _)| *id).collect();
@@ -201,7 +201,7 @@ impl<'a> Nemesis<'a> {
         info!(fault = fault.id, name = fault.name(), "healed");
     }
 
-    /// Every link and every machine does what the faults in effect say together.
+    /// Applies the combined effect of the active faults to every link and machine.
     fn rewire(&self) {
         self.ground.hosts.set(|node| {
             let concern = self.open.values().filter(|open| open.target.nodes.iter().any(|hit| hit == node));
@@ -216,8 +216,8 @@ impl<'a> Nemesis<'a> {
         }));
     }
 
-    /// Who leads, as the nodes that can answer say: the one in the highest term. They are asked on their own hosts, where
-    /// no fault of a link is in the way.
+    /// Returns the node that reports leadership in the highest term. Each node is queried from its own host, which
+    /// bypasses link faults.
     async fn leader(&self) -> Option<String> {
         let well = self.nodes.iter().filter(|(name, _)| self.board.well().any(|well| well == name));
         let guest = super::node_urls_of(self.ground.hosts.guest.as_slice());

@@ -1,4 +1,4 @@
-//! What is done to nodes, and how it is undone.
+//! Injects and heals faults in the nodes' processes, disks and membership.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
@@ -20,33 +20,34 @@ use super::squeeze::{CROWD, Squeeze};
 use super::verdict::Broken;
 use crate::plan::{self, faults::Action};
 
-/// A node whose sync has failed ends within this; on a machine that stands still it takes a while.
+/// The time for a node to exit after a failed fsync, with a margin for a stalled machine.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-/// The same where nobody knows whether anything has failed: one that is well is waited for as long.
+/// The wait for a node that may or may not exit. A healthy node always costs this much time.
 const MAY_END_WITHIN: Duration = Duration::from_secs(1);
-/// A node syncs with every write. One that is cut off gets none until that is healed, and meanwhile no new fault comes.
+/// The wait for a node's next fsync. A partitioned node receives no writes until it is healed, and no new fault starts
+/// meanwhile.
 const SYNCS_WITHIN: Duration = Duration::from_secs(30);
-/// What a node exits with that refuses what it finds in its directory: the remedy is a new one.
+/// The exit code of a node that rejects its data directory and must be replaced.
 const REFUSES: i32 = 78;
-/// ... and one whose disk fails.
+/// The exit code for a disk I/O error.
 const DISK_FAILS: i32 = 74;
 const POLL: Duration = Duration::from_millis(5);
-/// What a disk that is nearly full has left: under the mark at which a leader refuses writes (64 MiB), over the one at
-/// which a follower lets its leader wait (half of it).
+/// The free space on a nearly full disk: below the 64 MiB at which a leader rejects writes, and above the 32 MiB at
+/// which a follower stalls replication.
 const NEARLY_FULL_BYTES: u64 = 40 << 20;
 
-/// The nodes and what they live on.
+/// The cluster and the hosts that it runs on.
 #[derive(Clone, Copy)]
 pub(super) struct Ground<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) hosts: &'a Hosts,
-    /// Has the clock of the run.
+    /// Provides the run's clock.
     pub(super) recorder: &'a Recorder,
 }
 
 impl Ground<'_> {
-    /// Does `action` to `nodes`; what is random about it comes from `draw`. Gives what there is to tell. What is done to links
-    /// and machines is not done here.
+    /// Applies `action` to `nodes`, using `draw` as the seed, and returns details for the history. Link and machine
+    /// faults are applied by the nemesis instead.
     pub(super) async fn strike(
         self,
         action: Action,
@@ -106,7 +107,7 @@ impl Ground<'_> {
         Ok(None)
     }
 
-    /// Undoes `action`; returns when the nodes run again. Gives those who went on though a sync of theirs had failed.
+    /// Heals `action` and waits until the nodes run again. Returns the nodes that kept running after a failed fsync.
     pub(super) async fn mend(self, action: Action, nodes: &[String]) -> anyhow::Result<Vec<String>> {
         let mended = nodes.iter().map(async |node| {
             let went_on = self.mend_one(action, node).await.with_context(|| format!("{action} of {node}"))?;
@@ -126,7 +127,7 @@ impl Ground<'_> {
                 self.revive(node).await?;
             }
             Action::Mute => {
-                // It has something to say, and must go on though nobody listens.
+                // A snapshot makes the node log, and it must keep serving although its output is blocked.
                 self.snapshot(node).await?;
                 cluster.wait_ready_of(&[node]).await?;
                 hosts.outlet(node)?.hear();
@@ -152,7 +153,7 @@ impl Ground<'_> {
                     if ended.and_then(|status| status.code()) != Some(REFUSES) {
                         return Err(error.into());
                     }
-                    info!(node, "refuses its damaged directory, as it may");
+                    info!(node, "node rejected its damaged directory; replacing it");
                     self.replace(node).await?;
                 }
             }
@@ -163,14 +164,14 @@ impl Ground<'_> {
         Ok(false)
     }
 
-    /// Fails, and says how `node` has ended, if it has: no fault has hold of it, so nobody told it to. Only for want of room, on its
-    /// disk or in memory, may it have ended late; then it is started again.
+    /// Fails with the exit status if `node`, which has no exclusive fault, has exited. A delayed exit caused by an
+    /// earlier full disk or memory limit is allowed, and the node is restarted.
     pub(super) async fn must_run(self, node: &str) -> anyhow::Result<()> {
         if !self.has_ended(node)? {
             return Ok(());
         }
         let had_no_room = |status: ExitStatus| match status.signal() {
-            // What Rust does where there is no memory.
+            // Rust aborts when an allocation fails.
             Some(signal) => signal == Signal::SIGABRT as i32 && self.hosts.was_squeezed(node),
             None => status.code() == Some(DISK_FAILS) && self.hosts.disk(node).is_ok(),
         };
@@ -180,15 +181,16 @@ impl Ground<'_> {
         Ok(self.cluster.wait_ready_of(&[node]).await?)
     }
 
-    /// `node` gets no more memory, and so many `clients` want some of it. Gives what there is to tell.
+    /// Caps the memory of `node` and opens `clients` connections that make it allocate. Returns details for the
+    /// history.
     fn squeeze(self, node: &str, clients: usize) -> anyhow::Result<String> {
         let rest = rest_of(&self.cluster.spec(node)?)?;
-        let pid = self.pid(node)?.context("it has just ended")?;
+        let pid = self.pid(node)?.context("the node has just exited")?;
         self.hosts.squeeze(node, Squeeze::begin(pid, rest.trim_start_matches("http://"), clients)?);
-        Ok(format!("{clients} clients want a megabyte each"))
+        Ok(format!("{clients} clients each announce a 1 MB request"))
     }
 
-    /// Starts `node` again if it has ended for want of room, as it may: also if what has just failed ends it only now.
+    /// Waits briefly and restarts `node` if it exits, which is allowed after it ran out of disk space or memory.
     async fn revive(self, node: &str) -> anyhow::Result<()> {
         if self.ends(node, MAY_END_WITHIN).await? {
             self.start(node).await?;
@@ -196,19 +198,19 @@ impl Ground<'_> {
         Ok(())
     }
 
-    /// Starts `node`. What the process before had to bear excuses nothing of this one.
+    /// Starts `node`. A memory limit on the previous process does not allow the new one to abort.
     pub(super) async fn start(self, node: &str) -> Result<(), cluster::Error> {
         self.cluster.start(node).await?;
         self.hosts.forget_squeeze(node);
         Ok(())
     }
 
-    /// The next sync of `node` fails. Returns when it has: a fault without effect would prove nothing.
+    /// Makes an fsync of `node` fail, and waits until that has happened.
     async fn fail_sync(self, node: &str) -> anyhow::Result<()> {
         let (machine, deadline) = (self.hosts.machine(node)?, Instant::now() + SYNCS_WITHIN);
         let since = self.recorder.now();
         loop {
-            // Who has ended late, as it may for want of room, is started again, and syncs.
+            // Restart the node if it exited late for lack of space. It syncs during startup.
             self.must_run(node).await?;
             machine.fail_sync();
             sleep(POLL).await;
@@ -216,13 +218,13 @@ impl Ground<'_> {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let what = format!("nothing was synced within {SYNCS_WITHIN:?}");
+                let what = format!("the node made no fsync call within {SYNCS_WITHIN:?}");
                 return Err(Broken::late("C1", since..self.recorder.now(), what).into());
             }
         }
     }
 
-    /// SIGKILL. One that has found its disk gone and ended by itself is as dead.
+    /// Sends SIGKILL. Succeeds if the node has already exited, for example after losing its disk.
     pub(super) async fn kill(self, node: &str) -> Result<(), cluster::Error> {
         match self.cluster.kill(node).await {
             Err(cluster::Error::NotRunning { .. }) => Ok(()),
@@ -230,7 +232,7 @@ impl Ground<'_> {
         }
     }
 
-    /// Waits until it has ended by itself; false if it does not so soon.
+    /// Waits for `node` to exit. Returns `false` on timeout.
     async fn ends(self, node: &str, within: Duration) -> anyhow::Result<bool> {
         let deadline = Instant::now() + within;
         while !self.has_ended(node)? {
@@ -248,12 +250,12 @@ impl Ground<'_> {
 
     fn pid(self, node: &str) -> anyhow::Result<Option<Pid>> {
         let mut running = self.cluster.running()?.into_iter();
-        let (_, process) = running.find(|(name, _)| name == node).context("nobody has that name")?;
+        let (_, process) = running.find(|(name, _)| name == node).context("unknown process name")?;
         Ok(process)
     }
 }
 
-/// What is done to each node, at once or in turn, as `action` wants it.
+/// Awaits one future per node, concurrently or in sequence as `action` requires.
 async fn each<T>(
     action: Action,
     nodes: impl Iterator<Item = impl Future<Output = anyhow::Result<T>>>,
@@ -262,7 +264,7 @@ async fn each<T>(
     stream::iter(nodes).buffered(at_once).try_collect().await
 }
 
-/// Where a node keeps everything that it knows.
+/// Returns a node's data directory.
 pub(super) fn data_of(spec: &ProcessSpec) -> anyhow::Result<PathBuf> {
     let named = spec.argv.windows(2).find(|pair| pair[0] == "--dir").map(|pair| &pair[1]);
     named.map(|dir| spec.dir.join(dir)).with_context(|| format!("{} has no --dir", spec.name))
@@ -279,7 +281,7 @@ mod tests {
 
     use super::*;
 
-    /// Whatever a busy machine needs to run a program that does nothing.
+    /// A generous timeout for a trivial process on a busy machine.
     const PATIENCE: Duration = Duration::from_secs(30);
 
     /// A cluster in `dir` whose only node is the program `argv`.
@@ -293,55 +295,55 @@ mod tests {
             netns: None,
         };
         let mut specs = vec![spec];
-        let hosts = Hosts::make(dir, &mut specs, false).await.expect("a machine is a file");
+        let hosts = Hosts::make(dir, &mut specs, false).await.expect("create the hosts");
         let options = Options { dir: Some(dir.to_owned()), ..Options::default() };
-        (hosts, Cluster::launch_specs(options, specs).await.expect("it runs"))
+        (hosts, Cluster::launch_specs(options, specs).await.expect("the process is running"))
     }
 
     fn record(dir: &Path) -> Recorder {
         let header = r#"{"format":"flux-history/1","seed":1,"nodes":[],"git":"","argv":[],"start":""}"#;
         let header = serde_json::from_str(header).expect("a header");
-        Recorder::begin(dir, &header).expect("a history is a file")
+        Recorder::begin(dir, &header).expect("create the history")
     }
 
     #[track_caller]
     fn assert_died(outcome: anyhow::Result<impl Debug>) {
-        let error = outcome.expect_err("nobody told it to end");
+        let error = outcome.expect_err("an unexpected exit is an error");
         let died = matches!(error.downcast_ref::<cluster::Error>(), Some(cluster::Error::Died { .. }));
         assert!(died, "{error:#}");
     }
 
     #[tokio::test]
-    async fn who_has_ended_unasked_is_found_by_the_next_fault() {
+    async fn next_fault_detects_unexpected_exit() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (hosts, cluster) = launch(dir.path(), &["true"]).await;
         let ground = Ground { cluster: &cluster, hosts: &hosts, recorder: &record(dir.path()) };
-        assert!(ground.ends("node-1", PATIENCE).await.expect("it has a name"));
+        assert!(ground.ends("node-1", PATIENCE).await.expect("the name exists"));
         assert_died(ground.strike(Action::Wipe, &["node-1".to_owned()], 1).await);
     }
 
     #[tokio::test]
-    async fn who_had_no_memory_may_end_late() {
+    async fn late_abort_is_allowed_after_memory_pressure() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (hosts, cluster) = launch(dir.path(), &["sleep", "100"]).await;
         let ground = Ground { cluster: &cluster, hosts: &hosts, recorder: &record(dir.path()) };
         let aborts = async || {
-            let pid = ground.pid("node-1").expect("it has a name").expect("it runs");
-            kill(nix::unistd::Pid::from_raw(pid.pid), Signal::SIGABRT).expect("it runs");
-            assert!(ground.ends("node-1", PATIENCE).await.expect("it has a name"));
+            let pid = ground.pid("node-1").expect("the name exists").expect("the process is running");
+            kill(nix::unistd::Pid::from_raw(pid.pid), Signal::SIGABRT).expect("the process is running");
+            assert!(ground.ends("node-1", PATIENCE).await.expect("the name exists"));
         };
         aborts().await;
         assert_died(ground.must_run("node-1").await);
 
-        // Any process will do to have been squeezed in its place.
+        // Any process can stand in as the target of the memory limit.
         let mut other = tokio::process::Command::new("sleep");
-        let other = other.arg("100").kill_on_drop(true).spawn().expect("it runs");
-        let pid = other.id().and_then(|pid| Pid::of(pid.try_into().ok()?)).expect("it runs");
-        hosts.squeeze("node-1", Squeeze::begin(pid, "", 0).expect("it runs"));
-        hosts.release("node-1").expect("it gets what it wants");
-        ground.must_run("node-1").await.expect("it is started again");
-        assert!(!ground.has_ended("node-1").expect("it has a name"));
-        // The new process has lacked nothing.
+        let other = other.arg("100").kill_on_drop(true).spawn().expect("the process is running");
+        let pid = other.id().and_then(|pid| Pid::of(pid.try_into().ok()?)).expect("the process is running");
+        hosts.squeeze("node-1", Squeeze::begin(pid, "", 0).expect("the process is running"));
+        hosts.release("node-1").expect("the limit is lifted");
+        ground.must_run("node-1").await.expect("the node is restarted");
+        assert!(!ground.has_ended("node-1").expect("the name exists"));
+        // The new process was never limited, so it must not abort.
         aborts().await;
         assert_died(ground.must_run("node-1").await);
     }

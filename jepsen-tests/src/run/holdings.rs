@@ -1,17 +1,17 @@
-//! What nodes have of the machine. Who still has, in the end, what clients made it take before they left, leaks (R1).
+//! Checks R1: nodes release the file descriptors and memory that departed clients made them allocate.
 
 use cluster::{Cluster, Pid};
 
 use super::squeeze::bytes_of;
 use super::verdict::Broken;
 
-/// More open files than after the warm-up, at most: some twenty clients may have come to a node only later, by two protocols each.
+/// The allowed growth in open files since the warm-up. About 20 clients may connect later, with two protocols each.
 const FILES_MORE_MAX: usize = 100;
-/// More memory. A node's ring of changes, the newest entries of its log and its database's cache may take 112 MiB, and its
-/// allocator keeps some for later.
+/// The allowed growth in memory. The event history, log cache and database cache may take 112 MiB, and the allocator
+/// retains some more.
 const BYTES_MORE_MAX: u64 = 192 << 20;
 
-/// What one process has.
+/// The resource usage of one process.
 #[derive(Debug)]
 pub(super) struct Holding {
     name: String,
@@ -20,10 +20,10 @@ pub(super) struct Holding {
     bytes: u64,
 }
 
-/// What each process of `cluster` has now.
+/// Measures each running process of `cluster`.
 pub(super) fn holdings(cluster: &Cluster) -> Result<Vec<Holding>, cluster::Error> {
     let holding = |(name, pid): (String, Option<Pid>)| {
-        // Who ends meanwhile has nothing.
+        // Skip a process that has exited.
         let pid = pid?;
         let files = std::fs::read_dir(format!("/proc/{}/fd", pid.pid)).ok()?.count();
         Some(Holding { name, pid, files, bytes: bytes_of(pid, "VmRSS:").ok()? })
@@ -31,13 +31,13 @@ pub(super) fn holdings(cluster: &Cluster) -> Result<Vec<Holding>, cluster::Error
     Ok(cluster.running()?.into_iter().filter_map(holding).collect())
 }
 
-/// Fails if a process that had something `before` has much more `now`. One that was started again begins anew.
+/// Fails if a process uses much more `now` than `before`. Restarted processes are skipped.
 pub(super) fn nobody_leaks(before: &[Holding], now: &[Holding]) -> Result<(), Broken> {
     for now in now {
         let Some(before) = before.iter().find(|before| before.pid == now.pid) else { continue };
         if now.files > before.files + FILES_MORE_MAX || now.bytes > before.bytes + BYTES_MORE_MAX {
             let has = |it: &Holding| format!("{} open files and {} MiB", it.files, it.bytes >> 20);
-            let what = format!("{} has {} in the end, and had {} before", now.name, has(now), has(before));
+            let what = format!("{} has {} at the end, but had {} before", now.name, has(now), has(before));
             return Err(Broken::new("R1", what));
         }
     }
@@ -50,7 +50,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of node-1, which began with 40 files and 30 MiB.
+    /// Asserts the result for node-1, which began with 40 files and 30 MiB.
     #[track_caller]
     fn check((started, files, mib): (u64, usize, u64), expected: Expect) {
         let holding = |started, files, mib: u64| Holding {
@@ -64,21 +64,21 @@ mod tests {
     }
 
     #[test]
-    fn who_has_much_more_in_the_end_leaks() {
+    fn growth_beyond_limit_is_a_leak() {
         check((1, 140, 222), expect![""]);
         check(
             (1, 141, 30),
             expect![
-                "node-1 has 141 open files and 30 MiB in the end, and had 40 open files and 30 MiB before"
+                "node-1 has 141 open files and 30 MiB at the end, but had 40 open files and 30 MiB before"
             ],
         );
         check(
             (1, 40, 223),
             expect![
-                "node-1 has 40 open files and 223 MiB in the end, and had 40 open files and 30 MiB before"
+                "node-1 has 40 open files and 223 MiB at the end, but had 40 open files and 30 MiB before"
             ],
         );
-        // Another process under the same number.
+        // A different process with the same pid.
         check((2, 900, 900), expect![""]);
     }
 }

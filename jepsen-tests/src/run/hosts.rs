@@ -1,4 +1,4 @@
-//! What the nodes live on, as far as a run can break it.
+//! The per-node resources that faults act on: the simulated machine, output pipe, disk, CPU and memory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,30 +21,30 @@ use crate::plan::machines;
 #[cfg(test)]
 mod tests;
 
-/// A node that starves stands still and runs by turns, as under a quota of 5 % of a processor.
+/// A starved node alternates between these pause and run times, like a 5% CPU quota.
 const STANDS: Duration = Duration::from_millis(95);
 const RUNS: Duration = Duration::from_millis(5);
-/// What nodes that have ended had to say is read by then, on a busy machine too.
+/// The timeout for draining the output of exited nodes, with a margin for a busy machine.
 const HEARD_WITHIN: Duration = Duration::from_secs(20);
 
-/// A machine for each node and a way for its output, and a disk where disks are to fail; by the node's name.
+/// Each node's machine, output pipe and optional disk, by node name.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
     machines: BTreeMap<String, Machine>,
     outlets: BTreeMap<String, Outlet>,
     disks: BTreeMap<String, Disk>,
-    /// A node more than the run begins with, where one is to come: with addresses that nobody else has.
+    /// The extra node for the `grow` fault, with its own addresses.
     pub(super) guest: Option<ProcessSpec>,
-    /// Those who starve, each by a task that ends with this value at the latest.
+    /// The task that throttles each starved node. It is aborted on drop.
     starving: Mutex<BTreeMap<String, Starving>>,
-    /// Those who get no more memory. Who gets some again stays here, with nothing, until it is started anew.
+    /// The nodes under memory pressure. After the heal, an entry stays as `None` until the node restarts.
     squeezed: Mutex<BTreeMap<String, Option<Squeeze>>>,
 }
 
 type Starving = AbortOnDropHandle<Result<(), cluster::Error>>;
 
 impl Hosts {
-    /// Makes them for the processes of `specs`, which are told. What they need lies in `dir`, an absolute path.
+    /// Creates the resources in `dir`, an absolute path, and adds them to the environment of `specs`.
     pub(super) async fn make(
         dir: &Path,
         specs: &mut [ProcessSpec],
@@ -58,14 +58,14 @@ impl Hosts {
             machines.insert(spec.name.clone(), machine);
             let pipe = dir.join(format!("output-{}", spec.name));
             std::fs::create_dir_all(&spec.dir)?;
-            // Where the cluster looks for it: beside the node's directory.
+            // The cluster expects the log next to the node's directory.
             let outlet = Outlet::lay(&pipe, &spec.dir.with_extension("log"));
             let outlet = outlet.with_context(|| format!("cannot read {}", pipe.display()))?;
             spec.env.insert(OUTPUT_ENV.into(), pipe.display().to_string());
             outlets.insert(spec.name.clone(), outlet);
         }
         if with_disks {
-            disk::sweep().context("cannot sweep what an earlier run left")?;
+            disk::sweep().context("cannot clean up the disks of an earlier run")?;
         }
         let disks = specs.iter().filter(|_| with_disks).map(async |spec| {
             let disk = Disk::make(Fs::Ext4, dir, &spec.name, spec.dir.clone()).await?;
@@ -76,12 +76,12 @@ impl Hosts {
         Ok(Self { machines, outlets, disks, ..Self::default() })
     }
 
-    /// Fails if a node asks the machine that it is really on: nothing that is done to these would reach it.
+    /// Fails if a node is not attached to its simulated machine, because clock and fsync faults would have no effect.
     pub(super) fn prove(&self) -> anyhow::Result<()> {
         let heeded = self.machines.values().all(|machine| machine.looks() > 0);
         anyhow::ensure!(
             heeded,
-            "the nodes do not follow their machines' clocks: is their program another one?"
+            "the nodes do not use the simulated clocks; they must run from the jepsen binary"
         );
         Ok(())
     }
@@ -91,16 +91,16 @@ impl Hosts {
         self.machines.get(node).with_context(|| format!("{node} has no machine"))
     }
 
-    /// Where the output of `node` goes.
+    /// The output pipe of `node`.
     pub(super) fn outlet(&self, node: &str) -> anyhow::Result<&Outlet> {
-        self.outlets.get(node).with_context(|| format!("nobody reads what {node} says"))
+        self.outlets.get(node).with_context(|| format!("{node} has no output pipe"))
     }
 
-    /// Returns when all that the nodes have said is in their logs. They must have ended.
+    /// Waits until all output is in the nodes' logs. The nodes must have exited.
     pub(super) async fn hear_out(&mut self) -> anyhow::Result<()> {
         let outlets = std::mem::take(&mut self.outlets);
         let heard = timeout(HEARD_WITHIN, try_join_all(outlets.into_values().map(Outlet::end))).await;
-        heard.context("somebody still writes to the nodes' logs")?.context("a node's log is not whole")?;
+        heard.context("a node's output pipe is still open")?.context("cannot write a node's log")?;
         Ok(())
     }
 
@@ -109,51 +109,51 @@ impl Hosts {
         self.disks.get(node).with_context(|| format!("{node} has no disk of its own"))
     }
 
-    /// The node that comes and goes.
+    /// The extra node for the `grow` fault.
     pub(super) fn guest(&self) -> anyhow::Result<&ProcessSpec> {
         self.guest.as_ref().context("no further node was planned")
     }
 
-    /// From now on the machines behave as `manner` says of each node.
+    /// Sets each node's machine to the result of `behavior`.
     pub(super) fn set(&self, manner: impl Fn(&str) -> machines::Machine) {
         self.machines.iter().for_each(|(node, machine)| machine.set(manner(node)));
     }
 
-    /// From now on `node` of `cluster` gets a twentieth of a processor.
+    /// Limits `node` to 5% of a CPU.
     pub(super) fn starve(&self, cluster: &Cluster, node: &str) -> Result<(), cluster::Error> {
         let turns = take_turns(Cluster::open(cluster.dir())?, node.to_owned());
         self.starving().insert(node.to_owned(), AbortOnDropHandle::new(tokio::spawn(turns)));
         Ok(())
     }
 
-    /// `node` gets as much as it wants again.
+    /// Removes the CPU limit of `node`.
     pub(super) async fn feed(&self, cluster: &Cluster, node: &str) -> Result<(), cluster::Error> {
         let starving = self.starving().remove(node);
         if let Some(starving) = starving {
             starving.abort();
-            // Until the task has ended, it may stop the node once more.
+            // Wait for the task, which could otherwise pause the node again.
             drop(starving.await);
         }
         cluster.resume(node).await
     }
 
-    /// From now on `node` has this to bear.
+    /// Records that `node` is under memory pressure.
     pub(super) fn squeeze(&self, node: &str, squeeze: Squeeze) {
         self.squeezed().insert(node.to_owned(), Some(squeeze));
     }
 
-    /// `node` gets as much memory as it wants again.
+    /// Removes the memory limit of `node`.
     pub(super) fn release(&self, node: &str) -> std::io::Result<()> {
         let squeeze = self.squeezed().get_mut(node).and_then(Option::take);
         squeeze.map_or(Ok(()), Squeeze::end)
     }
 
-    /// Whether `node` has been without memory since it was started.
+    /// Returns whether `node` has been under memory pressure since it started.
     pub(super) fn was_squeezed(&self, node: &str) -> bool {
         self.squeezed().contains_key(node)
     }
 
-    /// `node` has been started anew.
+    /// Clears the record of memory pressure after `node` restarts.
     pub(super) fn forget_squeeze(&self, node: &str) {
         self.squeezed().remove(node);
     }
@@ -167,7 +167,7 @@ impl Hosts {
     }
 }
 
-/// Stops `node` and lets it go on, until it has ended.
+/// Alternately pauses and resumes `node` until it exits.
 async fn take_turns(cluster: Cluster, node: String) -> Result<(), cluster::Error> {
     loop {
         cluster.pause(&node).await?;

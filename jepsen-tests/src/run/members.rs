@@ -1,5 +1,5 @@
-//! Changes of the cluster's members, as an operator makes them: asked for again until they are granted, because who leads,
-//! and who is caught up, changes meanwhile.
+//! Membership changes and other operator actions. Each is retried until it succeeds, because the leader and the
+//! followers' progress can change meanwhile.
 
 use std::time::Duration;
 
@@ -13,18 +13,19 @@ use super::harm::Ground;
 use super::rest::Rest;
 use super::verdict::Broken;
 
-/// One change. It needs a quorum and a leader, which the next fault may take away again, and a busy machine takes its time.
+/// The timeout for one change. It needs a quorum and a leader, which the next fault may remove, and the machine may be
+/// busy.
 const GRANTED_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN_EVERY: Duration = Duration::from_millis(100);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Ground<'_> {
-    /// Takes `node` out for good. Its process runs on, and must not matter.
+    /// Removes `node` from the membership. Its process keeps running and must not disturb the cluster.
     pub(super) async fn remove(self, node: &str) -> anyhow::Result<()> {
         let id = id_of(&self.cluster.spec(node)?)?;
         let client = self.operator(node)?;
         let remove = async || {
-            // One that leads hands over first; whoever leads is then asked to take it out.
+            // A leader transfers leadership first, and the new leader removes it.
             if client.members().await?.value.iter().any(|it| it.id == id && it.role == Role::Leader) {
                 client.transfer_leadership(None).await?;
             }
@@ -33,7 +34,7 @@ impl Ground<'_> {
         change(&client, remove, |members| members.iter().all(|member| member.id != id)).await
     }
 
-    /// Has `node` hand over the lead, if it still has it, until another one says that it leads.
+    /// Transfers leadership away from `node` and waits until another node reports that it leads.
     pub(super) async fn transfer(self, node: &str) -> anyhow::Result<()> {
         let id = id_of(&self.cluster.spec(node)?)?;
         let client = self.operator(node)?;
@@ -49,14 +50,13 @@ impl Ground<'_> {
         .await
     }
 
-    /// Has `node` make a snapshot, and purge its log behind it.
+    /// Makes `node` take a snapshot and purge its log.
     pub(super) async fn snapshot(self, node: &str) -> anyhow::Result<()> {
         let client = client([rest_of(&self.cluster.spec(node)?)?])?;
         insist(async || client.take_snapshot().await.map(|_| true)).await
     }
 
-    /// Puts a new node in the place of `node`, whose memory is lost or who is no member any more: with the same addresses,
-    /// an id that nobody had, and an empty directory.
+    /// Replaces a wiped or removed `node` with one that has the same addresses, a new id and an empty directory.
     pub(super) async fn replace(self, node: &str) -> anyhow::Result<()> {
         self.kill(node).await?;
         let old = self.cluster.spec(node)?;
@@ -70,14 +70,14 @@ impl Ground<'_> {
         Ok(self.cluster.wait_ready_of(&[node]).await?)
     }
 
-    /// The cluster has one node more than the run began with.
+    /// Adds the extra node.
     pub(super) async fn grow(self) -> anyhow::Result<()> {
         let guest = self.hosts.guest()?;
         self.add(guest).await?;
         Ok(self.cluster.wait_ready_of(&[&guest.name]).await?)
     }
 
-    /// It has as many as before: `node` leaves, a new one takes its place, and the one that came with [`Self::grow`] leaves.
+    /// Restores the cluster size: replaces `node`, then removes the node added by [`Self::grow`].
     pub(super) async fn shrink(self, node: &str) -> anyhow::Result<()> {
         self.remove(node).await?;
         self.replace(node).await?;
@@ -86,11 +86,11 @@ impl Ground<'_> {
         Ok(self.cluster.stop(guest).await?)
     }
 
-    /// Starts a new node in `place`, has it join, and gives it a vote.
+    /// Starts a new node at `place`, adds it as a learner and promotes it.
     async fn add(self, place: &ProcessSpec) -> anyhow::Result<()> {
         let specs = self.cluster.specs()?;
         let ids = specs.iter().map(id_of).collect::<anyhow::Result<Vec<u64>>>()?;
-        // Who comes has a higher id than all, so the highest was never anybody else's.
+        // Each new node takes a higher id than all others, so this id has never been used.
         let id = ids.iter().max().context("a cluster has nodes")? + 1;
         let new = self.introduce(place, id, &specs).await?;
         let client = self.operator(&place.name)?;
@@ -100,7 +100,7 @@ impl Ground<'_> {
         change(&client, async || client.promote(id).await.map(drop), votes).await
     }
 
-    /// Starts the new node until one of the others has let it in, and gives what it says of itself.
+    /// Starts the new node, trying each other node as its join address, and returns the member record from its status.
     async fn introduce(self, old: &ProcessSpec, id: u64, specs: &[ProcessSpec]) -> anyhow::Result<Member> {
         let deadline = Instant::now() + GRANTED_WITHIN;
         let itself = client([rest_of(old)?])?;
@@ -113,16 +113,16 @@ impl Ground<'_> {
                 }
                 anyhow::ensure!(
                     Instant::now() < deadline,
-                    late(&format!("the new {} says nothing", old.name))
+                    late(&format!("the new {} has not reported its status", old.name))
                 );
                 sleep(AGAIN_EVERY).await;
             }
-            anyhow::ensure!(Instant::now() < deadline, late(&format!("nobody lets the new {} in", old.name)));
+            anyhow::ensure!(Instant::now() < deadline, late(&format!("the new {} has not been able to join", old.name)));
         }
         anyhow::bail!("{} has no other node to join", old.name)
     }
 
-    /// A client of everybody but `node`.
+    /// Returns a client of all nodes except `node`.
     fn operator(self, node: &str) -> anyhow::Result<flux::Client> {
         let nodes = super::node_urls_of(&self.cluster.specs()?);
         let others = nodes.into_iter().filter(|(name, _)| name != node).map(|(_, rest)| rest);
@@ -134,7 +134,7 @@ fn client(urls: impl IntoIterator<Item = String>) -> anyhow::Result<flux::Client
     Ok(flux::Client::builder(urls).call_timeout(CALL_TIMEOUT).name("jepsen").build()?)
 }
 
-/// Asks for a change until the members are as wanted.
+/// Retries `attempt` until the membership satisfies `is_done`.
 async fn change(
     client: &flux::Client,
     attempt: impl AsyncFn() -> Result<(), flux::Error>,
@@ -150,7 +150,7 @@ async fn change(
     .await
 }
 
-/// Tries until it is done.
+/// Retries `attempt` until it returns `true` or times out.
 async fn insist(attempt: impl AsyncFn() -> Result<bool, flux::Error>) -> anyhow::Result<()> {
     let deadline = Instant::now() + GRANTED_WITHIN;
     loop {
@@ -159,14 +159,14 @@ async fn insist(attempt: impl AsyncFn() -> Result<bool, flux::Error>) -> anyhow:
             return Ok(());
         }
         if Instant::now() >= deadline {
-            done.with_context(|| late("it is not granted"))?;
-            return Err(late("it is granted, and not to be seen").into());
+            done.with_context(|| late("the operation still fails"))?;
+            return Err(late("the operation was accepted but has had no effect").into());
         }
         sleep(AGAIN_EVERY).await;
     }
 }
 
-/// C4: what an operator wants happens in the end, whoever is out of order meanwhile.
+/// Builds a violation of C4: operator actions eventually succeed despite other faults.
 fn late(what: &str) -> Broken {
     Broken::new("C4", format!("{what} after {GRANTED_WITHIN:?}"))
 }
@@ -174,23 +174,23 @@ fn late(what: &str) -> Broken {
 fn id_of(spec: &ProcessSpec) -> anyhow::Result<u64> {
     match spec.kind {
         Kind::Node { id, .. } => Ok(id),
-        _ => anyhow::bail!("{} is no node", spec.name),
+        _ => anyhow::bail!("{} is not a registry node", spec.name),
     }
 }
 
 pub(super) fn rest_of(spec: &ProcessSpec) -> anyhow::Result<String> {
     match &spec.kind {
         Kind::Node { rest, .. } => Ok(rest.clone()),
-        _ => anyhow::bail!("{} is no node", spec.name),
+        _ => anyhow::bail!("{} is not a registry node", spec.name),
     }
 }
 
-/// A node in the place of `old` that joins the cluster of `through`.
+/// Builds the spec of a node that replaces `old` and joins via `through`.
 fn newcomer(old: &ProcessSpec, id: u64, through: &ProcessSpec) -> anyhow::Result<ProcessSpec> {
     let Kind::Node { rest, grpc, peer, .. } = old.kind.clone() else {
-        anyhow::bail!("{} is no node", old.name)
+        anyhow::bail!("{} is not a registry node", old.name)
     };
-    let Kind::Node { peer: host, .. } = &through.kind else { anyhow::bail!("{} is no node", through.name) };
+    let Kind::Node { peer: host, .. } = &through.kind else { anyhow::bail!("{} is not a registry node", through.name) };
     let host = host.trim_start_matches("http://").to_owned();
     let mut spec = ProcessSpec { kind: Kind::Node { id, rest, grpc, peer }, ..old.clone() };
     for at in 1..spec.argv.len() {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_has_the_place_and_nothing_else_of_the_old_one() {
+    fn replacement_keeps_addresses_but_not_id_or_data() {
         let first = newcomer(&node(2, 20), 4, &node(1, 10)).expect("nodes");
         assert_eq!(first.argv.join(" "), "cluster node --id 4 --dir data-4 --join 127.0.0.1:12 --log-keep 9");
         let second = newcomer(&first, 5, &node(3, 30)).expect("nodes");

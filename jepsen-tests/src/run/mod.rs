@@ -1,7 +1,7 @@
-//! The shell: starts a cluster, lets clients, watchers and faults loose on it, and has the files judged.
+//! Executes a run: starts a cluster, drives clients, watchers and the nemesis, and checks the recorded files.
 //!
-//! A run has four phases: warm-up without faults, the faults, the last of which comes alone and lasts, a quiet time in which
-//! everything must come right, and final calls that must all succeed. What is decided is decided in `plan` and `judge`.
+//! A run has four phases: a warm-up, the faults (ending with a long, isolated one), a quiet period for recovery, and
+//! final calls that must all succeed. The decisions are made in `plan` and `checker`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
@@ -58,16 +58,16 @@ use pulse::Pulse;
 use recorder::{HISTORY, Recorder};
 use verdict::{Broken, Unsound, verdict};
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Everything random comes from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// How long faults go on.
+    /// The duration of the fault phase.
     pub time_limit: Duration,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Which faults.
+    /// The set of faults.
     pub profile: Profile,
     /// An empty or new directory for everything that the run writes.
     pub dir: PathBuf,
@@ -75,49 +75,50 @@ pub struct Settings {
     pub git: String,
     /// The command line, for the header.
     pub argv: Vec<String>,
-    /// The program that has the nodes' role: nothing for the running one.
+    /// The executable that runs the nodes. `None` means the current one.
     pub exe: Option<PathBuf>,
 }
 
-/// The page of a run, in its directory.
+/// The file name of the HTML report.
 pub const PAGE: &str = "report.html";
-/// Traffic before the first fault: what the traffic gate measures.
+/// The time before the first fault, during which the call rate is measured for coverage.
 const WARM_UP: Duration = Duration::from_millis(2_500);
-/// After the last heal. Longer than an abandoned lease may last then: failover, re-armed at TTL + TTL / 3 + election
-/// time-out, then the slack of promise E2; so that every lease is judged.
+/// The wait after the last heal. It lets every abandoned lease reach its deadline: failover, a reset to TTL + TTL / 3 +
+/// the election timeout, and the slack of E2.
 const QUIET: Duration = Duration::from_millis(10_500);
 /// A call that takes longer has an unknown outcome.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// Who leads is asked of nodes that should answer at once.
+/// The timeout for querying a healthy node's role.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(300);
-/// A node that is started, or healed, is ready by then; it takes a second or two where the machine is not busy.
+/// The timeout for a started or healed node to become ready. It takes 1 to 2 s on an idle machine.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// What `inspect` exits with where a node runs, or nothing is.
+/// The exit code of `inspect` if the directory is in use or has no data.
 const NOTHING_TO_LOOK_AT: i32 = 64;
-/// What it exits with where something is not as it was written.
+/// The exit code of `inspect` if the data is corrupt.
 const DAMAGED: i32 = 78;
 /// Small, so that snapshots are made all the time.
 const SNAPSHOT_EVERY: &str = "400";
-/// With every other seed the log is purged as well, so that a node that was away is sent a snapshot. With the others
-/// all of it is kept, and the nodes' own logs say what became of every write.
+/// The log retention for even and odd seeds. Even seeds keep the whole log, which resolves every write. Odd seeds purge
+/// it, so that a lagging node receives a snapshot.
 const LOG_KEEP: [&str; 2] = ["1000000", "200"];
 
-/// Gates: see `Gates`. On a machine with two busy cores a healthy run stays well clear of all of them.
+/// The limits for [`Coverage`]. A healthy run stays well within them, even on two busy cores.
 const CALLS_PER_SECOND_MIN: u64 = 100;
 const UNKNOWN_PERCENT_MAX: u64 = 5;
-/// Calls whose answer the network lost are more, and so are those that waited for a slow disk.
+/// Network and disk faults cause more unknown outcomes.
 const UNKNOWN_PERCENT_MAX_RESTLESS: u64 = 15;
 const OK_PERCENT_MIN: u64 = 20;
 const UNCOVERED_PERCENT_MAX: u64 = 20;
-/// Each judge must have had something to judge. Every profile has all clients, and the shortest run has several times as much.
+/// The minimum input for each checker. Every profile runs all clients, and the shortest run produces several times as
+/// much.
 const JUDGED_MIN: Judged =
     Judged { expiries: 3, handovers: 3, lists: 3, keys: 6, entries: 100, resumes: 20, resets: 3, pasts: 20 };
-/// Resumes are answered by a snapshot where a node has itself begun from one, as nodes do that are killed after they have made their
-/// first. With so many kills planned some are; with fewer there may be none.
+/// A resume receives a snapshot if its node restarted from one. Resets are required only with at least this many
+/// planned kills, because fewer may produce none.
 const KILLS_MANY: usize = 6;
 
-/// Runs and judges. The files in the directory stay, whatever comes of it. Where links are to fail, the run has a runtime and a
-/// network of its own, gone when this returns.
+/// Executes and checks a run. The files are always kept. A profile with network faults gets its own runtime and
+/// network, which are removed before this returns.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
     if !settings.profile.needs_network() {
         return Box::pin(unless_told(run_on(settings, None))).await;
@@ -126,7 +127,7 @@ pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
     in_network(settings.seed, settings.nodes, move |network| block_on(run_on(&settings, Some(network)))).await
 }
 
-/// Calls `run` on the clients' host of a network with so many other `hosts`, which is gone when this returns.
+/// Calls `run` on the clients' host of a temporary network with `hosts` other hosts.
 async fn in_network(
     seed: u64,
     hosts: usize,
@@ -139,18 +140,18 @@ async fn in_network(
     run.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
-/// All threads of its runtime begin on the calling one, and so live on the same host.
+/// Runs `run` on a new runtime, whose threads inherit the caller's network namespace.
 fn block_on(run: impl Future<Output = anyhow::Result<Report>>) -> anyhow::Result<Report> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(unless_told(run))
 }
 
-/// Somebody ended the run early, by SIGINT or SIGTERM.
+/// The run was stopped by SIGINT or SIGTERM.
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
 pub struct Interrupted;
 
-/// SIGINT and SIGTERM end it early: what it has made goes with it.
+/// Awaits `run`, but drops it and its resources on SIGINT or SIGTERM.
 async fn unless_told<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut terminated = signal(SignalKind::terminate())?;
     tokio::select! {
@@ -164,7 +165,7 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     let Settings { profile, nodes, .. } = settings;
     anyhow::ensure!(
         !profile.kinds(*nodes).is_empty(),
-        "{profile} has no fault for {nodes} nodes: take 3 or more"
+        "profile {profile} has no faults for {nodes} nodes; use 3 or more"
     );
     std::fs::create_dir_all(&settings.dir)
         .with_context(|| format!("cannot create {}", settings.dir.display()))?;
@@ -189,34 +190,34 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     verdict(&settings.dir, stalls, outcomes)
 }
 
-/// Ends all processes. Fails if one had to be killed for it: it hangs.
+/// Stops all processes. Fails if one hung and had to be killed.
 async fn shut_down(cluster: Cluster) -> anyhow::Result<()> {
     let killed = cluster.stop_all().await?;
     cluster.shutdown().await?;
     let killed = killed.join(", ");
-    let what = format!("{killed} did not stop when told to, and had to be killed");
+    let what = format!("{killed} did not shut down in time and had to be killed");
     anyhow::ensure!(killed.is_empty(), Broken::new("C3", what));
     Ok(())
 }
 
-/// What a node has kept of its log, as its own `inspect` says, beside the history. Fails with [`Unsound`] if something is wrong
-/// with it.
+/// Dumps a node's Raft log into `dir` using `inspect`. Fails with [`CorruptStore`] if the data is corrupt or
+/// unreadable.
 async fn dump(spec: &ProcessSpec, dir: &Path) -> anyhow::Result<()> {
     let unsound = |what: String| Unsound { node: spec.name.clone(), what };
     let deadline = Instant::now() + READY_WITHIN;
     let said = loop {
-        // The program and the role.
+        // The executable and its role argument.
         let mut inspect = tokio::process::Command::new(&spec.argv[0]);
         inspect.arg(&spec.argv[1]).arg("inspect").arg(harm::data_of(spec)?).arg("--log");
         let said = timeout(READY_WITHIN, inspect.kill_on_drop(true).output()).await;
-        let said = said.map_err(|_| unsound("inspect hangs".into()))??;
+        let said = said.map_err(|_| unsound("inspect timed out".into()))??;
         if matches!(said.status.code(), Some(0 | DAMAGED)) {
             break said;
         }
-        // One that has ended may hold its directory until the last of its threads has gone.
+        // An exited node may hold its directory lock until its last thread is gone.
         let error = String::from_utf8_lossy(&said.stderr);
         let again = said.status.code() == Some(NOTHING_TO_LOOK_AT) && Instant::now() < deadline;
-        anyhow::ensure!(again, unsound(format!("inspect fails: {}", error.trim())));
+        anyhow::ensure!(again, unsound(format!("inspect failed: {}", error.trim())));
         tokio::time::sleep(LOOK_TIMEOUT).await;
     };
     std::fs::write(dir.join(format!("{LOG}{}.jsonl", spec.name)), &said.stdout)?;
@@ -231,7 +232,7 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     let mut node_args =
         vec!["--snapshot-every", SNAPSHOT_EVERY, "--log-keep", LOG_KEEP[settings.seed as usize % 2]];
     if settings.profile == Profile::Damage {
-        // A file that only takes up room would be damaged instead of one that matters.
+        // Without this, the fault could damage the ballast file instead of real data.
         node_args.extend(["--ballast-mib", "0"]);
     }
     let options = Options {
@@ -252,17 +253,17 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     cluster.wait_ready().await?;
     hosts.prove()?;
     if settings.profile.kinds(settings.nodes).iter().any(|(action, _)| *action == Action::Grow) {
-        // Only now all others have their ports.
+        // Plan the extra node only now that the others have bound their ports.
         hosts.guest = Cluster::plan(&one_more, cluster.dir())?.pop();
     }
     Ok((cluster, hosts))
 }
 
-/// The same, with the nodes on the first hosts of `network`; without one, everybody on free ports of this machine.
+/// Places the nodes on the first hosts of `network`, or on free local ports if there is no network.
 fn settle(options: Options, network: Option<&Network>) -> Options {
     let Some(network) = network else { return Options { ports: Ports::Free, ..options } };
     let hosts = (1..=options.nodes).map(|node| network.host(node)).collect();
-    // A host of one's own has all its ports.
+    // All ports are free on a dedicated host.
     Options { ports: Ports::Default, hosts, ..options }
 }
 
@@ -311,8 +312,8 @@ fn header(settings: &Settings, nodes: &[(String, String)], faults: &[Fault]) -> 
     }
 }
 
-/// All four phases. Gives what came of everybody; an error is trouble before the first fault. What there is of the history is
-/// judged in any case.
+/// Runs the four phases and returns the result of each task. An error means a failure before the first fault. The
+/// recorded history is checked in either case.
 async fn drive(
     settings: &Settings,
     cluster: &Cluster,
@@ -334,7 +335,7 @@ async fn drive(
     let rng = plan::rng(settings.seed, "whom");
     let mut nemesis = faults::Nemesis::new(cluster, (network, hosts), recorder, nodes, rng);
     let broken = nemesis.run(faults, settings.time_limit).await;
-    info!(packets_dropped = network.map_or(0, Network::dropped), "all healed; quiet");
+    info!(packets_dropped = network.map_or(0, Network::dropped), "all faults healed; waiting for recovery");
     stop_mixing.cancel();
     last_orders.cancel();
     let names: Vec<&str> = nodes.iter().map(|(name, _)| name.as_str()).collect();
@@ -342,13 +343,13 @@ async fn drive(
     let (settled, ()) = tokio::join!(settled, tokio::time::sleep(QUIET));
     let leaks = holdings(cluster).map(|has| nobody_leaks(&had, &has));
 
-    // Where a fault is still at work nothing can be asked of anybody.
+    // Skip the final calls if a fault is still active or a node has not recovered.
     let last = match broken.is_ok() && settled.is_ok() {
         true => final_calls(settings.seed, nodes, recorder).await,
         false => Ok(0),
     };
     if let Ok(revision) = last {
-        // Whoever has not heard of it by then is judged by its transcript.
+        // The checker reports any watcher that has not caught up by then.
         let all_hear = join_all(positions.iter_mut().map(|position| hears(position, revision)));
         drop(timeout(WATCHERS_WITHIN, all_hear).await);
     }
@@ -357,12 +358,12 @@ async fn drive(
     watching.close();
     watching.wait().await;
     let mut outcomes = vec![finished, leaks?.map_err(Into::into)];
-    match broken.context("the faults did not go as planned") {
+    match broken.context("the nemesis failed") {
         Ok(()) => {
-            outcomes.extend([settled.context("not all nodes came back"), last.map(drop)]);
+            outcomes.extend([settled.context("not all nodes recovered"), last.map(drop)]);
             outcomes.push(nobody_is_alarmed(nodes).await.map_err(Into::into));
         }
-        // Who does not serve then may still be hit.
+        // A node that does not serve may still have an active fault.
         broken => outcomes.push(broken),
     }
     outcomes.extend(join_all(taped).await.into_iter().map(|tape| {
@@ -371,12 +372,12 @@ async fn drive(
     Ok(outcomes)
 }
 
-/// The directory of a run that was given none: below the temporary directory, by seed and process.
+/// Returns the default directory of a run, named by seed and pid, in the temporary directory.
 pub fn temporary_dir(seed: u64) -> PathBuf {
     std::env::temp_dir().join(format!("jepsen-{seed}-{}", std::process::id()))
 }
 
-/// Where the history of a run in `dir` is.
+/// Returns the path of the history in `dir`.
 pub fn history_of(dir: &Path) -> PathBuf {
     dir.join(HISTORY)
 }

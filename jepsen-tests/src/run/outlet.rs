@@ -1,4 +1,4 @@
-//! Where a node's output goes: through a pipe into its log, for as long as somebody reads the pipe.
+//! Copies a node's stdout and stderr from a pipe to its log file. The `mute` fault blocks the pipe.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
@@ -17,26 +17,26 @@ use tokio_util::task::AbortOnDropHandle;
 #[cfg(test)]
 mod tests;
 
-/// A page: pipes keep their bytes in such, so one that has no room for a whole one has none for a line (pipe(7)).
+/// Pipes buffer data in pages, so a pipe filled with whole pages has no space for a line (pipe(7)).
 const PAGE: usize = 4_096;
 
-/// The way of one node's output.
+/// The output pipe of one node.
 #[derive(Debug)]
 pub(super) struct Outlet {
     path: PathBuf,
-    /// Both ends: it lasts while the node is down.
+    /// Opened for reading and writing, so that the pipe stays open while the node is down.
     pipe: File,
-    /// Whoever has it keeps the reader from reading.
+    /// Holding this lock blocks the reader.
     turn: Arc<Turn<()>>,
     hushed: Mutex<Option<OwnedMutexGuard<()>>>,
     reader: AbortOnDropHandle<io::Result<()>>,
 }
 
 impl Outlet {
-    /// Makes a pipe at `path` whose bytes are appended to `log`. Must be called within a runtime.
+    /// Creates a pipe at `path` whose data is appended to `log`. Must be called within a tokio runtime.
     pub(super) fn lay(path: &Path, log: &Path) -> io::Result<Self> {
         match mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR) {
-            // A run that did not begin has left it.
+            // Left by a run that failed to start.
             Err(Errno::EEXIST) => {}
             made => made?,
         }
@@ -49,7 +49,7 @@ impl Outlet {
         Ok(Self { path: path.to_owned(), pipe, turn, hushed: Mutex::default(), reader })
     }
 
-    /// From now on nobody reads, and the pipe is full.
+    /// Stops reading and fills the pipe.
     pub(super) async fn hush(&self) -> io::Result<()> {
         let turn = self.turn.clone().lock_owned().await;
         *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = Some(turn);
@@ -61,12 +61,12 @@ impl Outlet {
         }
     }
 
-    /// Somebody reads again.
+    /// Resumes reading.
     pub(super) fn hear(&self) {
         self.hushed.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    /// Returns when all that was said is in the log, and the pipe is gone. The node must have ended.
+    /// Drains the pipe into the log and removes it. The node must have exited.
     pub(super) async fn end(self) -> io::Result<()> {
         let Self { path, pipe, hushed, reader, .. } = self;
         drop((pipe, hushed));
@@ -83,7 +83,7 @@ async fn read(from: pipe::Receiver, mut log: File, turn: Arc<Turn<()>>) -> io::R
         match from.try_read(&mut bytes) {
             Ok(0) => return Ok(()),
             Ok(read) => {
-                // No line has zeros: these only took up room.
+                // Remove the zeros that filled the pipe. Log lines contain none.
                 let said: Vec<u8> = bytes[..read].iter().copied().filter(|byte| *byte != 0).collect();
                 log.write_all(&said)?;
             }

@@ -1,4 +1,4 @@
-//! Who takes part in a run: watchers, clients, and in the end those who ask everybody once more.
+//! Starts and stops the workers of a run: watchers, clients and the final calls.
 
 use std::time::{Duration, Instant};
 
@@ -22,39 +22,39 @@ use crate::plan;
 use crate::plan::nemesis::Profile;
 use crate::plan::workload::{Keeper, Locker, Mixed, TTL_FOREVER};
 
-/// Clients of one node, and through flux, that write and read.
+/// The number of read-write clients bound to each node, and using flux.
 const MIXED_PER_NODE: usize = 3;
 const MIXED_FLUX: usize = 6;
-/// Those of them that number what they register.
+/// How many of the flux clients register through a pipeline.
 const MIXED_PIPELINES: usize = 2;
-/// Clients that keep leases, through flux. Few enough that a mass expiry is never suspected.
+/// The number of clients that hold leases through flux. It is too small to trigger mass-expiry protection.
 const KEEPERS: usize = 6;
-/// Clients that want the same few locks.
+/// The number of clients that compete for locks.
 const LOCKERS: usize = 4;
-/// Watchers of everything through flux, beside one of each node and one of a single service.
+/// The number of unfiltered flux watchers. Each node has its own watchers too, and one watcher follows a single
+/// service.
 const WATCHERS_FLUX: usize = 2;
-/// Two nodes' shares: what one does not answer goes to the next, under the same number.
+/// Long enough to try two nodes. An unanswered write is resent to the next node with the same sequence number.
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Short of the time between two heartbeats of a lease, so that one stuck attempt costs one beat.
+/// Close to the heartbeat interval, so that one stuck attempt costs only one heartbeat.
 const BEAT_TIMEOUT: Duration = Duration::from_millis(800);
-/// Final calls get the time that any client would give.
+/// Final calls use a typical client timeout.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Final calls must succeed: a client would ask again for so long.
+/// How long final calls are retried.
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
-/// In the end every client finishes its call in hand, and every call has a time-out: this is many times the longest.
+/// The wait for clients to finish their last call. It is many times the longest call timeout.
 const CLIENTS_WITHIN: Duration = Duration::from_secs(60);
-/// The first snapshots of all watchers, and in the end the last news.
+/// The wait for each watcher's first snapshot, and for its last events.
 pub(super) const WATCHERS_WITHIN: Duration = Duration::from_secs(20);
 
-/// A client at work, by its name. It ends with this value at the latest.
+/// A client's name and task. The task is aborted on drop.
 pub(super) type AtWork = (String, AbortOnDropHandle<()>);
 
 pub(super) fn at_work(name: String, client: impl Future<Output = ()> + Send + 'static) -> AtWork {
     (name, AbortOnDropHandle::new(tokio::spawn(client)))
 }
 
-/// Waits until all clients, which were told to stop, have finished. Fails if one has panicked, or has a call that neither ends nor
-/// times out.
+/// Waits for clients that have been signalled to stop. Fails if one panicked or has a call that hangs.
 pub(super) async fn all_finish(clients: Vec<AtWork>) -> anyhow::Result<()> {
     let finish = async |(name, client): AtWork| match timeout(CLIENTS_WITHIN, client).await {
         Ok(finished) => finished.with_context(|| Broken::new("R4", format!("{name} panicked"))),
@@ -64,7 +64,7 @@ pub(super) async fn all_finish(clients: Vec<AtWork>) -> anyhow::Result<()> {
 }
 
 pub(super) type Taped = tokio::task::JoinHandle<std::io::Result<()>>;
-/// How far a watcher is.
+/// A watcher's current revision.
 pub(super) type Seen = watch::Receiver<Option<u64>>;
 
 /// Waits until a watcher is at `revision`.
@@ -87,7 +87,7 @@ pub(super) async fn watch_all(
         let tape = recorder.tape(name, None, vec![rest.clone()])?;
         let (position, seen) = watch::channel(None);
         let (node, stop) = (Rest::new(rest, CALL_TIMEOUT), stop.clone());
-        // The same promises, whichever way.
+        // Alternate between server-sent events and long polls, which have the same guarantees.
         taped.push(match number % 2 {
             0 => tasks.spawn(watchers::through_events(node, tape, position, stop)),
             _ => tasks.spawn(watchers::through_node(node, tape, position, None, stop)),
@@ -130,7 +130,7 @@ pub(super) fn mix_all(
     recorder: &Recorder,
     stop: &CancellationToken,
 ) -> anyhow::Result<Vec<AtWork>> {
-    // Where everything fails at once, nobody leads for much of the time: as many calls have to succeed in what is left.
+    // With all faults combined, there is often no leader. Call faster to get as many successes in the remaining time.
     let haste = if profile == Profile::Everything { 2 } else { 1 };
     let mut started = Vec::new();
     let mut start = |door: Door, node: Option<&str>| {
@@ -161,7 +161,7 @@ pub(super) fn keep_all(
     (last_orders, stop): (&CancellationToken, &CancellationToken),
 ) -> anyhow::Result<Vec<AtWork>> {
     let mut started = Vec::new();
-    // Numbers go on where those of any mixed clients end: values are made of them.
+    // Continue numbering after the read-write clients, because written values are derived from the number.
     let first = (nodes.len() * MIXED_PER_NODE + MIXED_FLUX) as u64 + 1;
     for number in (first..).take(KEEPERS) {
         let name = format!("keeper-{number}");
@@ -178,9 +178,9 @@ pub(super) fn keep_all(
     Ok(started)
 }
 
-/// Every node takes a write and answers linearizable reads of it and of everything; so does flux. When the last has written, all
-/// show everything once more, at one revision. Who does not answer is asked again, until [`SERVES_WITHIN`] is over: on a busy
-/// machine there may be an election even now. Gives the last revision.
+/// Writes, reads, lists and deregisters through flux and through each node. Then every client lists the catalog again,
+/// at the same revision. Failed calls are retried for [`SERVES_WITHIN`], because a busy machine can cause an election
+/// even now. Returns the last revision.
 pub(super) async fn final_calls(
     seed: u64,
     nodes: &[(String, String)],
@@ -193,7 +193,7 @@ pub(super) async fn final_calls(
     }));
     info!(seed, "final calls");
     let deadline = Instant::now() + SERVES_WITHIN;
-    // A record and a value for each attempt: what became of the last one may not be known.
+    // Each attempt uses a new key and value, because the previous outcome may be unknown.
     let mut numbers = 1..;
     let mut clients = Vec::new();
     for (door, node) in doors {
@@ -221,7 +221,7 @@ pub(super) async fn final_calls(
     Ok(last)
 }
 
-/// Goes on for as long as it is answered.
+/// Makes one round of final calls, stopping at the first error.
 async fn serves(client: &mut Client, number: u64) -> Option<()> {
     let key = format!("final-{number}");
     client.register(&key, number, TTL_FOREVER).await?;
@@ -230,13 +230,13 @@ async fn serves(client: &mut Client, number: u64) -> Option<()> {
     client.deregister(&key, None).await.map(drop)
 }
 
-/// Fails if a node still says of itself that a promise is broken. Its log says so, too, unless nobody read it then.
+/// Fails if a node's status has an alarm that indicates a violation. Its log may have missed it during a `mute` fault.
 pub(super) async fn nobody_is_alarmed(nodes: &[(String, String)]) -> Result<(), Broken> {
     for (name, rest) in nodes {
-        // Who does not answer has failed its final calls.
+        // An unresponsive node has already failed its final calls.
         let alarm = Rest::new(rest, CALL_TIMEOUT).alarm().await.unwrap_or_default();
         if let Some(rule) = broken_by_own_account(&alarm) {
-            return Err(Broken::new(rule, format!("{name} says in the end: {alarm}")));
+            return Err(Broken::new(rule, format!("{name} has an alarm at the end of the run: {alarm}")));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Whether the machine keeps up: on one that stands still everybody is late, and nobody is to blame.
+//! Detects stalls of the test machine, which can make a correct system miss deadlines.
 
 use std::fs::File;
 use std::io;
@@ -12,23 +12,24 @@ use std::time::Duration;
 
 use super::recorder::Recorder;
 
-/// Between two beats.
+/// The timer interval.
 const BEAT: Duration = Duration::from_millis(10);
-/// One that comes so much later: a busy processor has its turns for everybody much sooner.
+/// A timer this late counts as a stall. A merely busy CPU schedules the thread much sooner.
 const BEAT_LATE: Duration = Duration::from_millis(100);
-/// At one beat of so many a byte is synced, as nodes do it with every write: four times a second takes nothing from them.
+/// One byte is synced every this many ticks, four times per second, which does not slow the nodes.
 const SYNC_EVERY: u64 = 25;
-/// A sync takes some milliseconds, on a busy disk a hundred. One that takes so long costs a leader its lead.
+/// An fsync this slow counts as a stall, because it triggers an election. It normally takes a few milliseconds, or 100
+/// on a busy disk.
 const SYNC_LATE: Duration = Duration::from_millis(500);
 
-/// Feels the machine's pulse, on a thread of its own that ends with this value.
+/// Measures stalls on its own thread, which stops on drop.
 pub(super) struct Pulse {
     stop: Sender<()>,
     thread: JoinHandle<Vec<Range<u64>>>,
 }
 
 impl Pulse {
-    /// Begins, with a file in `dir` and the clock of `recorder`.
+    /// Starts measuring, using a file in `dir` and the clock of `recorder`.
     pub(super) fn begin(dir: &Path, recorder: &Recorder) -> io::Result<Self> {
         let (stop, stopped) = channel();
         let (file, clock) = (File::create(dir.join("pulse"))?, recorder.clone());
@@ -36,7 +37,7 @@ impl Pulse {
         Ok(Self { stop, thread })
     }
 
-    /// When the machine has stood still for long, in nanoseconds since the start of the run.
+    /// Stops measuring and returns the stalls, in nanoseconds since the start of the run.
     pub(super) fn end(self) -> Vec<Range<u64>> {
         drop(self.stop);
         self.thread.join().unwrap_or_else(|panic| resume_unwind(panic))
@@ -59,7 +60,7 @@ fn feel(file: &File, clock: &Recorder, stopped: &Receiver<()>) -> Vec<Range<u64>
         note(due, BEAT_LATE);
         if beat.is_multiple_of(SYNC_EVERY) {
             let began = clock.now();
-            // Only how long it takes says something.
+            // Only the duration matters.
             drop(file.write_all_at(&[0], 0).and_then(|()| file.sync_data()));
             note(began, SYNC_LATE);
         }

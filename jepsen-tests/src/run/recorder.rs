@@ -10,13 +10,13 @@ use std::time::Instant;
 use crate::history::{Header, Kind, Line, Nemesis, NemesisProcess, Op, Phase, Target, write_line};
 use crate::transcript::{Body, Message};
 
-/// The name of the history in the directory of a run.
+/// The file name of the history.
 pub(super) const HISTORY: &str = "history.jsonl";
 
-/// Where every party of a run records. Clones write to the same history.
+/// The history writer shared by all workers. Clones write to the same file.
 ///
-/// An invocation is recorded before its request is sent and an outcome after its answer was read, so recorded
-/// intervals contain the real ones and no checker accuses anybody wrongly.
+/// An invocation is recorded before its request is sent, and a completion after its response is read. Recorded
+/// intervals therefore contain the real ones, which prevents false violations.
 #[derive(Clone, Debug)]
 pub(super) struct Recorder {
     dir: PathBuf,
@@ -32,7 +32,7 @@ struct History {
     failed: Option<std::io::Error>,
 }
 
-/// One watcher's transcript.
+/// The writer of one watcher's transcript.
 #[derive(Debug)]
 pub(super) struct Tape {
     file: BufWriter<File>,
@@ -54,7 +54,7 @@ impl Recorder {
         })
     }
 
-    /// A process id that nobody has had.
+    /// Returns a new process id.
     pub(super) fn process(&self) -> u64 {
         self.processes.fetch_add(1, Ordering::Relaxed)
     }
@@ -66,7 +66,7 @@ impl Recorder {
         history.write(&Line::Op(Op { index, time, ..op }));
     }
 
-    /// Records what was done to the cluster.
+    /// Records a fault event.
     pub(super) fn nemesis(&self, f: String, value: Target, phase: Phase) {
         let mut history = self.history();
         let (index, time) = (history.next_index, self.now());
@@ -87,7 +87,7 @@ impl Recorder {
         Ok(tape)
     }
 
-    /// Everything recorded so far is in the file, or an error says why not.
+    /// Flushes the history, or returns the first write error.
     pub(super) fn flush(&self) -> std::io::Result<()> {
         let mut history = self.history();
         match history.failed.take() {
@@ -124,7 +124,7 @@ impl Tape {
         }
     }
 
-    /// Everything recorded is in the file, or an error says why not.
+    /// Flushes the transcript, or returns the first write error.
     pub(super) fn finish(mut self) -> std::io::Result<()> {
         match self.failed.take() {
             Some(error) => Err(error),

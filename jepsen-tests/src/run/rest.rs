@@ -1,7 +1,7 @@
-//! One node's REST API, and nothing else: no redirects, no other node, no retries.
+//! A client of one node's REST API, without redirects, failover or retries.
 //!
-//! Flux follows the leader wherever it is, which is what services want; a test also wants clients that stay where they
-//! are. This one speaks proto3 JSON with its own few types, so it judges the wire as well.
+//! Flux follows the leader, but the tests also need clients that stay on one node. This client has its own proto3 JSON
+//! types, so it also checks the wire format.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -21,9 +21,9 @@ use crate::evidence::UNREADABLE;
 use crate::history::{Consistency, Entry, VALUE};
 use crate::transcript::{Change, Changed, Event};
 
-/// More than any answer of a run.
+/// Larger than any response in a run.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// So many of an instance's latest changes are asked for.
+/// The number of changes requested in an instance history query.
 const PAST_MAX: u32 = 20;
 
 /// A client of one node.
@@ -34,7 +34,7 @@ pub(super) struct Rest {
     http: Client<HttpConnector, Full<Bytes>>,
 }
 
-/// What a long poll brought.
+/// One update of a watch.
 #[derive(Debug)]
 pub(super) enum Update {
     /// A part of a snapshot.
@@ -56,7 +56,7 @@ impl Update {
 }
 
 impl Rest {
-    /// A client of the node at `base`, as `http://127.0.0.1:8081`.
+    /// Creates a client of the node at `base`, such as `http://127.0.0.1:8081`.
     pub(super) fn new(base: &str, call_timeout: Duration) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
@@ -126,20 +126,20 @@ impl Rest {
         Ok(Found { revision: Some(answer.header.revision), value })
     }
 
-    /// The latest changes of one instance, as far as the node remembers them.
+    /// Returns the latest retained changes of one instance.
     pub(super) async fn past(&self, key: &str) -> Result<Vec<Changed>, Trouble> {
         let path = format!("/v1/instances/{key}/history?consistency=stale&limit={PAST_MAX}");
         let answer: Answer = self.call(Method::GET, &path, None, self.call_timeout).await?;
         Ok(answer.changes.into_iter().map(WireChanged::changed).collect())
     }
 
-    /// The term it leads in, if the node says that it leads.
+    /// Returns the node's term if it reports that it is the leader.
     pub(super) async fn leads(&self) -> Result<Option<u64>, Trouble> {
         let status = self.status().await?;
         Ok((status.role == "LEADER").then_some(status.header.term))
     }
 
-    /// What an operator must look at, as the node says; empty if there is nothing.
+    /// Returns the alarm in the node's status, or an empty string.
     pub(super) async fn alarm(&self) -> Result<String, Trouble> {
         Ok(self.status().await?.alarm)
     }
@@ -172,7 +172,7 @@ impl Rest {
         Ok((cluster_id, updates))
     }
 
-    /// Server-sent events, from a position or from a snapshot on.
+    /// Opens a watch over server-sent events, from `position` or from a snapshot.
     pub(super) async fn follow(&self, position: Option<(&str, u64)>) -> Result<Followed, Trouble> {
         let query = position
             .map_or(String::new(), |(cluster_id, since)| format!("?cluster_id={cluster_id}&since={since}"));
@@ -191,7 +191,7 @@ impl Rest {
             }
         };
         let answered = tokio::time::timeout(self.call_timeout, answer).await;
-        answered.unwrap_or_else(|_| Err(Trouble::unknown("no answer to a watch")))
+        answered.unwrap_or_else(|_| Err(Trouble::unknown("the watch request timed out")))
     }
 
     async fn call<A: DeserializeOwned>(
@@ -240,13 +240,13 @@ impl Rest {
 #[derive(Debug)]
 pub(super) struct Followed {
     body: Incoming,
-    /// What has come of the next event.
+    /// The bytes received of the next event.
     read: Vec<u8>,
 }
 
 impl Followed {
-    /// The next update and the cluster that tells of it. Trouble if nothing comes `within`: an idle watch says
-    /// something every second. Cancel-safe.
+    /// Returns the cluster id and the next update. Fails if nothing arrives `within` the timeout; an idle watch sends
+    /// progress every second. Cancel-safe.
     pub(super) async fn next(&mut self, within: Duration) -> Result<(String, Update), Trouble> {
         loop {
             if let Some(end) = self.read.windows(2).position(|two| two == b"\n\n") {
@@ -257,24 +257,24 @@ impl Followed {
                 return Ok((response.header.cluster_id.clone(), response.update()));
             }
             let frame = tokio::time::timeout(within, self.body.frame()).await;
-            let frame = frame.map_err(|_| Trouble::unknown("a silent watch"))?;
+            let frame = frame.map_err(|_| Trouble::unknown("the watch timed out"))?;
             let frame = frame.ok_or_else(|| Trouble::unknown("the watch ended"))?;
             let frame = frame.map_err(|error| Trouble::unknown(error.to_string()))?;
             self.read.extend(frame.into_data().unwrap_or_default());
             if self.read.len() > ANSWER_BYTES_MAX {
-                return Err(Trouble::unknown("an event without an end"));
+                return Err(Trouble::unknown("a watch event exceeds the size limit"));
             }
         }
     }
 }
 
-/// All of an answer's body.
+/// Reads a whole response body.
 async fn whole(body: Incoming) -> Result<Bytes, Trouble> {
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
     Ok(body.map_err(|error| Trouble::unknown(error.to_string()))?.to_bytes())
 }
 
-/// Of an answer that came whole.
+/// Builds the error for a complete response that cannot be parsed.
 fn unreadable(why: impl Display) -> Trouble {
     Trouble::unknown(format!("{UNREADABLE}: {why}"))
 }
@@ -298,7 +298,7 @@ fn problem(status: StatusCode, body: &[u8]) -> Trouble {
     }
 }
 
-/// Proto3 JSON of the answers to writes and reads, their fields together: absent ones are empty.
+/// The union of the proto3 JSON responses to reads and writes. Absent fields are empty.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Answer {
@@ -390,7 +390,7 @@ enum WireChange {
 
 impl Answer {
     fn its_instance(self) -> Result<Entry, Trouble> {
-        self.instance.map(Instance::entry).ok_or_else(|| unreadable("it has no instance"))
+        self.instance.map(Instance::entry).ok_or_else(|| unreadable("the response has no instance"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a run demands of itself, by its own header: without that it would pass whatever happens.
+//! Tests of the coverage requirements in a run's header, without which an idle run would pass.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::history::History;
 use crate::judge::{Report, judge};
 use crate::plan::nemesis::{Profile, schedule};
 
-/// The verdict on a run of a minute that has nothing but these lines.
+/// Returns the report of a one-minute run whose history has only these lines.
 fn report(lines: &str) -> Report {
     let settings = Settings {
         seed: 1,
@@ -34,7 +34,7 @@ const ASKED: &str =
     r#"{"index":0,"time":0,"process":0,"type":"invoke","f":"register","key":"web-1","value":10}"#;
 
 #[test]
-fn a_run_in_which_next_to_nothing_happens_misses_its_gates() {
+fn idle_run_misses_coverage() {
     let report = report(ASKED);
     expect![[r#"
         kill-all was not installed and healed
@@ -45,7 +45,7 @@ fn a_run_in_which_next_to_nothing_happens_misses_its_gates() {
         pause-majority was not installed and healed
         pause-one was not installed and healed
         term-one was not installed and healed
-        the fault that lasts was not installed and healed
+        the long final fault was not installed and healed
         no register succeeded
         no cas succeeded
         no deregister succeeded
@@ -53,25 +53,25 @@ fn a_run_in_which_next_to_nothing_happens_misses_its_gates() {
         no read succeeded
         no list succeeded
         0 acknowledged calls per second before the first fault, under 100
-        0 calls were made while only a minority was out of order, under 500
+        0 calls were made while only a minority was faulty, under 500
         1 of 1 outcomes are unknown, over 5 %
-        0 leases ran out, under 3
-        0 locks changed hands, under 3
-        0 answers list what only grows, under 3
+        0 leases expired, under 3
+        0 lock handovers, under 3
+        0 reads of the append-only service, under 3
         0 keys were searched, under 6
         0 entries are in the nodes' logs, under 100
         0 resumes were answered, under 20
         0 resumes were answered by a snapshot, under 3
-        0 changes of the past were told, under 20
-        node-1 answered no final read of everything
-        node-2 answered no final read of everything
-        node-3 answered no final read of everything"#]]
+        0 changes were returned by history queries, under 20
+        node-1 served no final read of the whole catalog
+        node-2 served no final read of the whole catalog
+        node-3 served no final read of the whole catalog"#]]
     .assert_eq(&report.gates.join("\n"));
     assert_eq!(report.verdict(), "proves nothing");
 }
 
 #[test]
-fn a_run_that_nobody_watched_misses_a_gate() {
+fn run_without_watchers_misses_coverage() {
     let answered = r#"{"index":1,"time":1,"process":0,"type":"ok","f":"register","value":10,"revision":1}"#;
     let report = report(&format!("{ASKED}\n{answered}"));
     let gate = "no watcher saw the revisions of 1 of 1 acknowledged calls, over 20 %".to_owned();
@@ -79,7 +79,7 @@ fn a_run_that_nobody_watched_misses_a_gate() {
 }
 
 #[test]
-fn a_run_whose_majority_serves_nobody_fails() {
+fn unavailable_majority_fails_the_run() {
     let killed = json!({
         "index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "kill", "phase": "installed",
         "value": { "fault": 1, "scope": "leader", "nodes": ["node-1"] },

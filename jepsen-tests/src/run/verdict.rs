@@ -1,4 +1,4 @@
-//! What comes of a run: its files are judged, and beside them what it has seen itself.
+//! Combines the checkers' results with the harness's observations, and writes the results of a run.
 
 use std::ops::Range;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::report;
 #[cfg(test)]
 mod tests;
 
-/// A promise was broken before the eyes of the run.
+/// A violation that the harness detected directly.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
 pub(super) struct Broken {
@@ -29,21 +29,21 @@ impl Broken {
         Self { rule, what: what.into(), during: None }
     }
 
-    /// What `rule` promises was waited for too long, `during` this time.
+    /// Creates a violation for a deadline that was missed while waiting `during` this interval.
     pub(super) fn late(rule: &'static str, during: Range<u64>, what: impl Into<String>) -> Self {
         Self { during: Some(during), ..Self::new(rule, what) }
     }
 }
 
-/// A node has stopped in good order, and what it left is not as it was written, or cannot be read.
+/// The data of a cleanly stopped node is corrupt or unreadable.
 #[derive(Debug, thiserror::Error)]
-#[error("{node} is not sound: {what}")]
+#[error("{node} has corrupt or unreadable data: {what}")]
 pub(super) struct Unsound {
     pub(super) node: String,
     pub(super) what: String,
 }
 
-/// What `results.json` says.
+/// The content of `results.json`.
 #[derive(Serialize)]
 struct Results<'a> {
     verdict: &'static str,
@@ -51,8 +51,8 @@ struct Results<'a> {
     report: &'a Report,
 }
 
-/// Judges what a run left in `dir`, and writes the verdict and the page beside it. Every failure among `outcomes` counts.
-/// `stalls` are the times in which the machine stood still.
+/// Checks the files in `dir`, and writes `results.json` and the HTML report. Each error in `outcomes` fails the run.
+/// `stalls` are the intervals in which the machine stalled.
 pub(super) fn verdict(
     dir: &Path,
     stalls: Vec<Range<u64>>,
@@ -78,8 +78,7 @@ pub(super) fn verdict(
     Ok(report)
 }
 
-/// The promise that is broken where a run did not go as planned; nothing if that is trouble of its own, as a fault that could
-/// not be installed.
+/// Returns the rule that `error` violates, or `None` for a harness error, such as a fault that could not be installed.
 fn broken_by(error: &anyhow::Error, evidence: &Evidence) -> Option<&'static str> {
     use cluster::Error::{Died, NotReady, NotRunning, Stubborn, Unkillable};
     if let Some(broken) = error.downcast_ref::<Broken>() {
@@ -89,9 +88,9 @@ fn broken_by(error: &anyhow::Error, evidence: &Evidence) -> Option<&'static str>
         return (!evidence.is_harmed(node)).then_some("D3");
     }
     match error.downcast_ref::<cluster::Error>()? {
-        // A node has ended that had to run, or runs and does not serve.
+        // A node exited unexpectedly or is not serving.
         Died { .. } | NotReady { .. } | NotRunning { .. } => Some("C3"),
-        // It was told to end, and does not.
+        // A process did not exit when signalled.
         Stubborn { .. } | Unkillable { .. } => Some("C3"),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! Watchers: they follow everything, or one service, through flux or through one node, and record what they are told.
+//! Watchers that follow the catalog or one service, through flux or one node, and record what they receive.
 
 use std::time::Duration;
 
@@ -12,21 +12,21 @@ use crate::evidence::is_bug;
 use crate::history::Entry;
 use crate::transcript::{Body, Change, Event};
 
-/// One long poll waits so long for something new.
+/// The wait time of a long poll.
 const POLL_WAIT: Duration = Duration::from_secs(2);
-/// A stream of events that says nothing for so long is given up: an idle one says something every second.
+/// An event stream that is silent for this long is abandoned. An idle stream sends progress every second.
 const SILENCE: Duration = Duration::from_secs(5);
-/// After a poll that failed.
+/// The delay after a failed poll.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How far a leap goes back: often over snapshots of the node, and sometimes over what it has purged.
+/// How many revisions a seek may go back. This often crosses the node's snapshots, and sometimes its compaction point.
 const BACK_MAX: u64 = 600;
-/// And ahead: what the node does not know yet.
+/// How many revisions a seek may go ahead of the watcher's position.
 const AHEAD_MAX: u64 = 30;
-/// After one in so many answers with changes it asks for the past of the last.
+/// A seeking watcher queries an instance's history after one in this many responses with changes.
 const LOOKS_BACK: u8 = 8;
 
-/// How far a watcher is: nothing before its first snapshot.
+/// A watcher's current revision, or `None` before its first snapshot.
 pub(super) type Position = watch::Sender<Option<u64>>;
 
 /// Follows through flux until `stop`.
@@ -57,8 +57,8 @@ pub(super) async fn through_flux(
     }
 }
 
-/// Follows one node by long polls until `stop`. Resumes where it was, over failures and restarts of the node; who `leaps`
-/// resumes elsewhere now and then, mostly at an older revision, and asks for the past of an instance that has just changed.
+/// Follows one node with long polls until `stop`, resuming after failures and restarts. With `seeks`, the watcher
+/// sometimes resumes at another revision, usually an older one, and queries the history of a just-changed instance.
 pub(super) async fn through_node(
     node: Rest,
     tape: Tape,
@@ -105,7 +105,7 @@ pub(super) async fn through_node(
     }
 }
 
-/// Follows one node by server-sent events until `stop`. Resumes where it was, over failures and restarts of the node.
+/// Follows one node with server-sent events until `stop`, resuming after failures and restarts.
 pub(super) async fn through_events(
     node: Rest,
     tape: Tape,
@@ -135,19 +135,19 @@ pub(super) async fn through_events(
     }
 }
 
-/// What one node's watcher was told so far.
+/// The state of a watcher of one node.
 struct Told {
     tape: Tape,
     position: Position,
-    /// The parts of a snapshot that is not whole yet.
+    /// The parts of an incomplete snapshot.
     snapshot: Vec<Entry>,
-    /// Before this it does not leap.
+    /// The lowest revision that a seek may reach.
     first: Option<u64>,
 }
 
 impl Told {
-    /// Puts the position `by` behind the furthest that a leap may reach. Not before the first snapshot: what was there
-    /// then nobody has told.
+    /// Moves the position to [`AHEAD_MAX`] ahead minus `by`, but not before the first snapshot, where the log has no
+    /// data.
     fn leap(&mut self, by: u64) {
         let Some(at) = *self.position.borrow() else { return };
         let first = *self.first.get_or_insert(at);
@@ -156,7 +156,7 @@ impl Told {
         self.position.send_replace(Some(revision));
     }
 
-    /// Who is merely not answered has nothing to tell.
+    /// Records an error only if it indicates a bug in the node.
     fn note_bug(&mut self, trouble: Trouble) {
         if is_bug(&trouble.message) {
             self.tape.write(Body::Bug { error: trouble.message });

@@ -1,7 +1,6 @@
-//! What a watcher was told, line by line: `watch-<id>.jsonl` beside the history.
+//! The messages that a watcher received, stored in `watch-<id>.jsonl` next to the history.
 //!
-//! The transcripts of all watchers together say in which order everything happened: see `judge::log`. Times are on
-//! the clock of the history.
+//! Together, the transcripts give the order of all changes (see `checker::log`). Times use the history's clock.
 
 use std::io::BufRead;
 
@@ -12,76 +11,76 @@ use crate::history::{Entry, Error};
 #[cfg(test)]
 mod tests;
 
-/// One watcher's life.
+/// The messages of one watcher.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Transcript {
-    /// From the file name.
+    /// The watcher's id, from the file name.
     pub id: String,
-    /// What it watches; nothing means everything.
+    /// The watched service, or `None` for all services.
     pub service: Option<String>,
-    /// What it was told.
+    /// The messages in order of arrival.
     pub messages: Vec<Message>,
 }
 
-/// One line.
+/// One line of a transcript.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Message {
     /// When it was received, in nanoseconds since the start of the run.
     pub time: u64,
-    /// What it says.
+    /// The content.
     #[serde(flatten)]
     pub body: Body,
 }
 
-/// What a line says.
+/// The content of a transcript line.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum Body {
-    /// The first line: what is watched, through whom.
+    /// The first line, which describes the watch.
     Open {
-        /// Nothing means everything.
+        /// The watched service, or `None` for all services.
         service: Option<String>,
-        /// Where the watcher may connect.
+        /// The nodes that the watcher may connect to.
         endpoints: Vec<String>,
     },
-    /// Replaces everything the watcher holds.
+    /// A snapshot that replaces the watcher's state.
     Reset {
-        /// The catalog's revision that the instances are of.
+        /// The snapshot's revision.
         revision: u64,
-        /// All of them, in any order.
+        /// All instances, in any order.
         instances: Vec<Entry>,
     },
     /// Changes after the position of the watcher, which moves to `revision`.
     Events {
         /// The new position.
         revision: u64,
-        /// In order.
+        /// The changes in revision order.
         events: Vec<Event>,
     },
-    /// Nobody told it this: it goes back, or ahead, by its own wish, and wants what follows `revision`.
+    /// The watcher itself moved its position backward or forward, and requests the changes after `revision`.
     Resume {
         /// The new position.
         revision: u64,
     },
-    /// Nothing more happened up to `revision`.
+    /// There are no further changes up to `revision`.
     Progress {
         /// The new position.
         revision: u64,
     },
-    /// It asked what became of one instance. Its position does not move.
+    /// The result of an instance history query. The position does not change.
     Past {
         /// The latest changes, in order.
         changes: Vec<Changed>,
     },
-    /// It was answered what only a bug of its node explains. Its position does not move.
+    /// A response that only a bug in the node can cause. The position does not change.
     Bug {
-        /// What is wrong with the answer.
+        /// The error message.
         error: String,
     },
 }
 
 impl Body {
-    /// The position that the watcher was told to be at.
+    /// The position that the server sent in this message, if any.
     pub fn told(&self) -> Option<u64> {
         match self {
             Self::Reset { revision, .. } | Self::Events { revision, .. } | Self::Progress { revision } => {
@@ -95,33 +94,33 @@ impl Body {
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The revision that it belongs to.
+    /// The revision of the change.
     pub revision: u64,
-    /// What happened.
+    /// The type of change.
     pub change: Change,
     /// The record after a put, or as it was before a removal.
     pub entry: Entry,
 }
 
-/// One change, and what was there before.
+/// A change together with the previous record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
-    /// As watchers are told of it.
+    /// The event as delivered to watchers.
     pub event: Event,
     /// The record that a put replaced, if there was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Entry>,
 }
 
-/// What happened to an instance.
+/// The type of change to an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Change {
     /// Registered or changed.
     Put,
-    /// Taken out by a client.
+    /// Deregistered by a client.
     Delete,
-    /// Its lease ran out.
+    /// Removed because its lease expired.
     Expire,
 }
 
@@ -136,8 +135,8 @@ impl Transcript {
                 serde_json::from_str(&text?).map_err(|error| malformed(error.to_string()))?;
             match (at, message.body) {
                 (0, Body::Open { service: watched, .. }) => service = watched,
-                (0, _) => return Err(malformed("the first line is not an open".into())),
-                (_, Body::Open { .. }) => return Err(malformed("an open that is not the first line".into())),
+                (0, _) => return Err(malformed("the first line must have kind `open`".into())),
+                (_, Body::Open { .. }) => return Err(malformed("only the first line may have kind `open`".into())),
                 (_, body) => messages.push(Message { time: message.time, body }),
             }
         }

@@ -1,4 +1,4 @@
-//! The real binary: verdicts on recorded histories, and short runs against real processes.
+//! Tests of the binary: checking recorded histories, and short runs against real processes.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -34,15 +34,15 @@ fn jepsen() -> Command {
     command
 }
 
-/// Whatever a busy machine needs to start nodes.
+/// A generous timeout for starting nodes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A run under way. Killed when dropped, and reaped.
+/// A running `jepsen` process, which is killed and reaped on drop.
 #[must_use]
 struct Underway(Child);
 
 impl Underway {
-    /// Starts `command` and waits until it shows that its nodes run; `shows` is told its pid.
+    /// Starts `command` and waits until `shows`, which receives its pid, reports that the nodes are running.
     fn begin(command: &mut Command, shows: impl Fn(u32) -> bool) -> Self {
         let mut run = Self(command.stdout(Stdio::piped()).spawn().expect("the binary runs"));
         let deadline = Instant::now() + PATIENCE;
@@ -58,12 +58,12 @@ impl Underway {
         self.0.id()
     }
 
-    /// Tells it to end, which is a failure, and gives what it has printed.
+    /// Sends `signal`, asserts exit code 1, and returns the output.
     fn interrupt(mut self, signal: Signal) -> String {
         let pid = i32::try_from(self.pid()).expect("Linux pids are below 2^22");
-        kill(Pid::from_raw(pid), signal).expect("it runs");
+        kill(Pid::from_raw(pid), signal).expect("the process is running");
         let mut said = String::new();
-        self.0.stdout.take().expect("it is piped").read_to_string(&mut said).expect("text");
+        self.0.stdout.take().expect("the stream is piped").read_to_string(&mut said).expect("text");
         assert_eq!(self.0.wait().expect("a child").code(), Some(1), "{said}");
         said
     }
@@ -79,13 +79,13 @@ impl Drop for Underway {
 /// A run that has ended.
 struct Run {
     pid: u32,
-    /// With all its files.
+    /// The directory with the run's files.
     dir: PathBuf,
     output: Output,
 }
 
-/// Runs with `args`, in a directory of its own below `dir`. One that proves nothing is made once more, as `--tries` does it,
-/// which keeps no files of a run that passes.
+/// Runs `jepsen run` in a subdirectory of `dir`, and retries an inconclusive run. `--tries` cannot be used, because it
+/// deletes the files of a passing run.
 fn run_in(dir: &Path, args: &[&str]) -> Run {
     let mut tries = 1;
     loop {
@@ -94,7 +94,7 @@ fn run_in(dir: &Path, args: &[&str]) -> Run {
         run.arg("run").args(args).arg("--dir").arg(&dir).stdout(Stdio::piped()).stderr(Stdio::piped());
         let run = run.spawn().expect("the binary runs");
         let pid = run.id();
-        let output = run.wait_with_output().expect("it ends");
+        let output = run.wait_with_output().expect("the run exits");
         if tries == 3 || !proves_nothing(&dir) {
             return Run { pid, dir, output };
         }
@@ -102,20 +102,20 @@ fn run_in(dir: &Path, args: &[&str]) -> Run {
     }
 }
 
-/// Whether the run in `dir` has a verdict, and fails by nothing that the machine alone cannot cause.
+/// Returns whether the run in `dir` was inconclusive.
 fn proves_nothing(dir: &Path) -> bool {
     let Ok(results) = std::fs::read(dir.join("results.json")) else { return false };
     let results: Value = serde_json::from_slice(&results).expect("JSON");
     results["verdict"] == "proves nothing"
 }
 
-/// What `jepsen check` prints and whether it passes.
+/// Asserts the output and exit code of `jepsen check`.
 #[track_caller]
 fn check(history: &str, transcript: &str, passes: bool, expected: Expect) {
     check_gated("{}", history, transcript, passes, expected);
 }
 
-/// The same of a run that had to pass these `gates`.
+/// Like [`check`], with the coverage requirements `gates`.
 #[track_caller]
 fn check_gated(gates: &str, history: &str, transcript: &str, passes: bool, expected: Expect) {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -145,16 +145,16 @@ fn a_good_history_passes() {
 }
 
 #[test]
-fn a_run_that_missed_a_gate_fails() {
+fn missed_coverage_fails() {
     check_gated(
         r#"{"faults":["kill-leader"],"judged_min":{"expiries":1}}"#,
         GOOD,
         TRANSCRIPT,
         false,
         expect![[r#"
-        gate: kill-leader was not installed and healed
-        gate: 0 leases ran out, under 1
-        FAILED: 3 operations (3 ok at 600000/s, 0 failed, 0 unknown), 0 faults, 1 revisions seen by 1 watchers, 0 entries of the nodes' logs, 0 violations, 2 gates missed"#]],
+        coverage: kill-leader was not installed and healed
+        coverage: 0 leases expired, under 1
+        FAILED: 3 operations (3 ok at 600000/s, 0 failed, 0 unknown), 0 faults, 1 revisions seen by 1 watchers, 0 entries of the nodes' logs, 0 violations, 2 coverage requirements missed"#]],
     );
 }
 
@@ -166,7 +166,7 @@ fn a_lost_write_is_found() {
         TRANSCRIPT,
         false,
         expect![[r#"
-        violation S3: line 5 lists revision 1 wrongly in 1 places: web-1 None where Record { value: Some(10), reg_rev: 1, mod_rev: 1 } was
+        violation S3: line 5 differs from revision 1 in 1 places: web-1 None, expected Record { value: Some(10), reg_rev: 1, mod_rev: 1 }
         violation D1: the final read of the cluster (line 5) lacks web-1, acknowledged at 1 (line 1)
         FAILED: 3 operations (3 ok at 600000/s, 0 failed, 0 unknown), 0 faults, 1 revisions seen by 1 watchers, 0 entries of the nodes' logs, 2 violations"#]],
     );
@@ -183,7 +183,7 @@ fn a_stale_read_is_found() {
         TRANSCRIPT,
         false,
         expect![[r#"
-        violation S3: line 3 did not find web-1, which was there
+        violation S3: line 3 did not find web-1, which was registered
         FAILED: 3 operations (3 ok at 600000/s, 0 failed, 0 unknown), 0 faults, 1 revisions seen by 1 watchers, 0 entries of the nodes' logs, 1 violations"#]],
     );
 }
@@ -196,7 +196,7 @@ fn a_gap_in_a_watch_is_found() {
         &gap,
         false,
         expect![[r#"
-        violation W3: no watcher was told of 2 up to 2
+        violation W3: no watcher received revisions 2 to 2
         FAILED: 3 operations (3 ok at 600000/s, 0 failed, 0 unknown), 0 faults, 1 revisions seen by 1 watchers, 0 entries of the nodes' logs, 1 violations"#]],
     );
 }
@@ -207,12 +207,12 @@ fn a_broken_history_is_refused() {
         &GOOD.replace("\"index\":3", "\"index\":4"),
         TRANSCRIPT,
         false,
-        expect!["error: line 5: index 4 where 3 follows"],
+        expect!["error: line 5: found index 4, expected 3"],
     );
 }
 
 #[test]
-fn a_history_is_written_as_other_checkers_read_it() {
+fn history_exports_as_edn() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("history.jsonl");
     std::fs::write(&file, format!("{HEADER}\n{GOOD}")).expect("write");
@@ -230,17 +230,17 @@ fn a_history_is_written_as_other_checkers_read_it() {
 }
 
 #[test]
-fn wrong_usage_is_told_from_a_failed_check() {
-    // Which promise must be broken has to be said, and power cuts judge only one.
+fn invalid_arguments_exit_with_2() {
+    // `--expect-violation` needs a rule, and power cuts accept only D1.
     for wrong in ["run --nodes 0", "run --expect-violation", "power-cuts --expect-violation S2"] {
         let output = jepsen().args(wrong.split(' ')).output().expect("the binary runs");
         assert_eq!(output.status.code(), Some(2), "{}", text(&output));
     }
 }
 
-/// About a minute: a cluster of real processes, 12 s of faults and one that lasts, the judges.
+/// Takes about a minute: a real cluster, 12 s of faults, the long final fault and the checkers.
 #[test]
-fn a_short_run_passes_and_can_be_judged_again() {
+fn short_run_passes_and_can_be_rechecked() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let Run { dir: run, output: ran, .. } =
         run_in(dir.path(), &["--seed", "3", "--time-limit-s", "12", "-v"]);
@@ -250,7 +250,7 @@ fn a_short_run_passes_and_can_be_judged_again() {
     assert_eq!(last_line(&ran), last_line(&again));
     assert_all_gone(&run);
 
-    // The same evidence with one message less must not pass: the judges look at what is there.
+    // Removing one watch message must make the check fail.
     let tape = run.join("watch-flux-1.jsonl");
     let told = std::fs::read_to_string(&tape).expect("every watcher has a transcript");
     let dropped =
@@ -261,9 +261,9 @@ fn a_short_run_passes_and_can_be_judged_again() {
     assert_eq!(less.status.code(), Some(1));
 }
 
-/// Some seconds: both runs are told to end as soon as they have begun.
+/// Takes a few seconds, because both runs are interrupted as soon as they start.
 #[test]
-fn what_a_soak_runs_can_be_replayed() {
+fn soak_run_can_be_replayed() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let (soaked, said) = begun(home.path(), &["soak", "--seed", "7", "--profile", "processes"]);
     let command = "cargo jepsen run --seed 7 --time-limit-s 60 --profile processes --nodes 3";
@@ -273,7 +273,7 @@ fn what_a_soak_runs_can_be_replayed() {
     let history = soaked.join("history.jsonl").display().to_string();
     let (replayed, said) = begun(home.path(), &["replay", &history]);
     assert_eq!(header(&replayed), header(&soaked));
-    // Whatever fails, as one that was told to end does, is kept, and says how to do it again.
+    // A failed run, including an interrupted one, is kept and prints its replay command.
     let kept = replayed.join("history.jsonl");
     for line in
         [format!("kept: {}", kept.display()), format!("replay: cargo jepsen replay {}", kept.display())]
@@ -282,7 +282,7 @@ fn what_a_soak_runs_can_be_replayed() {
     }
 }
 
-/// Interrupts `jepsen` with `args` once it has begun a run with seed 7; gives that run's directory and what was printed.
+/// Interrupts `jepsen` once it has started a run with seed 7. Returns the run's directory and the output.
 fn begun(home: &Path, args: &[&str]) -> (PathBuf, String) {
     let run = |pid: u32| home.join(format!("jepsen-7-{pid}"));
     let under_way = Underway::begin(jepsen().args(args).env("TMPDIR", home), |pid| {
@@ -294,9 +294,9 @@ fn begun(home: &Path, args: &[&str]) -> (PathBuf, String) {
     (run, said)
 }
 
-/// What the first line of a run's history says of it, but for when it was.
+/// Returns the history's header without the start time.
 fn header(run: &Path) -> Value {
-    let history = std::fs::read_to_string(run.join("history.jsonl")).expect("it has begun");
+    let history = std::fs::read_to_string(run.join("history.jsonl")).expect("the history exists");
     let mut header: Value = serde_json::from_str(history.lines().next().expect("a header")).expect("JSON");
     header["start"] = Value::Null;
     header
@@ -310,7 +310,7 @@ fn last_line_of(said: &str) -> &str {
     said.lines().next_back().unwrap_or_default()
 }
 
-/// No process of the run is left: none works in its directory.
+/// Asserts that no process has its working directory inside the run's directory.
 fn assert_all_gone(run: &Path) {
     let run = run.canonicalize().expect("the run kept its directory");
     let left: Vec<_> = Path::new("/proc")

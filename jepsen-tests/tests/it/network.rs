@@ -1,4 +1,4 @@
-//! A run with a network of its own: needs root.
+//! A run with a simulated network. Requires root.
 
 use std::path::Path;
 
@@ -7,12 +7,12 @@ use super::{Run, Underway, assert_all_gone, jepsen, last_line, run_in, text};
 /// Where `ip netns` keeps its names.
 const NAMESPACES: &str = "/run/netns";
 
-/// More than a minute, as two runs: one is killed, and the next one removes what it left, loses and heals links, and is judged.
+/// Takes over a minute. The first run is killed. The second removes its namespaces, injects partitions and must pass.
 #[test]
-fn a_partition_run_passes_and_sweeps_what_a_killed_one_left() {
+fn partition_run_passes_and_cleans_up_after_killed_run() {
     if !nix::unistd::geteuid().is_root() {
-        assert!(std::env::var_os("CI").is_none(), "a network of one's own needs root");
-        eprintln!("NOT RUN: a network of one's own needs root");
+        assert!(std::env::var_os("CI").is_none(), "a simulated network requires root");
+        eprintln!("NOT RUN: a simulated network requires root");
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -23,7 +23,7 @@ fn a_partition_run_passes_and_sweeps_what_a_killed_one_left() {
     assert!(ran.status.success(), "{}", text(&ran));
     assert!(last_line(&ran).contains(" 0 violations"), "{}", last_line(&ran));
     assert_all_gone(&run);
-    assert_eq!(namespaces_of(pid), [""; 0], "it undoes what it did");
+    assert_eq!(namespaces_of(pid), [""; 0], "the run must delete its namespaces");
     assert!(left.iter().all(|name| !Path::new(NAMESPACES).join(name).exists()), "{left:?} stayed");
 
     let history = std::fs::read_to_string(run.join("history.jsonl")).expect("the run keeps its history");
@@ -33,7 +33,7 @@ fn a_partition_run_passes_and_sweeps_what_a_killed_one_left() {
     assert!(said(r#""rule":"cut""#) >= 6 && said(r#""links":["node-"#) >= 6, "cuts are recorded");
 }
 
-/// Starts a run, kills it as soon as it has written a history, and returns the names that it left.
+/// Starts a run, kills it once it has created a history, and returns the namespaces that it left.
 fn killed_when_its_nodes_run(dir: &Path) -> Vec<String> {
     let mut victim = jepsen();
     victim.args(["run", "--profile", "partition", "--seed", "1", "--time-limit-s", "60", "--dir"]).arg(dir);

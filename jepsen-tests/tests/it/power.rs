@@ -1,4 +1,4 @@
-//! Power cuts: nodes on disks of their own, which need root.
+//! Power-loss runs. Requires root.
 
 use std::path::Path;
 
@@ -6,19 +6,19 @@ use nix::sys::signal::Signal;
 
 use super::{Underway, assert_all_gone, jepsen};
 
-/// Some seconds: one run is killed; the next one unmounts the disk that it left and, told to end, its own.
+/// Takes a few seconds. The first run is killed. The second unmounts the leftover disk, and its own on SIGTERM.
 #[test]
-fn power_cuts_unmount_what_a_killed_run_left_and_on_sigterm_their_own() {
+fn power_cuts_unmount_leftover_and_own_disks() {
     if !nix::unistd::geteuid().is_root() {
-        assert!(std::env::var_os("CI").is_none(), "disks to cut the power of need root");
-        eprintln!("NOT RUN: disks to cut the power of need root");
+        assert!(std::env::var_os("CI").is_none(), "power cuts require root");
+        eprintln!("NOT RUN: power cuts require root");
         return;
     }
     let home = tempfile::tempdir().expect("a temporary directory");
-    let home = home.path().canonicalize().expect("it is there");
+    let home = home.path().canonicalize().expect("the path exists");
     let (killed, told) = (home.join("killed"), home.join("told"));
     drop(cutting(&killed));
-    assert_eq!(mounts_below(&killed), 1, "it could not undo anything");
+    assert_eq!(mounts_below(&killed), 1, "a killed run leaves its disk mounted");
 
     let run = cutting(&told);
     assert_eq!((mounts_below(&killed), mounts_below(&told)), (0, 1));
@@ -26,12 +26,12 @@ fn power_cuts_unmount_what_a_killed_run_left_and_on_sigterm_their_own() {
     assert!(said.contains("FAILED: interrupted"), "{said}");
     let page = told.join("report.html");
     assert!(page.exists() && said.contains(&format!("page: {}", page.display())), "{said}");
-    assert_eq!(mounts_below(&told), 0, "it undoes what it did");
+    assert_eq!(mounts_below(&told), 0, "the run must unmount its disk");
     assert_all_gone(&told);
 }
 
-/// Power cuts of a single node in `dir`, which takes writes. With this seed the first cut waits for 191 of them, so the
-/// disk is mounted now.
+/// Starts a single-node power-loss run in `dir`. With this seed the first cut waits for 191 writes, so the disk is
+/// still mounted on return.
 fn cutting(dir: &Path) -> Underway {
     let mut run = jepsen();
     run.args(["power-cuts", "--seed", "5", "--cycles", "15", "--nodes", "1", "--fs", "ext4", "--dir"])

@@ -1,6 +1,6 @@
 use expect_test::{Expect, expect};
 
-/// Three are added; then somebody lists them.
+/// Checks a history with three appends and one list, followed by the given lines.
 #[track_caller]
 fn check(told: &str, expected: Expect) {
     let script = format!(
@@ -20,29 +20,29 @@ fn check(told: &str, expected: Expect) {
 }
 
 #[test]
-fn who_lists_earlier_sees_a_prefix() {
+fn earlier_list_is_a_prefix() {
     check("6..7 list append = append-1:11@1/1 append-2:12@2/2 at 2", expect![[""]]);
     check("2..3 list append = at 0", expect![[""]]);
 }
 
 #[test]
-fn s2_the_order_is_the_same_for_all() {
+fn s2_all_lists_have_the_same_order() {
     check(
         "6..7 list append = append-1:11@2/2 append-2:12@1/1 at 2",
-        expect!["S2: line 5 lists 12 where others have 11, at place 0"],
+        expect!["S2: line 5 lists 12 at position 0, but other lists have 11"],
     );
 }
 
 #[test]
-fn s2_what_was_acknowledged_is_listed() {
+fn s2_acknowledged_append_is_listed() {
     check(
         "12..13 list append = append-1:11@1/1 append-2:12@2/2 at 2",
-        expect!["S2: line 8 lacks 13, acknowledged before it"],
+        expect!["S2: line 8 is missing 13, which was acknowledged earlier"],
     );
     check(
         "
         5..6 register append-9 19 = 9
         ",
-        expect!["S2: line 8 lacks 19, acknowledged before it"],
+        expect!["S2: line 8 is missing 19, which was acknowledged earlier"],
     );
 }

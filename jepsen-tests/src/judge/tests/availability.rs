@@ -4,7 +4,7 @@ use super::story::Story;
 use crate::history::Gates;
 use crate::judge::judge;
 
-/// A fifth of all calls must succeed.
+/// Checks a script with a required success rate of 20%.
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let story = Story::gated(script, Gates { ok_percent_min: 20, ..Gates::default() });
@@ -33,7 +33,7 @@ fn c1_most_calls_succeed_while_a_majority_is_up() {
         &refused("node-1", 3100),
         expect!["C1: 0 of 600 calls succeeded while a majority was up, under 20 %"],
     );
-    // Who asks the node that is cut off, and no other, is not asking the majority.
+    // Calls bound to the partitioned node do not count.
     check(&refused_by("on node-1", "node-1", 3100), expect![[""]]);
     check(
         &refused_by("on node-2", "node-1", 3100),
@@ -43,13 +43,13 @@ fn c1_most_calls_succeed_while_a_majority_is_up() {
         &refused("node-1", 3100).replace("cut", "jump"),
         expect!["C1: 0 of 600 calls succeeded while a majority was up, under 20 %"],
     );
-    // Without a majority, and until the others have found a leader, nobody need be served.
+    // Calls may fail without a majority, and during the election.
     check(&refused("node-1 node-2", 3100), expect![[""]]);
     check(&refused("node-1", 1100), expect![[""]]);
 }
 
 #[test]
-fn c1_a_majority_goes_on_writing() {
+fn c1_majority_keeps_writing() {
     let paused = |faults: &str, again: u64| {
         let tried = (0..12).map(|nth| format!("{}..? register web-1 {}\n", 1100 + 300 * nth, 10 + nth));
         format!(
@@ -66,16 +66,16 @@ fn c1_a_majority_goes_on_writing() {
     check(&paused("kill leader 1 node-1 led node-1", 2300), expect![[""]]);
     check(
         &paused("kill leader 1 node-1 led node-1", 5100),
-        expect!["C1: from 1 ms on nobody could write for 5109 ms"],
+        expect!["C1: no write succeeded from 1 ms for 5109 ms"],
     );
-    // Who has no majority, or a leader that is only slow, may wait; and each leader that is lost takes its time.
+    // Writes may pause without a majority or with a slow leader, and each lost leader extends the limit.
     check(&paused("kill majority 1 node-1 node-2 led node-1", 5100), expect![[""]]);
     check(&paused("narrow leader 1 node-1 led node-1", 5100), expect![[""]]);
-    // Nobody goes by wall clocks, and TCP hides what packets do.
+    // Wall clock faults, duplicated packets and reordered packets do not extend the limit.
     for fault in ["jump", "duplicate", "reorder"] {
         check(
             &paused(&format!("{fault} all 1 node-1 node-2 node-3 led node-1"), 5100),
-            expect!["C1: from 1 ms on nobody could write for 5109 ms"],
+            expect!["C1: no write succeeded from 1 ms for 5109 ms"],
         );
     }
     check(&paused("lose all 1 node-1 node-2 node-3 led node-1", 5100), expect![[""]]);
@@ -83,11 +83,11 @@ fn c1_a_majority_goes_on_writing() {
         2500 kill leader 1 node-1 led node-1 healed
         3000 kill leader 2 node-2 led node-2";
     check(&paused(twice, 5100), expect![[""]]);
-    check(&paused(twice, 10_100), expect!["C1: from 1 ms on nobody could write for 10109 ms"]);
+    check(&paused(twice, 10_100), expect!["C1: no write succeeded from 1 ms for 10109 ms"]);
 }
 
 #[test]
-fn c1_a_leader_may_write_until_its_fault_strikes() {
+fn c1_write_may_succeed_just_after_fault_is_recorded() {
     check(
         "
         0..1 register web-1 1 = 1
@@ -105,7 +105,7 @@ fn c1_a_leader_may_write_until_its_fault_strikes() {
 }
 
 #[test]
-fn c1_a_machine_that_stands_still_is_no_outage() {
+fn c1_machine_stall_is_not_an_outage() {
     check(
         "
         0..1 register web-1 1 = 1
@@ -119,7 +119,7 @@ fn c1_a_machine_that_stands_still_is_no_outage() {
 }
 
 #[test]
-fn c1_a_majority_that_is_back_writes_soon() {
+fn c1_writes_resume_soon_after_outage() {
     let back = |again: u64| {
         let tried = (0..18).map(|nth| format!("{}..? register web-1 {}\n", 4100 + 500 * nth, 10 + nth));
         format!(
@@ -135,31 +135,31 @@ fn c1_a_majority_that_is_back_writes_soon() {
         )
     };
     check(&back(13_900), expect![[""]]);
-    check(&back(14_100), expect!["C1: from 9000 ms on nobody could write for 5110 ms"]);
+    check(&back(14_100), expect!["C1: no write succeeded from 9000 ms for 5110 ms"]);
 }
 
 #[test]
-fn c3_in_the_end_everybody_serves() {
+fn c3_final_calls_must_succeed() {
     check(
         "
         1..2 register final-1 10 by c on node-1 final = 1
         3..4 list * by c on node-1 final = fail
         ",
-        expect!["C3: the final call of line 2 is not ok: no outcome"],
+        expect!["C3: the final call at line 2 failed: no outcome"],
     );
-    // Who answers when it is asked again is only late.
+    // A successful retry is only a missed deadline.
     check(
         "
         1..2 register final-1 10 by c on node-1 final = fail
         3..4 register final-2 11 by c on node-1 final = 1
         5..6 list * by c on node-1 final = final-2:11@1/1 at 1
         ",
-        expect!["C2: the final call of line 0 is not ok: no outcome"],
+        expect!["C2: the final call at line 0 failed: no outcome"],
     );
 }
 
 #[test]
-fn c2_in_the_end_all_are_ready_soon() {
+fn c2_nodes_are_ready_soon_after_last_fault() {
     let asked = |at: u64| {
         format!(
             "
@@ -174,7 +174,8 @@ fn c2_in_the_end_all_are_ready_soon() {
     check(&asked(14_001), expect!["C2: all nodes were ready only 12001 ms after the last fault"]);
 }
 
-/// A client that may ask any node tries to write ten times a second. `served` says when it can.
+/// Builds a script in which a client that can fail over writes ten times per second. `served` selects the writes that
+/// succeed.
 fn lasting(fault: &str, served: impl Fn(u64) -> bool) -> String {
     let write = |nth: u64| {
         let (at, value) = (100 * nth, nth + 10);
@@ -186,26 +187,26 @@ fn lasting(fault: &str, served: impl Fn(u64) -> bool) -> String {
 }
 
 #[test]
-fn c2_who_has_a_majority_does_not_wait_until_a_fault_is_over() {
-    // A leader that nobody replaces until it is back.
+fn c2_majority_serves_during_long_fault() {
+    // The leader is not replaced until the fault is healed.
     let never = |at: u64| !(1_000..11_000).contains(&at);
     for fault in ["cut leader 1 node-1 node-1>node-2 led node-1", "hang-sync leader 1 node-1 led node-1"] {
         check(&lasting(fault, |at| !(1_000..5_900).contains(&at)), expect![[""]]);
         check(
             &lasting(fault, never),
             expect![[r#"
-                C1: from 901 ms on nobody could write for 10100 ms
-                C2: from 1000 ms on nobody could write for 5 s
-                C2: 0 of 50 calls succeeded from 5 s after 1000 ms on, though a majority was well"#]],
+                C1: no write succeeded from 901 ms for 10100 ms
+                C2: no write succeeded from 1000 ms for 5 s
+                C2: 0 of 50 calls succeeded more than 5 s into the fault at 1000 ms, although a majority was healthy"#]],
         );
     }
-    // In a ring everybody sees a majority.
+    // In a ring, every node reaches a majority.
     let ring = "ring all 1 node-1 node-2 node-3 node-1>node-3 led node-1";
     check(
         &lasting(ring, |at| !(6_500..11_000).contains(&at)),
-        expect!["C2: 5 of 50 calls succeeded from 5 s after 1000 ms on, though a majority was well"],
+        expect!["C2: 5 of 50 calls succeeded more than 5 s into the fault at 1000 ms, although a majority was healthy"],
     );
-    // Without a majority, or with a leader that is slow, nobody need be served.
+    // Calls may fail without a majority, or with a slow leader.
     check(&lasting("cut half 1 node-1 node-2 node-1>node-3 led node-1", never), expect![[""]]);
     check(&lasting("narrow leader 1 node-1 node-1>node-2 led node-1", never), expect![[""]]);
 }

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn d5_whose_sync_fails_ends() {
+fn d5_node_exits_after_failed_fsync() {
     let story = |went_on: &str| {
         format!(
             "
@@ -13,5 +13,5 @@ fn d5_whose_sync_fails_ends() {
         )
     };
     check(&story(""), expect![[""]]);
-    check(&story("!node-1"), expect!["D5: node-1 went on after a sync had failed (line 1)"]);
+    check(&story("!node-1"), expect!["D5: node-1 kept running after a failed fsync (line 1)"]);
 }

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn what_was_acknowledged_is_on_every_node() {
+fn acknowledged_write_is_on_every_node() {
     check(
         "
         1..3 register web-1 10 = 1
@@ -15,16 +15,16 @@ fn what_was_acknowledged_is_on_every_node() {
         9..10 list * final on node-3 = web-2:11@2/2 at 4
         ",
         expect![[r#"
-            D1: the final read of node-2 (line 12) shows web-1 of 1, but 3 was acknowledged (line 6)
+            D1: the final read of node-2 (line 12) shows web-1 at revision 1, but 3 was acknowledged (line 6)
             S7: the final read of node-2 (line 12) differs from another node's at revision 4
             D1: the final read of node-3 (line 13) lacks web-1, acknowledged at 3 (line 6)
-            D1: the final read of node-3 (line 13) shows web-2 of 2, but 4 was acknowledged (line 7)
+            D1: the final read of node-3 (line 13) shows web-2 at revision 2, but 4 was acknowledged (line 7)
             S7: the final read of node-3 (line 13) differs from another node's at revision 4"#]],
     );
 }
 
 #[test]
-fn who_may_have_undone_it_excuses_it() {
+fn unknown_write_or_expiry_may_undo_a_write() {
     check(
         "
         1..3 register web-1 10 = 1
@@ -39,7 +39,7 @@ fn who_may_have_undone_it_excuses_it() {
 }
 
 #[test]
-fn a_refused_write_excuses_nothing() {
+fn failed_write_cannot_undo_a_write() {
     check(
         "
         1..3 register web-1 10 = 1
@@ -50,14 +50,14 @@ fn a_refused_write_excuses_nothing() {
         ",
         expect![[r#"
             S8: line 6 shows web-1=12, though the write of line 2 was refused
-            D1: the final read of node-1 (line 8) shows web-1 of 4, newer than line 1, written by nobody
+            D1: the final read of node-1 (line 8) shows web-1 at revision 4, newer than line 1, which no write explains
             D1: the final read of node-2 (line 9) lacks web-1, acknowledged at 1 (line 1)
             S7: the final read of node-2 (line 9) differs from another node's at revision 5"#]],
     );
 }
 
 #[test]
-fn a_hole_swallows_nothing() {
+fn write_lost_in_log_gap_is_detected() {
     check(
         "
         watch w1 @0 reset 0
@@ -67,6 +67,6 @@ fn a_hole_swallows_nothing() {
         7..9 register web-3 12 = 3
         watch w1 @20 reset 3 web-1:10@1/1 web-3:12@3/3
         ",
-        expect!["D1: the snapshot at 3 after a hole from 1 lacks web-2, acknowledged at 2 (line 3)"],
+        expect!["D1: the snapshot at 3 after a log gap from 1 lacks web-2, acknowledged at 2 (line 3)"],
     );
 }

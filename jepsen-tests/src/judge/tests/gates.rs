@@ -25,7 +25,7 @@ fn check(script: &str, expected: Expect) {
 }
 
 #[test]
-fn an_idle_run_proves_nothing() {
+fn idle_run_misses_coverage() {
     check(
         "0..1 register web-1 10 = fail",
         expect![[r#"
@@ -34,14 +34,14 @@ fn an_idle_run_proves_nothing() {
         no register succeeded
         no renew succeeded
         0 acknowledged calls per second before the first fault, under 2
-        node-1 answered no final read of everything
-        node-2 answered no final read of everything
-        node-3 answered no final read of everything"#]],
+        node-1 served no final read of the whole catalog
+        node-2 served no final read of the whole catalog
+        node-3 served no final read of the whole catalog"#]],
     );
 }
 
 #[test]
-fn a_run_that_did_its_work_counts() {
+fn active_run_meets_coverage() {
     check(
         "
         0..1 register web-1 10 = 1
@@ -61,7 +61,7 @@ fn a_run_that_did_its_work_counts() {
 }
 
 #[test]
-fn a_run_that_only_suffered_does_not() {
+fn run_with_mostly_failures_misses_coverage() {
     check(
         "
         0..1 register web-1 10 = 1
@@ -78,13 +78,13 @@ fn a_run_that_only_suffered_does_not() {
             no renew succeeded
             1 acknowledged calls per second before the first fault, under 2
             1 of 5 outcomes are unknown, over 10 %
-            node-1 answered no final read of everything
-            node-3 answered no final read of everything"#]],
+            node-1 served no final read of the whole catalog
+            node-3 served no final read of the whole catalog"#]],
     );
 }
 
 #[test]
-fn nothing_makes_up_for_the_fault_that_lasts() {
+fn long_final_fault_is_required() {
     let missed = |last: &str| {
         let script = format!(
             "
@@ -102,12 +102,12 @@ fn nothing_makes_up_for_the_fault_that_lasts() {
         "3000 pause leader 2 node-1 led node-1 installed\n 13000 pause leader 2 node-1 led node-1 healed";
     assert_eq!(missed(comes), "");
     for skipped in ["23000 pause leader 2 skipped", ""] {
-        assert_eq!(missed(skipped), "the fault that lasts was not installed and healed");
+        assert_eq!(missed(skipped), "the long final fault was not installed and healed");
     }
 }
 
 #[test]
-fn what_a_majority_owes_shows_only_where_it_is_asked() {
+fn calls_to_healthy_majority_are_required() {
     let missed = |cut_off: &str| {
         let script = format!(
             "
@@ -124,14 +124,14 @@ fn what_a_majority_owes_shows_only_where_it_is_asked() {
         report.expect("scripts are well-formed").gates.join("\n")
     };
     let under =
-        |calls: u64| format!("{calls} calls were made while only a minority was out of order, under 3");
+        |calls: u64| format!("{calls} calls were made while only a minority was faulty, under 3");
     assert_eq!(missed("node-1"), under(2));
     assert_eq!(missed("node-2"), "");
     assert_eq!(missed("node-1 node-2"), under(0));
 }
 
 #[test]
-fn what_no_watcher_saw_is_hardly_judged() {
+fn uncovered_revisions_are_limited() {
     let missed = |uncovered_percent_max| {
         let script = "
             watch a @0 reset 0
@@ -149,7 +149,7 @@ fn what_no_watcher_saw_is_hardly_judged() {
 }
 
 #[test]
-fn a_judge_without_anything_to_judge_is_not_content() {
+fn each_checker_needs_input() {
     let judged_min =
         Judged { expiries: 1, handovers: 1, lists: 2, keys: 1, entries: 1, resumes: 2, resets: 1, pasts: 1 };
     let missed = |script: &str| {
@@ -159,14 +159,14 @@ fn a_judge_without_anything_to_judge_is_not_content() {
         report.expect("scripts are well-formed").gates.join("\n")
     };
     let idle = expect![[r#"
-        0 leases ran out, under 1
-        0 locks changed hands, under 1
-        0 answers list what only grows, under 2
+        0 leases expired, under 1
+        0 lock handovers, under 1
+        0 reads of the append-only service, under 2
         0 keys were searched, under 1
         0 resumes were answered, under 2
         0 resumes were answered by a snapshot, under 1
-        0 changes of the past were told, under 1"#]];
-    // Who resumes and is refused resumes again.
+        0 changes were returned by history queries, under 1"#]];
+    // A rejected resume is followed by another resume, and does not count.
     idle.assert_eq(&missed("0..1 register web-1 10 = 1\n watch b @2 resume 0\n watch b @3 resume 0"));
     let busy = "
         watch a @0 reset 0
@@ -191,7 +191,7 @@ fn a_judge_without_anything_to_judge_is_not_content() {
     assert_eq!(missed(busy), "");
 }
 
-/// A run in which nobody could write from 1 ms to 9 010 ms.
+/// A run in which no write succeeded from 1 ms to 9,010 ms.
 const LATE: &str = "
     0..1 register web-1 10 = 1
     1000 kill leader 1 node-1 led node-1 installed
@@ -201,7 +201,7 @@ const LATE: &str = "
     9000..9010 register web-2 14 = 2
 ";
 
-/// The verdict where the machine stood still from then to then, in milliseconds.
+/// Returns the report with one machine stall, given in milliseconds.
 fn report(script: &str, (from, until): (u64, u64)) -> Report {
     let story = Story::tell(script);
     let report = crate::judge::judge(&story.history, &story.transcripts, &[], None);
@@ -210,17 +210,17 @@ fn report(script: &str, (from, until): (u64, u64)) -> Report {
 }
 
 #[test]
-fn only_a_machine_that_stood_still_meanwhile_excuses_who_is_late() {
+fn only_overlapping_stall_explains_missed_deadline() {
     let verdict = |script: &str, stall| report(script, stall).verdict();
-    // A tenth of the pause, and less.
+    // A stall of 10% of the pause, then slightly less.
     assert_eq!(verdict(LATE, (2_000, 2_901)), "proves nothing");
     assert_eq!(verdict(LATE, (2_000, 2_900)), "failed");
-    // As long, and longer, but most of it later.
+    // A longer stall that lies mostly after the pause.
     assert_eq!(verdict(LATE, (8_900, 12_000)), "failed");
     let wrong = format!("{LATE}9020..9030 register web-3 15 = 2");
     assert_eq!(verdict(&wrong, (2_000, 2_901)), "failed");
 
-    // Had to be gone after 4 505 ms.
+    // The expiry deadline is 4,505 ms.
     let abandoned = "
         watch a @0 reset 0
         1..5 register lease-1 10 ttl 3000 = 1
@@ -230,7 +230,7 @@ fn only_a_machine_that_stood_still_meanwhile_excuses_who_is_late() {
     assert_eq!(verdict(abandoned, (2_000, 2_450)), "proves nothing");
     assert_eq!(verdict(abandoned, (2_000, 2_100)), "failed");
     assert_eq!(verdict(abandoned, (5_000, 6_000)), "failed");
-    // Had to be gone after 12 100 ms: the next leader arms it anew. That excuses all but the last 4 500 of them.
+    // The new leader resets the lease, so the deadline is 12,100 ms. Only stalls in its last 4,500 ms count.
     let armed_anew = abandoned.replace(
         "watch a @8000",
         "2000 kill leader 1 node-1 led node-1 installed
@@ -242,7 +242,7 @@ fn only_a_machine_that_stood_still_meanwhile_excuses_who_is_late() {
 }
 
 #[test]
-fn only_the_promise_that_must_be_broken_is_proof() {
+fn only_expected_rule_satisfies_expectation() {
     let wrong = report(&format!("{LATE}9020..9030 register web-3 15 = 2"), (0, 0));
     let proof = |rules: &[&str]| {
         let rules: Vec<String> = rules.iter().map(|&rule| rule.to_owned()).collect();

@@ -22,7 +22,7 @@ fn an_abandoned_lease_expires_in_time() {
 }
 
 #[test]
-fn e1_not_before_the_ttl_after_the_last_acknowledged_renewal() {
+fn e1_no_expiry_within_ttl_of_renewal() {
     check(
         "
         watch a @0 reset 0
@@ -31,36 +31,36 @@ fn e1_not_before_the_ttl_after_the_last_acknowledged_renewal() {
         2000..2005 renew lease-1 1 = true
         watch a @4900 events 2 | 2 expire lease-1:10@1/1
         ",
-        expect!["E1: lease-1 of 1 was gone 100 ms before its lease ran out"],
+        expect!["E1: lease-1 (reg_rev 1) was removed 100 ms before its lease ran out"],
     );
 }
 
 #[test]
-fn e1_nor_by_a_lost_answer() {
+fn e1_no_lease_lost_response_within_ttl() {
     check(
         "
         1..5 register lease-1 10 ttl 3000 = 1
         1500..1505 renew lease-1 1 = true
         2000..2005 renew lease-1 1 = false
         ",
-        expect!["E1: lease-1 of 1 was gone 2495 ms before its lease ran out"],
+        expect!["E1: lease-1 (reg_rev 1) was removed 2495 ms before its lease ran out"],
     );
 }
 
 #[test]
-fn e1_what_lives_for_ever_does_not_expire() {
+fn e1_long_lease_does_not_expire() {
     check(
         "
         watch a @0 reset 0
         1..5 register web-1 10 = 1
         watch a @9900 events 2 | 1 put web-1:10@1/1 | 2 expire web-1:10@1/1
         ",
-        expect!["E1: web-1 expired at 2, long before its TTL"],
+        expect!["E1: web-1 expired at revision 2, long before its TTL"],
     );
 }
 
 #[test]
-fn e6_who_keeps_trying_is_not_forgotten() {
+fn e6_lease_survives_while_client_retries() {
     let trying = |last: &str| {
         format!(
             "
@@ -79,13 +79,13 @@ fn e6_who_keeps_trying_is_not_forgotten() {
     };
     check(
         &trying("4100..4105 renew lease-1 1 = false"),
-        expect!["E6: lease-1 of 1 is gone although its client never stopped trying"],
+        expect!["E6: lease-1 (reg_rev 1) was removed although its client kept sending heartbeats"],
     );
     check(&trying(""), expect![[""]]);
 }
 
 #[test]
-fn e6_who_cannot_be_heard_may_be_forgotten() {
+fn e6_lease_may_expire_if_client_is_partitioned() {
     let faulty = |fault: &str, link: &str| {
         format!(
             "
@@ -103,19 +103,19 @@ fn e6_who_cannot_be_heard_may_be_forgotten() {
         )
     };
     check(&faulty("cut", "clients>node-1"), expect![[""]]);
-    // Packets that come twice, or are overtaken, are heard.
+    // Duplicated and reordered packets still arrive.
     for (fault, link) in
         [("cut", "node-1>node-2"), ("duplicate", "clients>node-1"), ("reorder", "clients>node-1")]
     {
         check(
             &faulty(fault, link),
-            expect!["E6: lease-1 of 1 is gone although its client never stopped trying"],
+            expect!["E6: lease-1 (reg_rev 1) was removed although its client kept sending heartbeats"],
         );
     }
 }
 
 #[test]
-fn e1_holds_for_those_who_were_heard_whatever_the_network_does() {
+fn e1_holds_during_network_faults() {
     check(
         "
         watch a @0 reset 0
@@ -126,12 +126,12 @@ fn e1_holds_for_those_who_were_heard_whatever_the_network_does() {
         3000 cut one 1 node-1 clients>node-1 led node-1 healed
         watch a @4900 events 2 | 2 expire lease-1:10@1/1
         ",
-        expect!["E1: lease-1 of 1 was gone 100 ms before its lease ran out"],
+        expect!["E1: lease-1 (reg_rev 1) was removed 100 ms before its lease ran out"],
     );
 }
 
 #[test]
-fn e3_gone_is_gone() {
+fn e3_removed_lease_cannot_be_renewed() {
     check(
         "
         watch a @0 reset 0
@@ -145,13 +145,13 @@ fn e3_gone_is_gone() {
         40..45 renew lease-1 2 = true
         ",
         expect![[r#"
-            E3: line 4 renewed lease-1 of 1, gone at 2
-            E3: line 10 renewed lease-1 of 2, gone at 3"#]],
+            E3: line 4 renewed lease-1 (reg_rev 1), which was removed at revision 2
+            E3: line 10 renewed lease-1 (reg_rev 2), which was removed at revision 3"#]],
     );
 }
 
 #[test]
-fn e3_gone_is_gone_also_before_a_watcher_hears_of_it() {
+fn e3_applies_before_watch_event_arrives() {
     check(
         "
         watch a @0 reset 0
@@ -160,23 +160,23 @@ fn e3_gone_is_gone_also_before_a_watcher_hears_of_it() {
         16..18 renew lease-1 1 = true
         watch a @20 events 2 | 1 put lease-1:10@1/1 | 2 put lease-1:11@2/2
         ",
-        expect!["E3: line 4 renewed lease-1 of 1, gone at 2"],
+        expect!["E3: line 4 renewed lease-1 (reg_rev 1), which was removed at revision 2"],
     );
 }
 
 #[test]
-fn e3_who_registers_again_is_another() {
+fn e3_registration_creates_new_incarnation() {
     check(
         "
         1..5 register lease-1 10 ttl 3000 = 1 as 1
         10..15 register lease-1 11 ttl 3000 = 2 as 1
         ",
-        expect!["E3: line 3 registers lease-1 at 2 as the incarnation 1"],
+        expect!["E3: line 3 registered lease-1 at revision 2 but got reg_rev 1"],
     );
 }
 
 #[test]
-fn e1_what_ended_in_a_hole_may_have_been_given_up() {
+fn e1_lease_may_be_deregistered_in_log_gap() {
     let ended = |calls: &str, left: &str| {
         format!(
             "
@@ -191,13 +191,13 @@ fn e1_what_ended_in_a_hole_may_have_been_given_up() {
     check(&ended("1000..1005 deregister lease-1 of 1 = found 2", ""), expect![[""]]);
     let again = "1000..1005 register lease-1 11 ttl 3000 = 2\n 1010..1015 renew lease-1 1 = false";
     check(&ended(again, "lease-1:11@2/2"), expect![[""]]);
-    check(&ended("", ""), expect!["E1: lease-1 of 1 was gone 1501 ms before its lease ran out"]);
+    check(&ended("", ""), expect!["E1: lease-1 (reg_rev 1) was removed 1501 ms before its lease ran out"]);
     let refused = "1000..1005 deregister lease-1 of 1 = fail";
-    check(&ended(refused, ""), expect!["E1: lease-1 of 1 was gone 1501 ms before its lease ran out"]);
+    check(&ended(refused, ""), expect!["E1: lease-1 (reg_rev 1) was removed 1501 ms before its lease ran out"]);
 }
 
 #[test]
-fn e2_a_dead_instance_does_not_stay() {
+fn e2_abandoned_lease_must_expire_in_time() {
     let abandoned = |fault: &str| {
         format!(
             "
@@ -210,13 +210,13 @@ fn e2_a_dead_instance_does_not_stay() {
             "
         )
     };
-    check(&abandoned(""), expect!["E2: lease-1 of 1 was gone 3495 ms after it had to be gone"]);
+    check(&abandoned(""), expect!["E2: lease-1 (reg_rev 1) was removed 3495 ms after its deadline"]);
     check(
         &abandoned(
             "2000 pause one 1 node-2 led node-1 installed
              3000 pause one 1 node-2 led node-1 healed",
         ),
-        expect!["E2: lease-1 of 1 was gone 3495 ms after it had to be gone"],
+        expect!["E2: lease-1 (reg_rev 1) was removed 3495 ms after its deadline"],
     );
     check(
         &abandoned(
@@ -228,7 +228,7 @@ fn e2_a_dead_instance_does_not_stay() {
 }
 
 #[test]
-fn e2_a_follower_that_is_merely_cut_off_may_disturb_its_leader() {
+fn e2_partitioned_follower_extends_deadline() {
     let abandoned = |fault: &str, links: &str| {
         format!(
             "
@@ -243,12 +243,12 @@ fn e2_a_follower_that_is_merely_cut_off_may_disturb_its_leader() {
         )
     };
     check(&abandoned("cut", "node-1>node-2"), expect![[""]]);
-    check(&abandoned("pause", ""), expect!["E2: lease-1 of 1 was gone 3495 ms after it had to be gone"]);
+    check(&abandoned("pause", ""), expect!["E2: lease-1 (reg_rev 1) was removed 3495 ms after its deadline"]);
 }
 
-/// Where the nodes have kept their whole logs, these say whether the leader changed.
+/// Complete Raft logs show whether the leader changed.
 #[test]
-fn e2_only_what_changed_a_leader_excuses_where_that_is_known() {
+fn e2_complete_logs_limit_extension_to_leader_changes() {
     #[track_caller]
     fn check(story: &str, node: &str, expected: Expect) {
         let story = Story::tell(&format!(
@@ -276,8 +276,8 @@ fn e2_only_what_changed_a_leader_excuses_where_that_is_known() {
         )
     };
     let same_leader = "2 1 2 expire lease-1 1 1";
-    check(&cut_off(1005), same_leader, expect!["E2: lease-1 of 1 was gone 3495 ms after it had to be gone"]);
-    // Part of it may still have been on its way.
+    check(&cut_off(1005), same_leader, expect!["E2: lease-1 (reg_rev 1) was removed 3495 ms after its deadline"]);
+    // A copy of the slow heartbeat may still have been in flight.
     check(&cut_off(1700), same_leader, expect![[""]]);
 
     let expires = |at: u64| {
@@ -291,11 +291,11 @@ fn e2_only_what_changed_a_leader_excuses_where_that_is_known() {
     };
     let next_leader = "2 2 2 web-1 20 2\n 3 2 3 expire lease-1 1 2";
     check(&expires(8_600), next_leader, expect![[""]]);
-    check(&expires(8_700), next_leader, expect!["E2: lease-1 of 1 was gone 95 ms after it had to be gone"]);
+    check(&expires(8_700), next_leader, expect!["E2: lease-1 (reg_rev 1) was removed 95 ms after its deadline"]);
 }
 
 #[test]
-fn e2_nor_for_ever() {
+fn e2_lease_that_never_expires_is_detected() {
     check(
         "
         watch a @0 reset 0
@@ -304,12 +304,12 @@ fn e2_nor_for_ever() {
         watch a @20000 progress 1
         20000..20005 list * = lease-1:10@1/1 at 1
         ",
-        expect!["E2: lease-1 of 1 was still there 15500 ms after it had to be gone"],
+        expect!["E2: lease-1 (reg_rev 1) was still registered 15500 ms after its deadline"],
     );
 }
 
 #[test]
-fn e1_a_fast_clock_ends_leases_sooner_by_as_much() {
+fn e1_allows_for_fast_clock() {
     let fast = |until: u64, gone: u64| {
         format!(
             "
@@ -324,14 +324,14 @@ fn e1_a_fast_clock_ends_leases_sooner_by_as_much() {
         )
     };
     check(&fast(4000, 3500), expect![[""]]);
-    check(&fast(4000, 3400), expect!["E1: lease-1 of 1 was gone 200 ms before its lease ran out"]);
-    // After the last renewal it was fast for 100 ms.
+    check(&fast(4000, 3400), expect!["E1: lease-1 (reg_rev 1) was removed 200 ms before its lease ran out"]);
+    // The clock ran fast for 100 ms after the last renewal.
     check(&fast(2100, 4900), expect![[""]]);
-    check(&fast(2100, 4800), expect!["E1: lease-1 of 1 was gone 100 ms before its lease ran out"]);
+    check(&fast(2100, 4800), expect!["E1: lease-1 (reg_rev 1) was removed 100 ms before its lease ran out"]);
 }
 
 #[test]
-fn e7_wall_clocks_excuse_nothing() {
+fn e7_wall_clock_jump_does_not_allow_early_expiry() {
     check(
         "
         watch a @0 reset 0
@@ -341,12 +341,12 @@ fn e7_wall_clocks_excuse_nothing() {
         2000..2005 renew lease-1 1 = true
         watch a @4900 events 2 | 2 expire lease-1:10@1/1
         ",
-        expect!["E1: lease-1 of 1 was gone 100 ms before its lease ran out"],
+        expect!["E1: lease-1 (reg_rev 1) was removed 100 ms before its lease ran out"],
     );
 }
 
 #[test]
-fn e2_a_slow_clock_ends_leases_later() {
+fn e2_allows_for_slow_clock() {
     let abandoned = |fault: &str| {
         format!(
             "
@@ -360,14 +360,14 @@ fn e2_a_slow_clock_ends_leases_later() {
         )
     };
     check(&abandoned("slow"), expect![[""]]);
-    check(&abandoned("pause"), expect!["E2: lease-1 of 1 was gone 4495 ms after it had to be gone"]);
-    // A wall clock is none that leases go by (E7).
-    check(&abandoned("jump"), expect!["E2: lease-1 of 1 was gone 4495 ms after it had to be gone"]);
-    check(&abandoned("swing"), expect!["E2: lease-1 of 1 was gone 4495 ms after it had to be gone"]);
+    check(&abandoned("pause"), expect!["E2: lease-1 (reg_rev 1) was removed 4495 ms after its deadline"]);
+    // Leases must not depend on the wall clock (E7).
+    check(&abandoned("jump"), expect!["E2: lease-1 (reg_rev 1) was removed 4495 ms after its deadline"]);
+    check(&abandoned("swing"), expect!["E2: lease-1 (reg_rev 1) was removed 4495 ms after its deadline"]);
 }
 
 #[test]
-fn e2_what_nobody_was_told_of_does_not_stay_either() {
+fn e2_unacknowledged_registration_must_expire() {
     let expires = |gone: u64| {
         format!(
             "
@@ -379,7 +379,7 @@ fn e2_what_nobody_was_told_of_does_not_stay_either() {
         )
     };
     check(&expires(6400), expect![[""]]);
-    check(&expires(6600), expect!["E2: lease-1 of 1 was gone 100 ms after it had to be gone"]);
+    check(&expires(6600), expect!["E2: lease-1 (reg_rev 1) was removed 100 ms after its deadline"]);
 }
 
 #[test]
@@ -396,26 +396,26 @@ fn e8_a_lock_has_one_holder_and_rising_tokens() {
     check(&second("4100..4105 cas lock-1 _>11@0 ttl 3000 = 3"), expect![[""]]);
     check(
         &second("3900..3905 cas lock-1 _>11@0 ttl 3000 = 3"),
-        expect!["E8: lock-1 was given to 3 while 1 held it"],
+        expect!["E8: lock-1 was granted with token 3 while token 1 still held it"],
     );
-    // Also if both asked at once. Who has asked for long may have got it late.
+    // Concurrent requests conflict too, but a slow request may have acquired the lock after it expired.
     check(
         &second("2..6 cas lock-1 _>11@0 ttl 3000 = 3"),
-        expect!["E8: lock-1 was given to 3 while 1 held it"],
+        expect!["E8: lock-1 was granted with token 3 while token 1 still held it"],
     );
     check(&second("2..4100 cas lock-1 _>11@0 ttl 3000 = 3"), expect![[""]]);
-    // Who gives it back does not hold it any more, unless that is refused.
+    // A release ends the hold unless it fails.
     let given_back = |answer: &str| {
         second(&format!(
             "1100..1105 deregister lock-1 of 1 = {answer}\n 1200..1205 cas lock-1 _>11@0 ttl 3000 = 3"
         ))
     };
     check(&given_back("found 2"), expect![[""]]);
-    check(&given_back("fail"), expect!["E8: lock-1 was given to 3 while 1 held it"]);
+    check(&given_back("fail"), expect!["E8: lock-1 was granted with token 3 while token 1 still held it"]);
     check(
         &second("4100..4105 cas lock-1 _>11@0 ttl 3000 = 0"),
         expect![[r#"
-            S2: line 5 wrote revision 0, but 1 was known before it
-            E8: lock-1 was given to 0 after 1: tokens must rise"#]],
+            S2: line 5 wrote revision 0, but 1 was observed before the call
+            E8: lock-1 was granted with token 0 after token 1; tokens must increase"#]],
     );
 }

@@ -1,13 +1,16 @@
-//! The account of what was acknowledged: what it accepts, and what it finds.
+//! Tests of the power-loss ledger.
 
 use expect_test::{Expect, expect};
 
 use crate::history::Entry;
 use crate::judge::ledger::Ledger;
 
-/// Plays a script, then judges what a node shows. A line is a key and what happened to it:
-/// `a 7 ack@3` put 7, acknowledged at revision 3 · `a - ack@4 was` / `not` deregistered, and the answer said it was or was not there
-/// · `a 7 lost` no answer · `a 7 refused`. `shows R: a=7@3 ...` is a read of everything at revision R.
+/// Plays a script and asserts the violations. Each line is one of:
+///
+/// - `a 7 ack@3`: a write of 7 to key `a`, acknowledged at revision 3
+/// - `a - ack@4 was` or `a - ack@4 not`: a deregistration that did or did not find the key
+/// - `a 7 lost` or `a 7 refused`: a write with an unknown or failed outcome
+/// - `shows R: a=7@3 ...`: a read of the whole catalog at revision R
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let mut ledger = Ledger::default();
@@ -41,7 +44,7 @@ fn entry(text: &str) -> Entry {
 }
 
 #[test]
-fn what_was_acknowledged_and_is_there_passes() {
+fn retained_writes_pass() {
     check("a 1 ack@1\nb 2 ack@2\nb - ack@3 was\na 3 ack@4\nshows 4: a=3@4\nshows 9: a=3@4", expect![""]);
 }
 
@@ -49,7 +52,7 @@ fn what_was_acknowledged_and_is_there_passes() {
 fn a_lost_registration_is_found() {
     check(
         "a 1 ack@1\nb 2 ack@2\nshows 2: b=2@2",
-        expect!["node-1 has a as Nothing; acknowledged was Value { value: 1, mod_rev: Some(1) }"],
+        expect!["node-1 has a as Nothing; the acknowledged state is Value { value: 1, mod_rev: Some(1) }"],
     );
 }
 
@@ -58,7 +61,7 @@ fn a_lost_overwrite_is_found() {
     check(
         "a 1 ack@1\na 2 ack@2\nshows 2: a=1@1",
         expect![
-            "node-1 has a as Value { value: 1, mod_rev: Some(1) }; acknowledged was Value { value: 2, mod_rev: Some(2) }"
+            "node-1 has a as Value { value: 1, mod_rev: Some(1) }; the acknowledged state is Value { value: 2, mod_rev: Some(2) }"
         ],
     );
 }
@@ -67,67 +70,67 @@ fn a_lost_overwrite_is_found() {
 fn a_lost_deregistration_is_found() {
     check(
         "a 1 ack@1\na - ack@2 was\nshows 2: a=1@1",
-        expect!["node-1 has a as Value { value: 1, mod_rev: Some(1) }; acknowledged was Nothing"],
+        expect!["node-1 has a as Value { value: 1, mod_rev: Some(1) }; the acknowledged state is Nothing"],
     );
 }
 
 #[test]
-fn a_write_that_got_another_revision_is_found() {
+fn changed_revision_is_found() {
     check(
         "a 1 ack@1\nshows 3: a=1@3",
         expect![
-            "node-1 has a as Value { value: 1, mod_rev: Some(3) }; acknowledged was Value { value: 1, mod_rev: Some(1) }"
+            "node-1 has a as Value { value: 1, mod_rev: Some(3) }; the acknowledged state is Value { value: 1, mod_rev: Some(1) }"
         ],
     );
 }
 
 #[test]
-fn a_revision_that_goes_back_is_found() {
-    check("a 1 ack@7\na - ack@8 was\nshows 7:", expect!["node-1 is at revision 7, and 8 was seen before"]);
+fn revision_regression_is_found() {
+    check("a 1 ack@7\na - ack@8 was\nshows 7:", expect!["node-1 is at revision 7, but 8 was seen earlier"]);
 }
 
 #[test]
-fn a_write_at_a_revision_that_was_there_before_is_found() {
+fn reused_revision_is_found() {
     check(
         "a 1 ack@7\nb 2 ack@5\nshows 7: a=1@7 b=2@5",
-        expect!["b was written at revision 5, and 7 was seen before"],
+        expect!["b was written at revision 5, but 7 was seen earlier"],
     );
     check("a 1 ack@7\nb - ack@7 not\nshows 7: a=1@7", expect![""]);
 }
 
 #[test]
-fn what_nobody_asked_for_is_found() {
-    check("a 1 ack@1\nshows 2: a=1@1 z=9@2", expect!["node-1 has z, which nobody asked for"]);
+fn unrequested_key_is_found() {
+    check("a 1 ack@1\nshows 2: a=1@1 z=9@2", expect!["node-1 has z, which no client requested"]);
 }
 
 #[test]
-fn a_refused_write_that_happened_is_found() {
+fn applied_failed_write_is_found() {
     check(
         "a 1 ack@1\na 2 refused\nshows 2: a=2@2",
         expect![
-            "node-1 has a as Value { value: 2, mod_rev: Some(2) }; acknowledged was Value { value: 1, mod_rev: Some(1) }"
+            "node-1 has a as Value { value: 2, mod_rev: Some(2) }; the acknowledged state is Value { value: 1, mod_rev: Some(1) }"
         ],
     );
 }
 
 #[test]
-fn an_unknown_write_may_have_happened_or_not_but_never_unhappens() {
+fn unknown_write_is_optional_but_never_reverts() {
     check("a 1 ack@1\na 2 lost\nshows 1: a=1@1", expect![""]);
     check("a 1 ack@1\na - lost\nshows 2:", expect![""]);
     check(
         "a 1 ack@1\na 2 lost\nshows 2: a=2@2\nshows 3: a=1@1",
         expect![
-            "node-1 has a as Value { value: 1, mod_rev: Some(1) }; acknowledged was Value { value: 2, mod_rev: Some(2) }"
+            "node-1 has a as Value { value: 1, mod_rev: Some(1) }; the acknowledged state is Value { value: 2, mod_rev: Some(2) }"
         ],
     );
 }
 
 #[test]
-fn a_deregistration_that_found_nothing_where_something_was_is_found() {
+fn deregistration_that_misses_existing_key_is_found() {
     check(
         "a 1 ack@1\na - ack@1 not\nshows 1:",
         expect![[
-            "a was Value { value: 1, mod_rev: Some(1) } before it was deregistered, and the answer denies it"
+            "a was Value { value: 1, mod_rev: Some(1) } before it was deregistered, but the response disagrees"
         ]],
     );
 }

@@ -1,4 +1,4 @@
-//! What the nodes' own logs say of a write that nobody answered, where no watcher has followed.
+//! Tests of resolving unknown writes from the Raft logs when no watcher covers them.
 
 use expect_test::{Expect, expect};
 
@@ -7,7 +7,7 @@ use super::story::Story;
 use crate::judge::log::Log;
 use crate::judge::{Findings, linear};
 
-/// 20 is read after 30 was, and nobody knows when it was written.
+/// The value 20 is read after 30, and its write has an unknown outcome.
 const STORY: &str = "
     1..3 register cas-1 10 = 1
     4..? register cas-1 20
@@ -31,37 +31,37 @@ fn check_within(steps_max: u64, story: &str, node: &str, expected: Expect) {
 }
 
 #[test]
-fn without_a_log_it_may_have_happened_at_any_time() {
+fn unresolved_write_may_apply_at_any_time() {
     check("", expect![[""]]);
     check("7 1 1 cas-1 10 1\n 8 1 2 cas-1 30 2", expect![[""]]);
 }
 
 #[test]
-fn what_no_node_has_in_its_log_never_happened() {
+fn write_absent_from_complete_logs_never_applied() {
     check(
         "0 1 0 blank\n 1 1 1 cas-1 10 1\n 2 1 2 cas-1 30 2",
-        expect!["S2: the 4 calls of cas-1 have no order"],
+        expect!["S2: the 4 calls of cas-1 are not linearizable"],
     );
 }
 
 #[test]
-fn what_is_before_something_that_was_acknowledged_happened_before_it() {
+fn log_order_bounds_time_of_unknown_write() {
     check(
         "0 1 0 blank\n 1 1 1 cas-1 10 1\n 2 1 2 cas-1 20 2\n 3 1 3 cas-1 30 3",
-        expect!["S2: the 5 calls of cas-1 have no order"],
+        expect!["S2: the 5 calls of cas-1 are not linearizable"],
     );
     check("0 1 0 blank\n 1 1 1 cas-1 10 1\n 2 1 2 cas-1 30 2\n 3 1 3 cas-1 20 3", expect![[""]]);
-    // 30 was acknowledged before it came once more.
+    // The write of 30 was acknowledged before its duplicate was logged.
     check(
         "0 1 0 blank\n 1 1 1 cas-1 10 1\n 2 1 2 cas-1 30 2\n 3 1 3 cas-1 20 3\n 4 1 3 cas-1 30 2 again",
         expect![[""]],
     );
 }
 
-/// Each of these writes may have come last, and none explains the read: more orders than anybody can try.
+/// Any of the writes may be the last and none explains the read, so there are too many orders to try.
 #[test]
-fn who_has_no_time_to_find_an_order_is_not_content() {
+fn exhausted_search_budget_is_a_violation() {
     let unknown: String = (1..=20).map(|value| format!("0..? register cas-1 {value}\n")).collect();
     let story = format!("{unknown}1..2 read cas-1 = 99@1/1 at 1");
-    check_within(1_000, &story, "", expect!["S2: no verdict on the 21 calls of cas-1 in 1000 steps"]);
+    check_within(1_000, &story, "", expect!["S2: the linearizability search over the 21 calls of cas-1 exceeded 1000 steps"]);
 }

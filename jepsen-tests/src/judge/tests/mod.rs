@@ -1,4 +1,4 @@
-//! Good and bad histories, as scripts; each bad one is a bug that a registry could have.
+//! Valid and invalid histories, written as scripts. Each invalid one models a possible registry bug.
 
 mod append;
 mod availability;
@@ -20,7 +20,7 @@ use expect_test::Expect;
 
 use story::Story;
 
-/// The violations of a script, one a line: see [`Story`].
+/// Asserts the violations of a [`Script`], one per line.
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let story = Story::tell(script);

@@ -1,4 +1,4 @@
-//! What the nodes' own logs may say, and what gives them away.
+//! Tests of the Raft log checker.
 
 use expect_test::{Expect, expect};
 use serde_json::json;
@@ -7,7 +7,7 @@ use super::story::Story;
 use crate::judge::judge;
 use crate::nodelog::NodeLog;
 
-/// One write is acknowledged, one refused, and of one nobody knows.
+/// One acknowledged write, one failed write and one with an unknown outcome.
 const STORY: &str = "
     watch a @0 reset 0
     0..5 register web-1 10 = 1
@@ -17,8 +17,8 @@ const STORY: &str = "
     watch a @9 events 2 | 2 put web-2:20@2/2
 ";
 
-/// A log in a script: `INDEX TERM REVISION ID VALUE SEQ`, with `again` behind it if it changes nothing, `INDEX TERM REVISION blank`,
-/// or `INDEX TERM REVISION expire ID REG_REV TERM`.
+/// Parses a log. A line is `INDEX TERM REVISION ID VALUE SEQ` (followed by `again` for a duplicate without effect),
+/// `INDEX TERM REVISION blank` or `INDEX TERM REVISION expire ID REG_REV TERM`.
 pub(super) fn log(node: &str, script: &str) -> NodeLog {
     let line = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -61,13 +61,13 @@ fn check_of(story: &str, logs: &[NodeLog], expected: Expect) {
 const WHOLE: &str = "1 1 0 blank\n 2 1 1 web-1 10 1\n 3 2 1 blank\n 4 2 2 web-2 20 2";
 
 #[test]
-fn logs_resolve_what_nobody_was_told() {
+fn logs_resolve_unknown_writes() {
     check(&[log("node-1", WHOLE), log("node-2", "3 2 1 blank\n 4 2 2 web-2 20 2")], expect!["1 done"]);
 }
 
-/// Of entries that a snapshot holds already `inspect` does not say what they did.
+/// `inspect` omits the effect of entries that a snapshot covers.
 #[test]
-fn what_a_node_does_not_know_any_more_is_no_lie() {
+fn entry_without_effect_is_accepted() {
     let line = r#"{"index":2,"term":1,"leader":1,"committed":true,"position":0,"revision":null,"changed":null,
         "outcome":null,"command":{"do":"register","id":"web-1","instance":{"metadata":{"value":"10"}}}}"#;
     let vague = NodeLog::read("node-2", line.replace('\n', "").as_bytes()).expect("well-formed");
@@ -99,12 +99,12 @@ fn a_call_that_took_effect_twice_is_found() {
 }
 
 #[test]
-fn what_was_refused_or_never_asked_for_is_found() {
+fn failed_or_unrequested_write_in_log_is_found() {
     check(
         &[log("node-1", "2 1 1 web-1 10 1\n 3 1 2 web-2 20 2\n 4 1 3 web-3 30 3\n 5 1 4 web-4 40 4")],
         expect![[r#"
             S8: the log has web-3=30 at index 4, though line 3 was refused
-            S8: the log has web-4=40 at index 5, which nobody wrote
+            S8: the log has web-4=40 at index 5, which no client wrote
             1 done"#]],
     );
 }
@@ -115,15 +115,15 @@ fn an_acknowledged_write_that_is_not_in_the_logs_is_found() {
         &[log("node-1", "1 1 0 blank\n 2 1 1 web-2 20 2\n 3 1 3 web-1 10 1")],
         expect![[r#"
             S1: node-1: revision 3 follows 1 at index 3
-            D1: line 0 was acknowledged at 1, where the logs have something else
-            W3: watchers were not told that revision 1 put web-2=20
+            D1: line 0 was acknowledged at 1, but the Raft logs have a different write there
+            W3: watchers did not receive revision 1's put of web-2=20
             1 done"#]],
     );
 }
 
-/// Who left early knows nothing of what came later, and who stayed has forgotten what was before its snapshot.
+/// The removed node lacks the later entries, and the remaining node has purged the earlier ones.
 #[test]
-fn what_no_log_reaches_is_in_none() {
+fn revision_covered_by_no_log_is_skipped() {
     let story = "
         watch a @0 reset 0
         0..1 register web-1 10 = 1
@@ -136,7 +136,7 @@ fn what_no_log_reaches_is_in_none() {
 }
 
 #[test]
-fn e4_an_expiry_is_of_its_term_and_of_those_that_it_names() {
+fn e4_expiry_matches_its_term_and_incarnations() {
     let expired = |entry: &str| {
         let story = "
             watch a @0 reset 0
@@ -161,13 +161,13 @@ fn e4_an_expiry_is_of_its_term_and_of_those_that_it_names() {
         story,
         &logs,
         expect![[r#"
-            E4: revision 2 expired lease-1 of 1, which index 2 does not name
+            E4: revision 2 expired lease-1 (reg_rev 1), which index 2 does not name
             0 done"#]],
     );
 }
 
 #[test]
-fn e5_a_new_leader_gives_every_lease_its_time() {
+fn e5_new_leader_grants_full_ttl() {
     let expired = |fault: &str, at: u64| {
         format!(
             "
@@ -188,12 +188,12 @@ fn e5_a_new_leader_gives_every_lease_its_time() {
         &expired("kill leader 1 node-1", 6900),
         &logs,
         expect![[r#"
-            E5: lease-1 of 1 expired 2900 ms after term 2 began
+            E5: lease-1 (reg_rev 1) expired 2900 ms after term 2 began
             0 done"#]],
     );
-    // By the new leader's clock that was long enough.
+    // The TTL had passed on the new leader's fast clock.
     check_of(&expired("fast follower 1 node-2 200%", 6900), &logs, expect!["0 done"]);
-    // The leader that granted it may end it when its time is over.
+    // Without a leader change, the lease may expire after its original TTL.
     let same = [log("node-1", "1 1 1 lease-1 10 1\n 2 1 2 web-1 20 2\n 3 1 3 expire lease-1 1 1")];
     check_of(&expired("kill leader 1 node-1", 6900), &same, expect!["0 done"]);
 }

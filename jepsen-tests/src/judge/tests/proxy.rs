@@ -1,4 +1,4 @@
-//! What the judge of balancers and requests accepts, and what it finds.
+//! Tests of the proxy checker.
 
 use expect_test::{Expect, expect};
 
@@ -8,7 +8,7 @@ use crate::traffic::{FORMAT, Header, Method, Outcome, Pool, Received, Request, T
 
 const MS: u64 = 1_000_000;
 
-/// Two instances that register at 1 and 2, both balancers know it, and each answers a request.
+/// Two instances register at revisions 1 and 2. Both balancers have them, and each serves one request.
 const SOUND: &str = "
     watch a @0 reset 0
     watch a @5 events 2 | 1 put hello-1:_@1/1 | 2 put hello-2:_@2/2
@@ -20,8 +20,11 @@ const SOUND: &str = "
     got 32 hello-2 POST p1
 ";
 
-/// Judges [`SOUND`] and what `script` adds: the lines of [`Story`], and
-/// `pool MS BALANCER PID REVISION KNOWN IN_ROTATION` · `ask FROM..UNTIL METHOD ID BALANCER OUTCOME INSTANCE` · `got MS INSTANCE METHOD ID`.
+/// Checks [`BASELINE`] followed by `script`, which may contain [`Script`] lines and these:
+///
+/// - `pool MS BALANCER PID REVISION KNOWN IN_ROTATION`
+/// - `ask FROM..UNTIL METHOD ID BALANCER OUTCOME INSTANCE`
+/// - `got MS INSTANCE METHOD ID`
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let report = report(script);
@@ -40,7 +43,7 @@ fn report(script: &str) -> Report {
     judge(&story.history, &story.transcripts, &[], Some(&traffic(&ours))).expect("well-formed")
 }
 
-/// The verdict where the machine stood still from then to then, in milliseconds.
+/// Returns the verdict with one machine stall, given in milliseconds.
 #[track_caller]
 fn verdict(script: &str, (from, until): (u64, u64)) -> &'static str {
     let stall = from * MS..until * MS;
@@ -88,7 +91,7 @@ fn traffic(lines: &[&str]) -> Traffic {
                 method: method(how),
                 id: id.into(),
             }),
-            _ => panic!("{line} says nothing"),
+            _ => panic!("invalid script line: {line}"),
         }
     }
     traffic
@@ -111,12 +114,12 @@ fn outcome_of(text: &str) -> Outcome {
 }
 
 #[test]
-fn what_all_accounts_agree_on_passes() {
+fn consistent_records_pass() {
     check("", expect![""]);
 }
 
 #[test]
-fn b1_a_pool_shows_who_is_registered_at_its_revision() {
+fn b1_pool_matches_catalog_at_its_revision() {
     check(
         "pool 40 lb-1 100 2 hello-1 hello-1
          watch a @50 events 3 | 3 delete hello-2:_@2/2
@@ -124,49 +127,49 @@ fn b1_a_pool_shows_who_is_registered_at_its_revision() {
          pool 70 lb-2 101 3 hello-1,hello-2 hello-1",
         expect![[r#"
             B1: lb-1 (process 100, 40 ms) lacks hello-2 at revision 2
-            B1: lb-2 (process 101, 60 ms) sends to hello-2, which is not there at revision 3"#]],
+            B1: lb-2 (process 101, 60 ms) sends to hello-2, which is not registered at revision 3"#]],
     );
 }
 
 #[test]
-fn a_watcher_that_falls_silent_proves_nothing() {
+fn silent_watcher_misses_coverage() {
     let missed = |told: &str| {
         let acts = "30 remove instance 1 backend-2 installed\n 50 remove instance 1 backend-2 healed";
         let gates = report(&format!("{acts}\n {told}\n pool 60 lb-1 100 3 hello-1 hello-1")).gates;
-        // Two requests are too few in any case.
+        // Ignore the request count, which is always too low here.
         let others = gates.into_iter().filter(|gate| !gate.starts_with("FEWER"));
         others.collect::<Vec<_>>().join("\n")
     };
     assert_eq!(missed("watch a @40 events 3 | 3 delete hello-2:_@2/2"), "");
     expect![[r#"
-        the log covers 2 of 3 looks at pools, under 80 %
-        an instance was removed, and the log has no removal then"#]]
+        the log covers 2 of 3 pool samples, under 80 %
+        a scenario removed an instance, but the log shows no removal at that time"#]]
     .assert_eq(&missed(""));
-    // Another one, before.
+    // A removal before the scenario does not count.
     assert_eq!(
         missed("watch a @20 events 3 | 3 delete hello-2:_@2/2"),
-        "an instance was removed, and the log has no removal then"
+        "a scenario removed an instance, but the log shows no removal at that time"
     );
 }
 
 #[test]
-fn b2_a_process_does_not_go_back_but_the_next_may() {
+fn b2_revision_decreases_only_across_restart() {
     check(
         "pool 40 lb-1 100 1 hello-1 hello-1
          pool 50 lb-2 102 1 hello-1 hello-1",
-        expect!["B2: lb-1 (process 100, 40 ms) goes back from 2 to 1"],
+        expect!["B2: lb-1 (process 100, 40 ms) went back from revision 2 to 1"],
     );
 }
 
 #[test]
-fn b3_nobody_gets_requests_after_it_was_removed() {
+fn b3_removed_instance_gets_no_requests() {
     let removed = "watch a @100 events 3 | 3 delete hello-2:_@2/2\n";
     check(&format!("{removed} ask 580..605 GET g2 lb-1 ok hello-2\n got 590 hello-2 GET g2"), expect![""]);
     check(
         &format!("{removed} ask 600..705 GET g2 lb-1 ok hello-2\n got 700 hello-2 GET g2"),
         expect!["B3: hello-2 got request g2 600 ms after revision 3 removed it"],
     );
-    // While a leader is away, or a balancer is cut off, the news may come late.
+    // The update may be delayed while the leader is down or the balancer is partitioned.
     for act in ["kill leader 1 node-1", "cut balancer 1 lb-1"] {
         check(
             &format!(
@@ -177,7 +180,7 @@ fn b3_nobody_gets_requests_after_it_was_removed() {
             expect![""],
         );
     }
-    // Whoever has registered again gets requests again.
+    // An instance that registers again may receive requests again.
     check(
         &format!(
             "{removed} watch a @900 events 4 | 4 put hello-2:_@4/4
@@ -188,7 +191,7 @@ fn b3_nobody_gets_requests_after_it_was_removed() {
 }
 
 #[test]
-fn b3_only_a_machine_that_stood_still_excuses_who_hears_late_of_a_removal() {
+fn b3_only_overlapping_stall_explains_delay() {
     let late = "
         watch a @3000 events 3 | 3 delete hello-2:_@2/2
         ask 3590..3605 GET g2 lb-1 ok hello-2
@@ -201,34 +204,34 @@ fn b3_only_a_machine_that_stood_still_excuses_who_hears_late_of_a_removal() {
             B3: hello-2 got request g2 600 ms after revision 3 removed it
             B3: hello-2 got request g3 1000 ms after revision 3 removed it"#]],
     );
-    // A tenth of the time from 2 s before the removal on, and less.
+    // A stall of 10% of the interval that starts 2 s before the removal, then slightly less.
     assert_eq!(verdict(late, (3_100, 3_400)), "proves nothing");
     assert_eq!(verdict(late, (3_100, 3_399)), "failed");
-    // The machine stood still only once it had happened.
+    // The stall began after the first late request.
     assert_eq!(verdict(late, (3_601, 3_999)), "failed");
-    // It may have cost a leader its lead just before, but not long before, nor afterwards.
+    // A stall just before the removal may have triggered an election. Much earlier or later stalls do not count.
     assert_eq!(verdict(late, (2_000, 2_300)), "proves nothing");
     assert_eq!(verdict(late, (0, 1_200)), "failed");
     assert_eq!(verdict(late, (3_900, 5_000)), "failed");
 }
 
 #[test]
-fn b4_all_balancers_know_everything_soon_after_the_last_act() {
+fn b4_balancers_catch_up_after_last_scenario() {
     let late = "
         100 pause leader 1 node-1 installed
         watch a @150 events 3 | 3 delete hello-2:_@2/2
         200 pause leader 1 node-1 healed
         pool 5100 lb-1 100 3 hello-1 hello-1
         pool 5300 lb-2 101 3 hello-1 hello-1";
-    check(late, expect!["B4: lb-2 does not know revision 3 5 s after the last act"]);
-    // Unless the machine stood still for a tenth of these.
+    check(late, expect!["B4: lb-2 had not reached revision 3 within 5 s of the last scenario"]);
+    // A stall of 10% of the 5 s makes the run inconclusive.
     assert_eq!(verdict(late, (1_000, 1_500)), "proves nothing");
     assert_eq!(verdict(late, (1_000, 1_499)), "failed");
     assert_eq!(verdict(late, (5_000, 6_000)), "failed");
 }
 
 #[test]
-fn b5_a_registry_that_is_away_changes_no_pool_and_none_is_empty() {
+fn b5_pool_survives_registry_outage() {
     check(
         "100 kill registry 1 node-1,node-2,node-3 installed
          pool 110 lb-1 100 2 hello-1,hello-2 hello-1,hello-2
@@ -237,43 +240,43 @@ fn b5_a_registry_that_is_away_changes_no_pool_and_none_is_empty() {
          200 kill registry 1 node-1,node-2,node-3 healed
          pool 210 lb-2 101 2 hello-1,hello-2 hello-1",
         expect![[r#"
-            B5: lb-1 (process 100, 120 ms) sends to nobody
-            B5: lb-1 (process 100, 130 ms) has ["hello-1", "hello-2", "hello-3"] where it had ["hello-1", "hello-2"]"#]],
+            B5: lb-1 (process 100, 120 ms) has no endpoint in rotation
+            B5: lb-1 (process 100, 130 ms) has ["hello-1", "hello-2", "hello-3"] while the registry is unreachable, but previously had ["hello-1", "hello-2"]"#]],
     );
 }
 
 #[test]
-fn b5_a_balancer_that_is_cut_off_from_the_registry_keeps_its_pool() {
+fn b5_partitioned_balancer_keeps_its_pool() {
     let cut = "100 cut balancer 1 lb-1 installed\n 200 cut balancer 1 lb-1 healed
                pool 110 lb-1 100 2 hello-1,hello-2 hello-1,hello-2\n";
     check(&format!("{cut} pool 120 lb-1 100 2 hello-1,hello-2 hello-1"), expect![""]);
     check(
         &format!("{cut} pool 120 lb-1 100 2 hello-1,hello-2,hello-3 hello-1"),
         expect![[
-            r#"B5: lb-1 (process 100, 120 ms) has ["hello-1", "hello-2", "hello-3"] where it had ["hello-1", "hello-2"]"#
+            r#"B5: lb-1 (process 100, 120 ms) has ["hello-1", "hello-2", "hello-3"] while the registry is unreachable, but previously had ["hello-1", "hello-2"]"#
         ]],
     );
 }
 
 #[test]
-fn b6_strangers_get_nothing() {
+fn b6_other_service_gets_no_requests() {
     check(
         "ask 40..45 GET g2 lb-1 ok stranger-1
          got 42 stranger-1 GET g2",
-        expect!["B6: stranger-1 got request g2, which was not for it"],
+        expect!["B6: stranger-1 got request g2, which was for another service"],
     );
 }
 
 #[test]
-fn b7_nothing_fails_but_by_harm() {
+fn b7_requests_fail_only_as_scenario_allows() {
     check(
         "ask 40..45 GET g2 lb-1 refused
          ask 41..45 POST p2 lb-1 broke-off",
         expect![[r#"
-            B7: Get g2 through lb-1 at 40 ms: Refused: nobody says why
-            B7: Post p2 through lb-1 at 41 ms: BrokeOff: nobody says why"#]],
+            B7: Get g2 through lb-1 at 40 ms: Refused: no reason recorded
+            B7: Post p2 through lb-1 at 41 ms: BrokeOff: no reason recorded"#]],
     );
-    // A backend that is killed breaks off what it says and loses a POST; a GET goes elsewhere.
+    // A killed backend may truncate responses and fail POSTs. GETs must be retried elsewhere.
     check(
         "100 kill backend 1 backend-1 installed
          200 kill backend 1 backend-1 healed
@@ -285,64 +288,64 @@ fn b7_nothing_fails_but_by_harm() {
          ask 1250..1255 GET g4 lb-1 broke-off
          ask 150..155 GET g5 lb-1 refused",
         expect![[r#"
-            B7: Post p3 through lb-1 at 150 ms: Lost: nobody says why
-            B7: Get g4 through lb-1 at 1250 ms: BrokeOff: nobody says why
-            B7: Get g5 through lb-1 at 150 ms: Refused: nobody says why"#]],
+            B7: Post p3 through lb-1 at 150 ms: Lost: no reason recorded
+            B7: Get g4 through lb-1 at 1250 ms: BrokeOff: no reason recorded
+            B7: Get g5 through lb-1 at 150 ms: Refused: no reason recorded"#]],
     );
-    // It costs each client what was on its way, and that is one request.
+    // Each client may lose only its one request in flight.
     check(
         "100 kill backend 1 backend-1 installed
          200 kill backend 1 backend-1 healed
          ask 150..155 POST 7-1 lb-1 refused
          ask 156..160 POST 7-2 lb-1 refused
          ask 156..160 POST 8-1 lb-1 refused",
-        expect!["B7: Post 7-2 through lb-1 at 156 ms: Refused: nobody says why"],
+        expect!["B7: Post 7-2 through lb-1 at 156 ms: Refused: no reason recorded"],
     );
-    // So does one that a single balancer has lost.
+    // The same applies to a backend partitioned from one balancer.
     check(
         "100 cut backend 1 backend-1 lb-1 installed
          200 cut backend 1 backend-1 lb-1 healed
          ask 150..155 POST 7-1 lb-1 refused
          ask 156..160 POST 7-2 lb-1 refused",
-        expect!["B7: Post 7-2 through lb-1 at 156 ms: Refused: nobody says why"],
+        expect!["B7: Post 7-2 through lb-1 at 156 ms: Refused: no reason recorded"],
     );
-    // That its host is gone as well is learnt from the first.
+    // A lost host may cost two requests, because the balancer detects the loss from the first.
     check(
         "100 lose backend 1 backend-1 installed
          200 lose backend 1 backend-1 healed
          ask 150..155 POST 7-1 lb-1 refused
          ask 156..160 POST 7-2 lb-1 refused
          ask 161..165 POST 7-3 lb-1 refused",
-        expect!["B7: Post 7-3 through lb-1 at 161 ms: Refused: nobody says why"],
+        expect!["B7: Post 7-3 through lb-1 at 161 ms: Refused: no reason recorded"],
     );
 }
 
 #[test]
-fn b7_a_backend_that_is_cut_off_costs_what_a_killed_one_costs_and_a_balancer_nothing() {
+fn b7_only_backend_partition_allows_failures() {
     let asked = "
         ask 150..155 GET g2 lb-1 broke-off
         ask 150..155 POST p2 lb-1 refused
         ask 150..155 GET g3 lb-1 refused";
     check(
         &format!("100 cut backend 1 backend-1 installed\n 200 cut backend 1 backend-1 healed {asked}"),
-        expect!["B7: Get g3 through lb-1 at 150 ms: Refused: nobody says why"],
+        expect!["B7: Get g3 through lb-1 at 150 ms: Refused: no reason recorded"],
     );
     check(
         &format!("100 cut balancer 1 lb-1 installed\n 200 cut balancer 1 lb-1 healed {asked}"),
         expect![[r#"
-            B7: Get g2 through lb-1 at 150 ms: BrokeOff: nobody says why
-            B7: Post p2 through lb-1 at 150 ms: Refused: nobody says why
-            B7: Get g3 through lb-1 at 150 ms: Refused: nobody says why"#]],
+            B7: Get g2 through lb-1 at 150 ms: BrokeOff: no reason recorded
+            B7: Post p2 through lb-1 at 150 ms: Refused: no reason recorded
+            B7: Get g3 through lb-1 at 150 ms: Refused: no reason recorded"#]],
     );
 }
 
 #[test]
-fn b7_what_is_done_in_order_costs_nothing() {
+fn b7_graceful_operations_allow_no_failures() {
     let lost = |act: &str| {
         format!("100 {act} 1 lb-1 installed\n 200 {act} 1 lb-1 healed\n ask 150..155 POST p2 lb-1 lost")
     };
     for act in ["restart balancers", "reload config", "renew certificate"] {
-        check(&lost(act), expect!["B7: Post p2 through lb-1 at 150 ms: Lost: nobody says why"]);
+        check(&lost(act), expect!["B7: Post p2 through lb-1 at 150 ms: Lost: no reason recorded"]);
     }
     check(&lost("kill balancer"), expect![""]);
 }
@@ -358,13 +361,13 @@ fn b8_a_post_is_delivered_once() {
 }
 
 #[test]
-fn b9_an_answer_is_its_requests_and_from_whom_got_it() {
+fn b9_response_matches_request_and_backend() {
     check(
         "ask 40..45 GET g2 lb-1 ok hello-1
          ask 50..55 GET g3 lb-1 mixed
          got 52 hello-1 GET g3",
         expect![[r#"
             B9: g2 was answered by hello-1, which never got it
-            B9: g3: nobody says why"#]],
+            B9: g3: no reason recorded"#]],
     );
 }

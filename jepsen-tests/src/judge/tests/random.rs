@@ -1,4 +1,4 @@
-//! The two judges against each other: random small histories of one key, right and wrong.
+//! Cross-checks the revision checker and the linearizability search on small random histories of one key.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::story::Story;
 use crate::judge::wgl::Answer;
 use crate::judge::{judge, linear, log::Log};
 
-/// One call: when it begins, how long until it takes effect, how long until it returns, what it does.
+/// One call: its start, the delays until its effect and its response, and its operation.
 #[derive(Clone, Debug)]
 struct Plan {
     begins: u64,
@@ -37,7 +37,7 @@ fn plan() -> impl Strategy<Value = Plan> {
     )
 }
 
-/// What a right registry does with the calls, as a script: effects one after another, at distinct times.
+/// Returns the script that a correct registry would produce, with effects applied in sequence at distinct times.
 fn script_of(plans: &[Plan]) -> Vec<String> {
     let mut order: Vec<usize> = (0..plans.len()).collect();
     order.sort_by_key(|at| (plans[*at].begins + plans[*at].effect_after, *at));
@@ -85,7 +85,7 @@ fn script_of(plans: &[Plan]) -> Vec<String> {
     lines
 }
 
-/// What the search says of the only key.
+/// Returns the result of the linearizability search.
 fn searched(story: &Story) -> Answer {
     let calls = story.history.calls().expect("scripts are well-formed");
     let mut findings = crate::judge::Findings::default();
@@ -93,10 +93,10 @@ fn searched(story: &Story) -> Answer {
     if findings.list().is_empty() { Answer::Linearizable } else { Answer::Illegal }
 }
 
-/// What the judge by revision says, without the search.
+/// Returns the violations other than those of the search.
 fn accused(story: &Story) -> Vec<String> {
     let report = judge(&story.history, &story.transcripts, &[], None).expect("scripts are well-formed");
-    let by_revision = report.violations.iter().filter(|it| !it.what.contains("have no order"));
+    let by_revision = report.violations.iter().filter(|it| !it.what.contains("are not linearizable"));
     by_revision.map(|it| format!("{}: {}", it.rule, it.what)).collect()
 }
 
@@ -104,16 +104,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn nobody_accuses_a_right_registry(plans in prop::collection::vec(plan(), 1..14)) {
+    fn correct_history_has_no_violations(plans in prop::collection::vec(plan(), 1..14)) {
         let script = script_of(&plans).join("\n");
         let story = Story::tell(&script);
         prop_assert_eq!(accused(&story), Vec::<String>::new(), "{}", script);
         prop_assert_eq!(searched(&story), Answer::Linearizable, "{}", script);
     }
 
-    /// A read answers with what another read was to answer. Whatever the search refuses, the judge by revision refuses.
+    /// One read is given another read's result. If the search rejects the history, the revision checker must reject it
+    /// too.
     #[test]
-    fn the_judge_by_revision_sees_what_the_search_sees(
+    fn revision_checker_rejects_what_search_rejects(
         plans in prop::collection::vec(plan(), 2..14),
         one in any::<prop::sample::Index>(),
         other in any::<prop::sample::Index>(),

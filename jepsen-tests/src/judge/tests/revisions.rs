@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::check;
 
 #[test]
-fn a_plain_run_is_good() {
+fn valid_history_passes() {
     check(
         "
         watch w1 @0 reset 0
@@ -42,7 +42,7 @@ fn a_later_write_has_a_higher_revision() {
         1..5 register web-1 10 = 7
         6..9 register web-2 11 = 6
         ",
-        expect!["S2: line 3 wrote revision 6, but 7 was known before it"],
+        expect!["S2: line 3 wrote revision 6, but 7 was observed before the call"],
     );
 }
 
@@ -60,7 +60,7 @@ fn concurrent_calls_may_take_any_order() {
 }
 
 #[test]
-fn a_stale_read_is_no_linearizable_one() {
+fn only_stale_read_may_return_old_revision() {
     let script = |stale| {
         format!(
             "
@@ -72,12 +72,12 @@ fn a_stale_read_is_no_linearizable_one() {
             "
         )
     };
-    check(&script(""), expect!["S2: line 5 read at 1, but 2 was known before it"]);
+    check(&script(""), expect!["S2: line 5 read at 1, but 2 was observed before the call"]);
     check(&script("stale"), expect![[""]]);
 }
 
 #[test]
-fn what_a_watcher_knew_a_later_read_must_know() {
+fn read_includes_revision_seen_by_watcher() {
     check(
         "
         watch w1 @0 reset 0
@@ -85,7 +85,7 @@ fn what_a_watcher_knew_a_later_read_must_know() {
         watch w1 @5 events 1 | 1 put web-1:10@1/1
         6..8 list * = at 0
         ",
-        expect!["S2: line 2 read at 0, but 1 was known before it"],
+        expect!["S2: line 2 read at 0, but 1 was observed before the call"],
     );
 }
 
@@ -121,10 +121,10 @@ fn a_read_shows_the_catalog_of_its_revision() {
         6..7 read web-2 = nothing
         ",
         expect![[r#"
-            S3: line 11 did not find web-2, which was there
-            S3: line 8 lists revision 2 wrongly in 1 places: web-2 None where Record { value: Some(11), reg_rev: 2, mod_rev: 2 } was
-            S3: line 9 lists revision 2 wrongly in 1 places: web-3 is extra
-            S3: line 10 read web-2 at 2 as Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 }), it was Some(Record { value: Some(11), reg_rev: 2, mod_rev: 2 })
+            S3: line 11 did not find web-2, which was registered
+            S3: line 8 differs from revision 2 in 1 places: web-2 None, expected Record { value: Some(11), reg_rev: 2, mod_rev: 2 }
+            S3: line 9 differs from revision 2 in 1 places: web-3 is extra
+            S3: line 10 read web-2 at 2 as Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 }), expected Some(Record { value: Some(11), reg_rev: 2, mod_rev: 2 })
             S8: line 5 shows web-3=11, which line 1 wrote under another id
             S8: line 6 shows web-2=10, which line 0 wrote under another id"#]],
     );
@@ -141,12 +141,12 @@ fn a_list_of_a_service_shows_nothing_else() {
         6..7 list web = web-1:10@1/1 at 2
         8..9 list web = web-1:10@1/1 cas-1:11@2/2 at 2
         ",
-        expect!["S3: line 7 lists revision 2 wrongly in 1 places: cas-1 is extra"],
+        expect!["S3: line 7 differs from revision 2 in 1 places: cas-1 is extra"],
     );
 }
 
 #[test]
-fn who_finds_nothing_to_deregister_has_read() {
+fn empty_deregistration_is_checked_as_read() {
     check(
         "
         watch w1 @0 reset 0
@@ -156,7 +156,7 @@ fn who_finds_nothing_to_deregister_has_read() {
         6..7 deregister web-1 = none 1
         ",
         expect![
-            "S3: line 5 read web-1 at 1 as None, it was Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 })"
+            "S3: line 5 read web-1 at 1 as None, expected Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 })"
         ],
     );
 }
@@ -171,15 +171,15 @@ fn an_acknowledged_write_is_in_the_log() {
         watch w1 @5 events 2 | 1 put web-1:11@1/1 | 2 put web-3:12@2/2
         ",
         expect![[r#"
-            S1: line 2 was acknowledged at revision 1, the log has another
-            S1: line 3 was acknowledged at revision 2, the log has another
-            S8: revision 1 puts web-1=11, which nobody wrote
-            S8: revision 2 puts web-3=12, which nobody wrote"#]],
+            S1: line 2 was acknowledged at revision 1, but the log has a different change there
+            S1: line 3 was acknowledged at revision 2, but the log has a different change there
+            S8: revision 1 puts web-1=11, which no client wrote
+            S8: revision 2 puts web-3=12, which no client wrote"#]],
     );
 }
 
 #[test]
-fn nothing_happens_unasked() {
+fn every_change_must_be_requested() {
     check(
         "
         watch w1 @0 reset 0
@@ -193,7 +193,7 @@ fn nothing_happens_unasked() {
             S8: revision 1 puts web-1=10, though the write of line 0 was refused
             S8: revision 2 puts web-2=11 before line 4 wrote it
             S8: revision 4 puts web-9=13, which line 2 wrote under another id
-            S8: revision 5 deletes web-3, unasked"#]],
+            S8: revision 5 deletes web-3, which no client requested"#]],
     );
 }
 
@@ -211,7 +211,7 @@ fn an_unknown_write_takes_effect_once() {
 }
 
 #[test]
-fn a_swap_meets_what_it_expected() {
+fn cas_applies_only_to_expected_revision() {
     check(
         "
         watch w1 @0 reset 0
@@ -221,14 +221,14 @@ fn a_swap_meets_what_it_expected() {
         watch w1 @9 events 3 | 1 put cas-1:10@1/1 | 2 put cas-1:11@2/2 | 3 put cas-1:12@3/3
         ",
         expect![[r#"
-            S9: line 5 swapped cas-1 at 2 + 1 expecting 1, 2 was there
-            S2: the 3 calls of cas-1 have no order"#]],
+            S9: line 5 swapped cas-1 after revision 2 expecting mod_rev 1, but it was 2
+            S2: the 3 calls of cas-1 are not linearizable"#]],
     );
 }
 
-/// A lock that is taken from its holder, and nobody is told.
+/// An unacknowledged cas takes a lock from its holder.
 #[test]
-fn a_swap_that_nobody_answered_meets_what_it_expected() {
+fn unacknowledged_cas_is_checked() {
     check(
         "
         watch w1 @0 reset 0
@@ -236,23 +236,23 @@ fn a_swap_that_nobody_answered_meets_what_it_expected() {
         4..? cas lock-1 _>11@0
         watch w1 @9 events 2 | 1 put lock-1:10@1/1 | 2 put lock-1:11@2/2
         ",
-        expect!["S9: line 2 swapped lock-1 at 1 + 1 expecting 0, 1 was there"],
+        expect!["S9: line 2 swapped lock-1 after revision 1 expecting mod_rev 0, but it was 1"],
     );
 }
 
 #[test]
-fn a_swap_at_no_revision_is_a_violation_like_any() {
+fn cas_at_revision_zero_is_a_violation() {
     check(
         "
         watch w1 @0 reset 0
         1..3 cas cas-1 _>10@0 = 0
         ",
-        expect!["S2: line 1 wrote revision 0, but 0 was known before it"],
+        expect!["S2: line 1 wrote revision 0, but 0 was observed before the call"],
     );
 }
 
 #[test]
-fn inside_a_hole_nothing_is_replayed() {
+fn replay_skips_log_gap() {
     check(
         "
         watch w1 @0 reset 0
@@ -265,13 +265,13 @@ fn inside_a_hole_nothing_is_replayed() {
         21..22 list * = web-1:10@1/1 at 3
         ",
         expect![
-            "S3: line 9 lists revision 3 wrongly in 2 places: web-2 None where Record { value: Some(11), reg_rev: 2, mod_rev: 2 } was"
+            "S3: line 9 differs from revision 3 in 2 places: web-2 None, expected Record { value: Some(11), reg_rev: 2, mod_rev: 2 }"
         ],
     );
 }
 
 #[test]
-fn after_a_hole_what_is_there_is_found() {
+fn absence_is_checked_after_log_gap() {
     check(
         "
         watch w1 @0 reset 0
@@ -284,12 +284,12 @@ fn after_a_hole_what_is_there_is_found() {
         watch w1 @20 reset 4 web-2:11@3/3 web-3:12@4/4
         21..22 read web-2 = nothing
         ",
-        expect!["S3: line 10 did not find web-2, which was there"],
+        expect!["S3: line 10 did not find web-2, which was registered"],
     );
 }
 
 #[test]
-fn a_removal_that_somebody_owns_was_not_made_by_another() {
+fn acknowledged_removal_belongs_to_its_call() {
     check(
         "
         watch w1 @0 reset 0
@@ -301,13 +301,13 @@ fn a_removal_that_somebody_owns_was_not_made_by_another() {
         watch w1 @23 events 2 | 2 delete web-1:10@1/1
         ",
         expect![[r#"
-            S2: line 5 wrote revision 2, but 2 was known before it
-            S3: line 3 did not find web-1, which was there"#]],
+            S2: line 5 wrote revision 2, but 2 was observed before the call
+            S3: line 3 did not find web-1, which was registered"#]],
     );
 }
 
 #[test]
-fn what_was_found_gone_is_not_read_again() {
+fn read_cannot_return_key_already_seen_removed() {
     check(
         "
         watch w1 @0 reset 0
@@ -318,7 +318,7 @@ fn what_was_found_gone_is_not_read_again() {
         20..22 read web-1 = 10@1/1 at 1
         watch w1 @30 events 2 | 2 delete web-1:10@1/1
         ",
-        expect!["S2: line 6 read at 1, but 2 was known before it"],
+        expect!["S2: line 6 read at 1, but 2 was observed before the call"],
     );
 }
 
@@ -333,7 +333,7 @@ fn a_call_of_unknown_outcome_removes_once() {
         6..8 register web-1 11 = 3
         watch w1 @9 events 4 | 3 put web-1:11@3/3 | 4 delete web-1:11@3/3
         ",
-        expect!["S8: revision 4 deletes web-1, unasked"],
+        expect!["S8: revision 4 deletes web-1, which no client requested"],
     );
     check(
         "
@@ -348,6 +348,6 @@ fn a_call_of_unknown_outcome_removes_once() {
         20..? deregister web-1
         watch w1 @25 events 4 | 4 delete web-1:11@3/3
         ",
-        expect!["S3: line 4 did not find web-1, which was there"],
+        expect!["S3: line 4 did not find web-1, which was registered"],
     );
 }

@@ -1,25 +1,25 @@
-//! A history and its transcripts, told in a script. Times are milliseconds.
+//! A script language for histories and watch transcripts. Times are in milliseconds.
 //!
 //! ```text
 //! 0..5 register web-1 10 = 1            acknowledged at revision 1; `= fail`, or `0..? ... ` for unknown
-//! 0..5 register web-1 10 = 2 as 1       ... and told that it is the incarnation 1
+//! 0..5 register web-1 10 = 2 as 1       acknowledged with incarnation 1
 //! 0..5 register lease-1 10 ttl 3000 = 1
 //! 0..5 cas cas-1 10>11@1 = 2            expects revision 1; `_>11@0` expects nothing
-//! 0..5 deregister web-1 = found 3       or `= none 3`; `web-1 of 1` is only the incarnation 1
-//! 0..5 renew lease-1 1 = true           the incarnation 1
+//! 0..5 deregister web-1 = found 3       or `= none 3`; `web-1 of 1` targets only incarnation 1
+//! 0..5 renew lease-1 1 = true           renews incarnation 1
 //! 0..5 read web-1 = 10@1/1 at 4         value @ reg_rev / mod_rev; or `= nothing`
 //! 0..5 list web = web-1:10@1/1 at 4     `list *` for everything
 //!      ... stale, on node-1, final      before the `=`
 //! 7 kill leader 1 node-1 led node-1 installed
-//! 7 cut one 2 node-2 node-2>node-1 led node-1 installed      what it cuts behind whom it hits
-//! 7 fast leader 3 node-1 200% led node-1 installed           how fast their clocks run
-//! 9 bad-sync one 4 node-1 !node-1 led node-1 healed          who went on after a sync had failed
+//! 7 cut one 2 node-2 node-2>node-1 led node-1 installed      the links follow the nodes
+//! 7 fast leader 3 node-1 200% led node-1 installed           the clock speed
+//! 9 bad-sync one 4 node-1 !node-1 led node-1 healed          node-1 survived a failed fsync
 //! watch w1 @5 reset 0 web-1:10@1/1      watch w2/cas follows one service
 //! watch w1 @6 events 2 | 1 put web-1:10@1/1 | 2 delete web-1:10@1/1
 //! watch w1 @7 progress 3
-//! watch w1 @8 resume 1                  it goes back by its own wish
+//! watch w1 @8 resume 1                  an explicit resume
 //! watch w1 @9 past | 1 put web-1:10@1/1 | 2 put web-1:11@1/2 was web-1:10@1/1
-//! watch w1 @9 bug | what is wrong with the answer
+//! watch w1 @9 bug | error message
 //! ```
 
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ impl Story {
                 _ => lines.push(nemesis(&words)),
             }
         }
-        // A call that returns when another begins: both may have been at work.
+        // On equal times, invocations sort first, because the calls may have been concurrent.
         lines.sort_by_key(|line| (line.time(), matches!(line, Line::Op(op) if op.kind != Kind::Invoke)));
         for (at, line) in lines.iter_mut().enumerate() {
             match line {
@@ -83,7 +83,7 @@ impl Story {
 }
 
 fn number(text: &str) -> u64 {
-    text.parse().unwrap_or_else(|_| panic!("{text} is no number"))
+    text.parse().unwrap_or_else(|_| panic!("invalid number: {text}"))
 }
 
 /// `10@1/2`, or `_@1/2` for a record without a value.
@@ -103,8 +103,8 @@ fn call(process: u64, line: &str) -> Vec<Line> {
     let (asked, answered) = line.split_once('=').unwrap_or((line, ""));
     let mut words = asked.split_whitespace();
     let (from, until) = words.next().and_then(|times| times.split_once("..")).expect("times");
-    let f = words.next().expect("what is called");
-    let key = words.next().expect("of what");
+    let f = words.next().expect("an operation");
+    let key = words.next().expect("a key");
     let mut op = Op {
         index: 0,
         time: number(from) * MS,
@@ -149,7 +149,7 @@ fn call(process: u64, line: &str) -> Vec<Line> {
             "on" => op.node = words.next().map(str::to_owned),
             "of" => op.reg_rev = words.next().map(number),
             "final" => op.last = true,
-            other => panic!("what is {other} in {line}?"),
+            other => panic!("unknown word {other} in: {line}"),
         }
     }
     let mut lines = vec![Line::Op(op.clone())];
@@ -182,13 +182,13 @@ fn answer(mut op: Op, words: &[&str]) -> Op {
             op.value = Value::List(found.iter().map(|text| entry(text)).collect());
             op.revision = Some(number(revision));
         }
-        other => panic!("{other:?} is no answer"),
+        other => panic!("invalid result: {other:?}"),
     }
     op
 }
 
 fn nemesis(words: &[&str]) -> Line {
-    let [time, f, scope, fault, rest @ ..] = words else { panic!("{words:?} is no fault") };
+    let [time, f, scope, fault, rest @ ..] = words else { panic!("invalid fault: {words:?}") };
     let (phase, rest) = rest.split_last().expect("a phase");
     let (nodes, leader) = match rest {
         [nodes @ .., "led", leader] => (nodes, Some((*leader).to_owned())),
@@ -203,7 +203,7 @@ fn nemesis(words: &[&str]) -> Line {
         "installed" => Phase::Installed,
         "healed" => Phase::Healed,
         "skipped" => Phase::Skipped,
-        other => panic!("{other} is no phase"),
+        other => panic!("invalid phase: {other}"),
     };
     Line::Nemesis(Nemesis {
         index: 0,
@@ -228,7 +228,7 @@ fn nemesis(words: &[&str]) -> Line {
 fn message(line: &str) -> Message {
     let mut parts = line.split('|');
     let words: Vec<&str> = parts.next().expect("the head").split_whitespace().collect();
-    let [_, _, time, kind, about @ ..] = &words[..] else { panic!("{line} is no message") };
+    let [_, _, time, kind, about @ ..] = &words[..] else { panic!("invalid message: {line}") };
     let (revision, instances) = about.split_first().map_or((0, about), |(first, more)| (number(first), more));
     let body = match *kind {
         "past" => Body::Past { changes: parts.map(changed).collect() },
@@ -237,7 +237,7 @@ fn message(line: &str) -> Message {
         "progress" => Body::Progress { revision },
         "resume" => Body::Resume { revision },
         "bug" => Body::Bug { error: parts.map(str::trim).collect() },
-        other => panic!("{other} is no message"),
+        other => panic!("invalid message kind: {other}"),
     };
     Message { time: number(time.trim_start_matches('@')) * MS, body }
 }
@@ -249,12 +249,12 @@ fn changed(text: &str) -> Changed {
 
 fn event(text: &str) -> Event {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let [revision, change, what] = &words[..] else { panic!("{text} is no event") };
+    let [revision, change, what] = &words[..] else { panic!("invalid event: {text}") };
     let change = match *change {
         "put" => Change::Put,
         "delete" => Change::Delete,
         "expire" => Change::Expire,
-        other => panic!("{other} is no change"),
+        other => panic!("invalid change: {other}"),
     };
     Event { revision: number(revision), change, entry: entry(what) }
 }

@@ -1,6 +1,6 @@
 use expect_test::{Expect, expect};
 
-/// What is told by a second watcher, beside one that is right.
+/// Checks the given watch lines together with one correct watcher.
 #[track_caller]
 fn check(told: &str, expected: Expect) {
     let script = format!(
@@ -18,7 +18,7 @@ fn check(told: &str, expected: Expect) {
 }
 
 #[test]
-fn a_watcher_may_come_late_and_take_small_steps() {
+fn late_and_filtered_watchers_pass() {
     check(
         "
         watch b @3 reset 1 web-1:10@1/1
@@ -44,7 +44,7 @@ fn w1_order() {
         ",
         expect![[r#"
             W1: watch b at 4000000 ns: revision 1 after 2
-            W3: watch b at 4000000 ns: between 0 and 2: order or number differ from the log
+            W3: watch b at 4000000 ns: between 0 and 2: the order or number of events differs from the log
             W1: watch b at 5000000 ns: the position goes back from 2 to 1"#]],
     );
 }
@@ -58,7 +58,7 @@ fn w2_once() {
         ",
         expect![[r#"
             W2: watch b at 4000000 ns: web-1 twice in revision 1
-            W3: watch b at 4000000 ns: between 0 and 2: order or number differ from the log"#]],
+            W3: watch b at 4000000 ns: between 0 and 2: the order or number of events differs from the log"#]],
     );
 }
 
@@ -76,7 +76,7 @@ fn w3_no_gap() {
 }
 
 #[test]
-fn w3_no_gap_that_all_share() {
+fn w3_gap_shared_by_all_watchers_is_found() {
     super::check(
         "
         1..3 register web-1 10 = 1
@@ -85,14 +85,14 @@ fn w3_no_gap_that_all_share() {
         watch a @9 events 2 | 2 put web-2:11@2/2
         ",
         expect![[r#"
-            W3: no watcher was told of 1 up to 1
-            S1: line 2 was acknowledged at revision 1, the log has another"#]],
+            W3: no watcher received revisions 1 to 1
+            S1: line 2 was acknowledged at revision 1, but the log has a different change there"#]],
     );
 }
 
-/// Who follows one service goes on where all who follow everything had to start anew.
+/// A filtered watcher continues while all unfiltered watchers restart from snapshots.
 #[test]
-fn w3_what_was_told_in_a_hole_of_the_log_is_no_lie() {
+fn w3_events_inside_log_gap_are_accepted() {
     super::check(
         "
         1..3 register cas-1 10 = 1
@@ -121,7 +121,7 @@ fn w4_a_revision_in_one_message() {
         ",
         expect![[r#"
             W3: watch b at 4000000000 ns: between 2 and 3: lacks Event { revision: 3, change: Expire, entry: Entry("lease-2", Some(11), 2, 2) }
-            W1: watch b at 4001000000 ns: revision 3 again or late, after 3"#]],
+            W1: watch b at 4001000000 ns: revision 3 is not after the position 3"#]],
     );
 }
 
@@ -146,7 +146,7 @@ fn w5_resumed_after_the_position() {
         watch b @4 events 2 | 1 put web-1:10@1/1 | 2 put cas-1:11@2/2
         watch b @9 events 3 | 2 put cas-1:11@2/2 | 3 delete web-1:10@1/1
         ",
-        expect!["W1: watch b at 9000000 ns: revision 2 again or late, after 2"],
+        expect!["W1: watch b at 9000000 ns: revision 2 is not after the position 2"],
     );
 }
 
@@ -164,7 +164,7 @@ fn w6_progress_skips_nothing() {
 }
 
 #[test]
-fn w7_a_change_says_what_was_there_before() {
+fn w7_change_carries_previous_record() {
     let told = |past: &str| {
         format!(
             "
@@ -184,13 +184,13 @@ fn w7_a_change_says_what_was_there_before() {
     super::check(
         &told("1 put web-1:10@1/1 was web-1:9@0/0 | 2 put web-1:11@2/2"),
         expect![[r#"
-            W7: watch b: revision 1 found None under web-1, not Some(Record { value: Some(9), reg_rev: 0, mod_rev: 0 })
-            W7: watch b: revision 2 found Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 }) under web-1, not None"#]],
+            W7: watch b: before revision 1, web-1 was None, but the history query returned Some(Record { value: Some(9), reg_rev: 0, mod_rev: 0 })
+            W7: watch b: before revision 2, web-1 was Some(Record { value: Some(10), reg_rev: 1, mod_rev: 1 }), but the history query returned None"#]],
     );
     super::check(
         &told("2 put web-1:12@2/2 was web-1:10@1/1"),
         expect![[
-            r#"W7: watch b: Event { revision: 2, change: Put, entry: Entry("web-1", Some(12), 2, 2) } of the past is not in the log"#
+            r#"W7: watch b: Event { revision: 2, change: Put, entry: Entry("web-1", Some(12), 2, 2) } from a history query is not in the log"#
         ]],
     );
 }
@@ -203,7 +203,7 @@ fn w8_only_its_service() {
         watch b/web @4 events 2 | 1 put web-1:10@1/1 | 2 put cas-1:11@2/2
         ",
         expect![[r#"
-            W8: watch b at 4000000 ns: cas-1 is of another service
+            W8: watch b at 4000000 ns: cas-1 belongs to another service
             W3: watch b at 4000000 ns: between 0 and 2: Event { revision: 2, change: Put, entry: Entry("cas-1", Some(11), 2, 2) } is not in the log"#]],
     );
 }
@@ -224,13 +224,13 @@ fn w10_a_snapshot_is_the_replay() {
     for shown in ["web-1:10@1/1", "web-1:10@1/1 cas-1:11@2/2 cas-1:11@2/2"] {
         check(
             &format!("watch b @3 reset 2 {shown}"),
-            expect!["W10: watch b: the snapshot at 2 is not the replay up to it"],
+            expect!["W10: watch b: the snapshot at 2 differs from the replayed log"],
         );
     }
 }
 
 #[test]
-fn r4_nobody_is_answered_what_only_a_bug_explains() {
+fn r4_bug_response_is_a_violation() {
     check(
         "
         watch b @3 reset 1 web-1:10@1/1
@@ -242,7 +242,7 @@ fn r4_nobody_is_answered_what_only_a_bug_explains() {
 }
 
 #[test]
-fn w12_in_the_end_everybody_has_heard_everything() {
+fn w12_watcher_receives_every_change() {
     let behind = |told: &str| {
         format!(
             "
@@ -254,14 +254,14 @@ fn w12_in_the_end_everybody_has_heard_everything() {
     };
     check(
         &behind("watch b @4 events 2 | 1 put web-1:10@1/1 | 2 put cas-1:11@2/2"),
-        expect!["W12: watch b: it was told nothing after revision 2, and 3 was read in the end"],
+        expect!["W12: watch b: received nothing after revision 2, but the final read was at 3"],
     );
-    // Who has gone back by its own wish may not be there again yet.
+    // A watcher that resumed at an older revision may not have caught up yet.
     check(&behind("watch b @4 resume 0"), expect![[""]]);
 }
 
 #[test]
-fn w11_nobody_is_left_behind_for_good() {
+fn w11_watcher_is_not_left_behind() {
     let behind = |until: u64, meanwhile: &str| {
         format!(
             "
@@ -276,22 +276,22 @@ fn w11_nobody_is_left_behind_for_good() {
     let others_are_told = "watch a @8000 progress 3";
     check(
         &behind(18_000, others_are_told),
-        expect!["W11: watch b: it was told nothing after revision 2, and 3 was read in the end"],
+        expect!["W11: watch b: received nothing after revision 2, but the final read was at 3"],
     );
-    // It may still come, or the machine stood still.
+    // The event may still arrive, or the machine stalled.
     check(
         &behind(12_000, others_are_told),
-        expect!["W12: watch b: it was told nothing after revision 2, and 3 was read in the end"],
+        expect!["W12: watch b: received nothing after revision 2, but the final read was at 3"],
     );
     check(
         &behind(18_000, ""),
-        expect!["W12: watch b: it was told nothing after revision 2, and 3 was read in the end"],
+        expect!["W12: watch b: received nothing after revision 2, but the final read was at 3"],
     );
     check(&behind(18_000, "watch b @12000 events 3 | 3 delete web-1:10@1/1"), expect![[""]]);
 }
 
 #[test]
-fn w12_nobody_hears_nothing_for_long() {
+fn w12_long_silence_is_found() {
     let silent = |from: u64, others: &str| {
         format!(
             "
@@ -308,16 +308,16 @@ fn w12_nobody_hears_nothing_for_long() {
     let speaks = "watch a @5000 progress 0";
     super::check(
         &silent(2500, speaks),
-        expect!["W12: watch b: from 2500 ms on it was told nothing for 6500 ms"],
+        expect!["W12: watch b: received nothing from 2500 ms for 6500 ms"],
     );
     super::check(&silent(3500, speaks), expect![[""]]);
-    // A fault, or a machine that stands still.
+    // Silence is allowed during a fault or a machine stall.
     super::check(&silent(1500, speaks), expect![[""]]);
     super::check(&silent(2500, ""), expect![[""]]);
 }
 
 #[test]
-fn w12_changes_come_at_once() {
+fn w12_changes_arrive_promptly() {
     let late = |a: u64, b: u64| {
         let change = |revision: u64| {
             let (at, value) = (10 * revision, 100 + revision);
@@ -338,19 +338,19 @@ fn w12_changes_come_at_once() {
     super::check(&late(0, 150), expect![[""]]);
     super::check(
         &late(0, 250),
-        expect!["W12: watch b: half of 100 changes came more than 200 ms after somebody else had them"],
+        expect!["W12: watch b: half of 100 changes arrived more than 200 ms after their first observation"],
     );
-    // Whoever has made a change knows of it.
+    // The writer's acknowledgement counts as an observation.
     super::check(
         &late(250, 250),
         expect![[r#"
-            W12: watch a: half of 100 changes came more than 200 ms after somebody else had them
-            W12: watch b: half of 100 changes came more than 200 ms after somebody else had them"#]],
+            W12: watch a: half of 100 changes arrived more than 200 ms after their first observation
+            W12: watch b: half of 100 changes arrived more than 200 ms after their first observation"#]],
     );
 }
 
 #[test]
-fn the_log_itself_makes_sense() {
+fn inconsistent_log_is_found() {
     super::check(
         "
         1..3 register web-1 10 = 1
@@ -361,12 +361,12 @@ fn the_log_itself_makes_sense() {
         ",
         expect![[r#"
             S1: revision 2 puts web-2 with mod_rev 1, reg_rev 2
-            S1: revision 3 takes out Entry("web-3", Some(11), 2, 2), but nothing was there"#]],
+            S1: revision 3 removes Entry("web-3", Some(11), 2, 2), but the catalog had nothing"#]],
     );
 }
 
 #[test]
-fn w5_who_resumes_gets_what_follows_and_nothing_else() {
+fn w5_resume_delivers_exactly_later_events() {
     let resumed = |answer: &str| {
         format!(
             "
@@ -380,7 +380,7 @@ fn w5_who_resumes_gets_what_follows_and_nothing_else() {
     check(&resumed("2 put cas-1:11@2/2 | 3 delete web-1:10@1/1"), expect![[""]]);
     check(
         &resumed("1 put web-1:10@1/1 | 2 put cas-1:11@2/2 | 3 delete web-1:10@1/1"),
-        expect!["W1: watch b at 11000000 ns: revision 1 again or late, after 1"],
+        expect!["W1: watch b at 11000000 ns: revision 1 is not after the position 1"],
     );
     check(
         &resumed("3 delete web-1:10@1/1"),
@@ -391,7 +391,7 @@ fn w5_who_resumes_gets_what_follows_and_nothing_else() {
 }
 
 #[test]
-fn w9_who_is_ahead_hears_nothing_old() {
+fn w9_watcher_ahead_of_node_gets_no_older_position() {
     let ahead = |answer: &str| {
         format!(
             "

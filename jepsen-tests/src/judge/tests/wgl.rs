@@ -26,7 +26,7 @@ fn parse(script: &str) -> Vec<Operation> {
                 }
                 ["remove"] => Action::Remove { found: None },
                 ["remove", found] => Action::Remove { found: Some(found == "found") },
-                _ => panic!("{line} is no operation"),
+                _ => panic!("invalid operation: {line}"),
             };
             Operation { action, invoked: from.parse().expect("a number"), returned: until.parse().ok() }
         })
@@ -72,7 +72,7 @@ fn a_removal_finds_what_is_there() {
 }
 
 #[test]
-fn a_budget_that_runs_out_is_no_verdict() {
+fn exhausted_budget_returns_unknown() {
     let many: String = (0..30).map(|n| format!("0..9 write {n}\n")).collect();
     let operations = parse(&format!("{many}10..11 read 99"));
     assert_eq!(search(&operations, 1_000), Answer::Unknown);

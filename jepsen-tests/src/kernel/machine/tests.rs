@@ -11,7 +11,7 @@ fn made() -> (tempfile::TempDir, Machine) {
 const HOUR_NS: i64 = 3_600_000_000_000;
 
 #[test]
-fn a_machine_that_is_well_shows_the_truth() {
+fn default_machine_shows_real_time() {
     let (_dir, machine) = made();
     for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
         let (before, shown, after) = (now(clock), machine.page().look(clock), now(clock));
@@ -22,13 +22,13 @@ fn a_machine_that_is_well_shows_the_truth() {
 }
 
 #[test]
-fn wall_clocks_jump_and_monotonic_ones_go_on_from_where_they_are() {
+fn wall_clock_jumps_and_monotonic_clock_is_continuous() {
     let (_dir, machine) = made();
     machine.set(Manner { wall_s: -3_600, clock_percent: 200, ..Manner::default() });
     let page = machine.page();
     assert_eq!(page.wall(HOUR_NS), 0);
     let since = page.since.load(Ordering::Relaxed);
-    assert_eq!(page.monotonic(since), since, "it was right when the rate changed");
+    assert_eq!(page.monotonic(since), since, "the clock jumped when its rate changed");
     assert_eq!(page.monotonic(since + HOUR_NS), since + 2 * HOUR_NS);
 
     machine.set(Manner { clock_percent: 50, ..Manner::default() });
@@ -39,7 +39,7 @@ fn wall_clocks_jump_and_monotonic_ones_go_on_from_where_they_are() {
 }
 
 #[test]
-fn a_clock_that_swings_is_right_every_other_moment() {
+fn swinging_clock_alternates() {
     let (_dir, machine) = made();
     machine.set(Manner { wall_s: 3_600, swings: true, ..Manner::default() });
     let offsets: Vec<i64> =
@@ -48,19 +48,19 @@ fn a_clock_that_swings_is_right_every_other_moment() {
 }
 
 #[test]
-fn one_sync_fails_unless_it_is_forgiven() {
+fn one_fsync_fails_unless_cancelled() {
     let (_dir, machine) = made();
     let page = machine.page();
     machine.fail_sync();
     assert_eq!([page.sync(), page.sync()], [Err(Errno::EIO), Ok(())]);
-    assert!(!machine.forgive_sync(), "it has failed");
+    assert!(!machine.forgive_sync(), "the failure was consumed");
     machine.fail_sync();
-    assert!(machine.forgive_sync(), "it has not");
+    assert!(machine.forgive_sync(), "the failure is still pending");
     assert_eq!(page.sync(), Ok(()));
 }
 
 #[test]
-fn a_sync_hangs_until_the_machine_is_well() {
+fn fsync_hangs_until_healed() {
     let (_dir, machine) = made();
     machine.set(Manner { sync_late: Duration::MAX, ..Manner::default() });
     let begun = AtomicBool::new(false);
@@ -74,23 +74,23 @@ fn a_sync_hangs_until_the_machine_is_well() {
         }
         let looked = std::time::Instant::now() + 4 * SYNC_LOOK_EVERY;
         while std::time::Instant::now() < looked {
-            assert!(!sync.is_finished(), "the machine is still ill");
+            assert!(!sync.is_finished(), "fsync returned before the heal");
             std::thread::yield_now();
         }
         machine.set(Manner::default());
-        assert_eq!(sync.join().expect("it returns"), Ok(()));
+        assert_eq!(sync.join().expect("the thread does not panic"), Ok(()));
     });
 }
 
-/// The standard library asks what stands in front of the C library's function: this one.
+/// The standard library must call this crate's `clock_gettime` instead of the C library's.
 #[test]
-fn the_library_looks_at_our_clock() {
+fn std_uses_simulated_clock() {
     let (_dir, machine) = made();
     let before = std::time::Instant::now();
     HERE.store(machine.page.as_ptr(), Ordering::Release);
     let within = std::time::Instant::now();
     HERE.store(null_mut(), Ordering::Release);
     assert!(machine.looks() > 0 && within >= before);
-    // Another test may have begun to look at it a moment ago.
+    // Leak the mapping, because another test's thread may still be reading it.
     std::mem::forget(machine);
 }

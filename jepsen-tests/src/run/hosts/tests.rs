@@ -2,19 +2,19 @@ use cluster::{Kind, Options, Pid};
 
 use super::*;
 
-/// Whatever a busy machine needs to stop a process, or to let it go on.
+/// A generous timeout for pausing or resuming a process on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Waits until the process stands still, or until it does not: the state in `/proc/PID/stat` (proc(5)).
+/// Waits until the process is stopped or running, according to `/proc/PID/stat` (proc(5)).
 async fn until_it_stands(pid: Pid, still: bool) {
-    let stat = || std::fs::read_to_string(format!("/proc/{}/stat", pid.pid)).expect("it runs");
+    let stat = || std::fs::read_to_string(format!("/proc/{}/stat", pid.pid)).expect("the process is running");
     while stat().contains(") T ") != still {
         sleep(Duration::from_millis(1)).await;
     }
 }
 
 #[tokio::test]
-async fn who_starves_runs_by_turns_until_it_is_fed() {
+async fn starved_node_alternates_until_healed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let spec = ProcessSpec {
         name: "node-1".into(),
@@ -26,20 +26,20 @@ async fn who_starves_runs_by_turns_until_it_is_fed() {
     };
     let options = Options { dir: Some(dir.path().to_owned()), ..Options::default() };
     let cluster = Cluster::launch_specs(options, vec![spec]).await.expect("sleep runs");
-    let (_, pid) = cluster.running().expect("it was launched").remove(0);
-    let pid = pid.expect("it runs");
+    let (_, pid) = cluster.running().expect("list the processes").remove(0);
+    let pid = pid.expect("the process is running");
     let hosts = Hosts::default();
 
-    hosts.starve(&cluster, "node-1").expect("it runs");
+    hosts.starve(&cluster, "node-1").expect("the process is running");
     let turns = async {
         for still in [true, false, true, false] {
             until_it_stands(pid, still).await;
         }
     };
-    timeout(PATIENCE, turns).await.expect("it stands still and goes on by turns");
+    timeout(PATIENCE, turns).await.expect("the process alternates between stopped and running");
 
-    hosts.feed(&cluster, "node-1").await.expect("it runs");
-    timeout(PATIENCE, until_it_stands(pid, false)).await.expect("it goes on");
+    hosts.feed(&cluster, "node-1").await.expect("the process is running");
+    timeout(PATIENCE, until_it_stands(pid, false)).await.expect("the process resumes");
     let again = timeout(3 * (STANDS + RUNS), until_it_stands(pid, true)).await;
-    assert!(again.is_err(), "somebody still stops it");
+    assert!(again.is_err(), "the process was paused after the heal");
 }

@@ -1,11 +1,11 @@
-//! A network of its own for a run: every host a network namespace, all of them linked by one switch in user space.
+//! A simulated network: each host is a network namespace, and a user-space switch connects them.
 //!
-//! Each namespace has a TUN device; one thread holds all of them and carries every packet through [`Switch`], which
-//! decides what becomes of it. Clients and watchers are a host like the nodes, so nothing of the machine's own network is
-//! touched, no address can clash with another run's, and no packet leaves the machine.
+//! Each namespace has a TUN device. One thread passes every packet through [`Switch`], which applies the link faults.
+//! Clients and watchers have their own host too, so the machine's network is untouched, addresses cannot clash between
+//! runs, and no packet leaves the machine.
 //!
-//! Needs root, `ip` (iproute2) and `/dev/net/tun`. Everything is undone when the value is dropped, and so also on panic. A run that
-//! was killed leaves no device (they end with their file) but names of namespaces; the next run sweeps those whose owner has gone.
+//! Requires root, `ip` (iproute2) and `/dev/net/tun`. Everything is removed on drop, including after a panic. A killed
+//! run leaves only its namespace names, which the next run removes.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -32,33 +32,33 @@ mod tests;
 
 use switch::{Switch, destination};
 
-/// Namespaces are called so, then by the pid of their owner, the moment that one began, the run and the host.
+/// The prefix of namespace names, followed by the owner's pid, its start time, a label and the host.
 const PREFIX: &str = "flux-net-";
 const TUN: &str = "/dev/net/tun";
 /// The device of each host, in its namespace.
 const DEVICE: &str = "sim0";
-/// Below what any real network has, so that nothing is ever split.
+/// Lower than any real network's MTU, so that packets are never fragmented.
 const MTU: usize = 1_400;
-/// The network of every run: it exists in the run's own namespaces only.
+/// The /24 prefix of all hosts. It exists only in the run's namespaces.
 const NETWORK: [u8; 3] = [10, 88, 0];
-/// Packets taken from one host before the others have their turn.
+/// The maximum number of packets read from one host before serving the next.
 const BURST: usize = 64;
 
 /// Hosts and the switch between them.
 #[derive(Debug)]
 pub(super) struct Network {
-    // Dropped in this order: the switch has stopped when the namespaces go.
+    // Field order matters: the switch must stop before the namespaces are deleted.
     carrier: Carrier,
     hosts: Vec<Namespace>,
 }
 
-/// A host's network namespace, by its name. The name goes with the value; the namespace, when nobody is in it any more.
+/// A named network namespace. Drop deletes the name, and the kernel frees the namespace when it is unused.
 #[derive(Debug)]
 struct Namespace {
     name: String,
 }
 
-/// The thread that carries packets. It stops when this is dropped.
+/// The thread that forwards packets. It stops on drop.
 #[derive(Debug)]
 struct Carrier {
     switch: Arc<Mutex<Switch>>,
@@ -67,7 +67,8 @@ struct Carrier {
 }
 
 impl Network {
-    /// One host for clients and so many `others`, the nodes first. `label` tells networks of one process apart.
+    /// Creates the clients' host and `others` more, starting with the nodes. `label` distinguishes the networks of one
+    /// process.
     pub(super) fn make(seed: u64, label: &str, others: usize) -> anyhow::Result<Self> {
         can_make()?;
         sweep()?;
@@ -82,17 +83,17 @@ impl Network {
         Ok(Self { carrier: Carrier::start(Switch::new(seed, hosts.len()), tuns)?, hosts })
     }
 
-    /// Where `host` is started, and what it listens on.
+    /// Returns the address and namespace of `host`.
     pub(super) fn host(&self, host: Host) -> cluster::Host {
         cluster::Host { address: address(host).into(), netns: Some(self.hosts[host].name.clone()) }
     }
 
-    /// Runs `task` as a thread of `host`: its sockets, and those of all threads that it starts, are that host's.
+    /// Runs `task` on a thread in the namespace of `host`. Threads that it spawns inherit the namespace.
     pub(super) fn on<T: Send>(&self, host: Host, task: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         self.hosts[host].enter(task)
     }
 
-    /// From now on these directions follow their rule.
+    /// Sets the rule of each given link direction.
     pub(super) fn set(&self, rules: impl IntoIterator<Item = (Link, Rule)>) {
         let mut switch = self.carrier.switch();
         for (link, rule) in rules {
@@ -111,18 +112,18 @@ fn address(host: Host) -> Ipv4Addr {
     Ipv4Addr::new(a, b, c, u8::try_from(host + 1).expect("a run has a few hosts"))
 }
 
-/// Whose address it is, of so many hosts.
+/// Returns the host with this address in a network of `hosts` hosts.
 fn host_of(address: [u8; 4], hosts: usize) -> Option<Host> {
     let [network @ .., last] = address;
     let host = usize::from(last).checked_sub(1)?;
     (network == NETWORK && host < hosts).then_some(host)
 }
 
-/// Says what is missing, if anything is.
+/// Fails if a prerequisite is missing.
 fn can_make() -> anyhow::Result<()> {
     let root = nix::unistd::geteuid().is_root();
-    anyhow::ensure!(root, "network faults need namespaces of their own: run this as root");
-    anyhow::ensure!(Path::new(TUN).exists(), "network faults need {TUN}, which is not there");
+    anyhow::ensure!(root, "network faults require network namespaces; run as root");
+    anyhow::ensure!(Path::new(TUN).exists(), "network faults require {TUN}, which does not exist");
     ip(&["-V"], "")
 }
 
@@ -135,17 +136,17 @@ impl Namespace {
         Ok(Self { name })
     }
 
-    /// Gives it a device with this address, and returns the device's other end.
+    /// Creates a TUN device with `address` in the namespace and returns its file.
     fn wire(&self, address: Ipv4Addr) -> anyhow::Result<File> {
         let opened = self.enter(|| kernel::open_tun(Path::new(TUN), DEVICE))?;
-        let tun = opened.with_context(|| format!("cannot make a TUN device by {TUN}"))?;
+        let tun = opened.with_context(|| format!("cannot create a TUN device with {TUN}"))?;
         let setup =
             format!("link set lo up\naddr add {address}/24 dev {DEVICE}\nlink set {DEVICE} mtu {MTU} up\n");
         ip(&["-n", &self.name, "-batch", "-"], &setup)?;
         Ok(tun)
     }
 
-    /// Runs `task` on a new thread within.
+    /// Runs `task` on a new thread in the namespace.
     fn enter<T: Send>(&self, task: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         in_netns(&self.name, task).with_context(|| format!("cannot enter {NAMESPACES}/{}", self.name))
     }
@@ -154,7 +155,7 @@ impl Namespace {
 impl Drop for Namespace {
     fn drop(&mut self) {
         if let Err(error) = ip(&["netns", "del", &self.name], "") {
-            error!(name = self.name, error = format!("{error:#}"), "a network namespace stays");
+            error!(name = self.name, error = format!("{error:#}"), "cannot delete network namespace");
         }
     }
 }
@@ -166,7 +167,7 @@ impl Carrier {
         let shared = Arc::clone(&switch);
         let carry = move || {
             if let Err(error) = carry(&shared, &tuns, &stopped) {
-                error!(%error, "the switch broke");
+                error!(%error, "the switch failed");
             }
         };
         let thread = std::thread::Builder::new().name("switch".into()).spawn(carry)?;
@@ -187,7 +188,7 @@ impl Drop for Carrier {
     }
 }
 
-/// Carries packets until the other end of `stopped` is closed.
+/// Forwards packets until the other end of `stopped` is closed.
 fn carry(switch: &Mutex<Switch>, tuns: &[File], stopped: &std::io::PipeReader) -> std::io::Result<()> {
     let began = Instant::now();
     let mut packet = [0; 2 * MTU];
@@ -218,13 +219,13 @@ fn carry(switch: &Mutex<Switch>, tuns: &[File], stopped: &std::io::PipeReader) -
             }
         }
         while let Some((to, packet)) = switch.give(began.elapsed()) {
-            // A host that takes no more loses it, as it would on any wire.
+            // If the host cannot accept the packet, it is dropped, as on a real network.
             drop((&tuns[to]).write(&packet));
         }
     }
 }
 
-/// How long to wait for packets at most: until the next one is due, by the millisecond.
+/// Returns the poll timeout until the next packet is due, rounded up to milliseconds.
 fn patience(due: Option<Duration>, now: Duration) -> PollTimeout {
     let Some(due) = due else { return PollTimeout::NONE };
     let ms = due.saturating_sub(now).as_micros().div_ceil(1_000);
@@ -240,8 +241,8 @@ fn sweep() -> anyhow::Result<()> {
     for entry in entries {
         let name = entry?.file_name().to_string_lossy().into_owned();
         if is_left_over(&name) {
-            info!(name, "sweeping what an earlier run left");
-            // Another run may be sweeping too.
+            info!(name, "deleting namespace left by an earlier run");
+            // Another run may be deleting it concurrently.
             if let Err(error) = ip(&["netns", "del", &name], "")
                 && Path::new(NAMESPACES).join(&name).exists()
             {
@@ -252,7 +253,7 @@ fn sweep() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether this is a namespace of ours whose owner has gone.
+/// Returns whether the namespace was created by a run whose process has exited.
 fn is_left_over(name: &str) -> bool {
     let Some(mut parts) = name.strip_prefix(PREFIX).map(|rest| rest.split('-')) else { return false };
     let (Some(Ok(pid)), Some(Ok(started))) = (parts.next().map(str::parse), parts.next().map(str::parse))
@@ -262,12 +263,12 @@ fn is_left_over(name: &str) -> bool {
     !Pid { pid, started }.is_running()
 }
 
-/// Runs `ip`; its words are the error.
+/// Runs `ip` and returns its stderr as the error if it fails.
 fn ip(args: &[&str], input: &str) -> anyhow::Result<()> {
     let mut command = Command::new("ip");
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot run ip: network faults need the package iproute2")?;
-    // Closed at the end of the statement; an `ip` that ends without reading says why itself.
+    // stdin is closed at the end of this statement. If `ip` exits without reading it, its stderr has the reason.
     drop(child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes())));
     let output = child.wait_with_output()?;
     let said = String::from_utf8_lossy(&output.stderr);

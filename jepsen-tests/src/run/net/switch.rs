@@ -1,7 +1,6 @@
-//! Decides what becomes of each packet. Pure: packets and times in, packets and times out, everything random from one seed.
+//! Applies link rules to packets. It does no I/O: time is an argument, and all randomness comes from one seed.
 //!
-//! Each direction between two hosts has its own rule, its own queue and its own generator, so what happens on one link
-//! does not change what is drawn on another.
+//! Each link direction has its own rule, queue and random number generator, so links do not influence each other.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -10,24 +9,24 @@ use std::time::Duration;
 use crate::plan;
 use crate::plan::links::{Host, Link, Rule};
 
-/// Packets of one direction on their way; what comes beyond is dropped, as by any switch. At 300 ms and 1 400 bytes this
-/// still passes 4 MB/s.
+/// The maximum number of packets in flight per direction. Further packets are dropped. With a 300 ms delay and
+/// 1,400-byte packets, this still allows 4 MB/s.
 const QUEUE_PACKETS_MAX: usize = 1_000;
-/// What waits for a narrow link, as time.
+/// The buffer of a throttled link, measured in transmission time.
 const BUFFER: Duration = Duration::from_secs(1);
-/// A packet that is to be overtaken is so much later than those before it.
+/// The extra delay of a reordered packet.
 const HOLD_US: std::ops::RangeInclusive<u64> = 2_000..=20_000;
-/// Connections that may begin while others are silent; later ones are silent too.
+/// The maximum number of new connections tracked during a `silence` fault. Further ones are blackholed too.
 const FLOWS_MAX: usize = 10_000;
 
 /// The switch that every packet passes.
 #[derive(Debug)]
 pub(super) struct Switch {
     hosts: usize,
-    /// By from and to.
+    /// Indexed by `from * hosts + to`.
     lines: Vec<Line>,
     flights: BinaryHeap<Reverse<Flight>>,
-    /// Packets taken in: breaks ties of time, so that order is kept.
+    /// A packet counter that preserves order among packets due at the same time.
     taken: u64,
     /// TCP connections that began since a link went silent.
     young: BTreeSet<Flow>,
@@ -40,13 +39,13 @@ struct Line {
     rule: Rule,
     rng: fastrand::Rng,
     queued: usize,
-    /// When a narrow link has sent all that it took.
+    /// When a throttled link finishes sending its buffer.
     free_at: Duration,
-    /// When the last one in order arrives.
+    /// The arrival time of the last packet that was not reordered.
     last_due: Duration,
 }
 
-/// A packet on its way.
+/// A packet in flight.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Flight {
     due: Duration,
@@ -60,7 +59,7 @@ struct Flight {
 type Flow = ((u32, u16), (u32, u16));
 
 impl Switch {
-    /// A switch that carries everything at once, whole and in order.
+    /// Creates a switch without faults.
     pub(super) fn new(seed: u64, hosts: usize) -> Self {
         let line = |number: usize| Line {
             rule: Rule::default(),
@@ -79,7 +78,7 @@ impl Switch {
         }
     }
 
-    /// From now on the direction follows `rule`. What is on its way arrives as it would have, but over a cut nothing does.
+    /// Sets the rule of a direction. Packets in flight keep their arrival times, but a cut drops them.
     pub(super) fn set(&mut self, (from, to): Link, rule: Rule) {
         let line = &mut self.lines[from * self.hosts + to];
         if rule.silent && !line.rule.silent {
@@ -88,7 +87,7 @@ impl Switch {
         line.rule = rule;
     }
 
-    /// Takes a packet in.
+    /// Accepts a packet for forwarding.
     pub(super) fn take(&mut self, now: Duration, (from, to): Link, mut packet: Vec<u8>) {
         let old = self.is_old(&packet);
         let line = &mut self.lines[from * self.hosts + to];
@@ -110,7 +109,7 @@ impl Switch {
         }
     }
 
-    /// The next packet that has arrived by `now`, and where.
+    /// Returns the next packet due by `now`, with its destination.
     pub(super) fn give(&mut self, now: Duration) -> Option<(Host, Vec<u8>)> {
         while self.next_due()? <= now {
             let Reverse(flight) = self.flights.pop()?;
@@ -129,7 +128,7 @@ impl Switch {
         self.flights.peek().map(|Reverse(flight)| flight.due)
     }
 
-    /// Packets that did not arrive, whatever the reason.
+    /// The number of packets dropped for any reason.
     pub(super) fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -148,7 +147,7 @@ impl Switch {
 }
 
 impl Line {
-    /// When a packet that comes now arrives, if it does.
+    /// Returns the arrival time of a packet sent at `now`, or `None` if it is dropped.
     fn due(&mut self, now: Duration, bytes: usize, old: bool) -> Option<Duration> {
         let rule = self.rule;
         if rule.cut || rule.silent && old || self.draws(rule.loss) || self.queued >= QUEUE_PACKETS_MAX {
@@ -177,18 +176,18 @@ impl Line {
     }
 }
 
-/// Where an IPv4 packet goes; nothing if it is none.
+/// Returns the destination address, or `None` if the packet is not IPv4.
 pub(super) fn destination(packet: &[u8]) -> Option<[u8; 4]> {
     (packet.first()? >> 4 == 4).then(|| packet.get(16..20)?.try_into().ok())?
 }
 
-/// What IP calls TCP, and flags of its segments (RFC 9293, 3.1).
+/// The IP protocol number of TCP, and TCP's flags (RFC 9293, section 3.1).
 const TCP: u8 = 6;
 const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
-/// Of a TCP segment the connection, and whether it begins it: SYN without ACK.
+/// Returns a TCP segment's connection, and whether the segment opens it (SYN without ACK).
 fn flow(packet: &[u8]) -> Option<(Flow, bool)> {
     let to = destination(packet)?;
     let from: [u8; 4] = packet.get(12..16)?.try_into().ok()?;
@@ -200,31 +199,31 @@ fn flow(packet: &[u8]) -> Option<(Flow, bool)> {
     (packet[9] == TCP).then_some((flow, flags & (SYN | ACK) == SYN))
 }
 
-/// Makes a TCP segment a reset, unless it begins a connection. Who gets it takes the connection for broken, and answers
-/// whatever still comes with a reset of its own, so both ends learn of it.
+/// Turns a TCP segment into a reset, unless it opens a connection. The receiver closes the connection and responds to
+/// later segments with its own reset, so both ends notice.
 fn reset(packet: &mut [u8]) {
     if flow(packet).is_none_or(|(_, begins)| begins) {
         return;
     }
-    // Behind the ports and both numbers.
+    // Skip the ports and the sequence and acknowledgement numbers.
     let begin = header_len(packet) + 12;
     let Some([offset, flags, _, _, high, low]) = packet.get_mut(begin..begin + 6) else { return };
     let before = u16::from_be_bytes([*offset, *flags]);
     *flags = RST | ACK;
     let after = u16::from_be_bytes([*offset, *flags]);
-    // The checksum changes as the word does (RFC 1624, 3), in sums whose carries are added again.
+    // Update the checksum incrementally in one's complement arithmetic (RFC 1624, section 3).
     let sum = u32::from(!u16::from_be_bytes([*high, *low])) + u32::from(!before) + u32::from(after);
     let sum = (sum & 0xffff) + (sum >> 16);
     let sum = (sum & 0xffff) + (sum >> 16);
     [*high, *low] = (!(sum as u16)).to_be_bytes();
 }
 
-/// Bytes of the IP header, as it says.
+/// The length of the IP header, from its IHL field.
 fn header_len(packet: &[u8]) -> usize {
     usize::from(packet[0] & 0x0f) * 4
 }
 
-/// Beyond the IP header: routing stays right, and the checksum of TCP or UDP does not.
+/// Flips a bit after the IP header, so that the packet is routed correctly but fails its TCP or UDP checksum.
 fn flip_a_bit(packet: &mut [u8], rng: &mut fastrand::Rng) {
     let begin = if packet.is_empty() { 0 } else { header_len(packet) };
     if begin < packet.len() {

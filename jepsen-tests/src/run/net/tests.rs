@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use super::{NAMESPACES, Network, address, can_make, host_of, is_left_over};
 use crate::plan::links::Rule;
 
-/// Whatever a busy machine needs to carry a packet, or to send one again that was lost.
+/// A generous timeout for delivery or retransmission on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A network of two nodes. Nothing where there can be none, which in CI is a failure.
+/// Creates a network of two nodes. Without the prerequisites, returns `None`, or panics in CI.
 fn network(label: &str) -> Option<Network> {
     if let Err(error) = can_make() {
         assert!(std::env::var_os("CI").is_none(), "{error:#}");
@@ -20,11 +20,11 @@ fn network(label: &str) -> Option<Network> {
     Some(Network::make(1, label, 2).expect("a network"))
 }
 
-/// A connection from node 1 to node 2: where bytes go in, and where they come out.
+/// Connects node 1 to node 2. Returns the sending stream and a channel of the received bytes.
 fn connect(network: &Network) -> (TcpStream, mpsc::Receiver<u8>) {
     let at = SocketAddr::from((address(2), 80));
-    let listener = network.on(2, || TcpListener::bind(at)).expect("enters").expect("binds");
-    let stream = network.on(1, || TcpStream::connect_timeout(&at, PATIENCE)).expect("enters");
+    let listener = network.on(2, || TcpListener::bind(at)).expect("enter the namespace").expect("binds");
+    let stream = network.on(1, || TcpStream::connect_timeout(&at, PATIENCE)).expect("enter the namespace");
     let stream = stream.expect("connects");
     stream.set_nodelay(true).expect("a TCP socket");
     let (peer, from) = listener.accept().expect("the connection is there");
@@ -45,9 +45,9 @@ fn a_cut_stops_a_connection_and_a_heal_revives_it() {
 
     network.set([((1, 2), Rule::CUT)]);
     let before = network.dropped();
-    stream.write_all(&[2]).expect("the kernel keeps it");
+    stream.write_all(&[2]).expect("the kernel buffers the write");
     let deadline = Instant::now() + PATIENCE;
-    // The byte and two attempts to send it again are lost.
+    // Wait until the segment and two retransmissions have been dropped.
     while network.dropped() < before + 3 {
         assert!(Instant::now() < deadline, "nothing was dropped");
         assert_eq!(arrives.recv_timeout(Duration::from_millis(20)), Err(mpsc::RecvTimeoutError::Timeout));
@@ -76,7 +76,7 @@ fn tcp_survives_a_bad_link_unharmed() {
     let writer = std::thread::spawn(move || stream.write_all(&copy));
     let got: Vec<u8> =
         sent.iter().map(|_| arrives.recv_timeout(PATIENCE).expect("every byte arrives")).collect();
-    assert!(got == sent, "TCP's checksum keeps what is corrupt from the reader");
+    assert!(got == sent, "corrupted data reached the reader");
     writer.join().expect("no panic").expect("writes");
     assert!(network.dropped() > 0);
 }
@@ -86,25 +86,25 @@ fn a_reset_breaks_a_connection_at_both_ends() {
     let Some(network) = network("reset") else { return };
     let (mut stream, arrives) = connect(&network);
     network.set([((1, 2), Rule { reset: 100, ..Rule::default() })]);
-    stream.write_all(&[1]).expect("the kernel keeps it");
+    stream.write_all(&[1]).expect("the kernel buffers the write");
     assert_eq!(arrives.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
 
-    // What was not acknowledged is sent again, to somebody who knows of no connection.
+    // The sender retransmits to a peer that has already closed the connection.
     network.set([((1, 2), Rule::default())]);
     stream.set_read_timeout(Some(PATIENCE)).expect("a TCP socket");
-    let broken = stream.read(&mut [0]).expect_err("nobody is there");
+    let broken = stream.read(&mut [0]).expect_err("the peer reset the connection");
     assert_eq!(broken.kind(), ErrorKind::ConnectionReset);
 }
 
 #[test]
-fn hosts_have_nothing_but_their_network_and_leave_nothing() {
+fn hosts_are_isolated_and_removed_on_drop() {
     let Some(network) = network("alone") else { return };
     let outside = network.on(1, || TcpStream::connect_timeout(&([192, 0, 2, 1], 80).into(), PATIENCE));
-    let refused = outside.expect("enters").expect_err("there is no way out");
+    let refused = outside.expect("enter the namespace").expect_err("there is no route out of the network");
     assert_eq!(refused.kind(), ErrorKind::NetworkUnreachable);
     let name = network.host(1).netns.expect("a namespace");
     assert!(Path::new(NAMESPACES).join(&name).exists());
-    assert!(!is_left_over(&name), "its owner is here");
+    assert!(!is_left_over(&name), "the owner is still running");
     drop(network);
     assert!(!Path::new(NAMESPACES).join(&name).exists());
 }
@@ -124,9 +124,9 @@ fn a_panic_leaves_no_host_behind() {
 }
 
 #[test]
-fn only_the_dead_are_swept() {
+fn only_namespaces_of_exited_runs_are_swept() {
     for (name, left_over) in [
-        ("flux-net-1-0-run-node-1", true), // no process began at 0 but the idle one
+        ("flux-net-1-0-run-node-1", true), // only the idle process has start time 0
         ("flux-net-x-0-run-node-1", false),
         ("flux-net-", false),
         ("flux-net-1", false),

@@ -5,20 +5,20 @@ use tokio::time::timeout;
 
 use super::*;
 
-/// Whatever a busy machine needs to read a few pages.
+/// A generous timeout for reading a few pages on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[tokio::test]
-async fn while_nobody_reads_there_is_no_room_and_what_was_said_before_is_not_lost() {
+async fn blocked_pipe_is_full_and_keeps_earlier_output() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (path, log) = (dir.path().join("pipe"), dir.path().join("node.log"));
     let outlet = Outlet::lay(&path, &log).expect("a pipe");
     let mut node = OpenOptions::new();
-    let mut node = node.write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(&path).expect("it is there");
-    node.write_all(b"before\n").expect("there is room");
+    let mut node = node.write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(&path).expect("the path exists");
+    node.write_all(b"before\n").expect("the pipe has space");
 
-    outlet.hush().await.expect("it can be filled");
-    let full = node.write_all(b"meanwhile\n").expect_err("there is no room");
+    outlet.hush().await.expect("fill the pipe");
+    let full = node.write_all(b"meanwhile\n").expect_err("the pipe is full");
     assert_eq!(full.kind(), ErrorKind::WouldBlock);
 
     outlet.hear();
@@ -27,8 +27,8 @@ async fn while_nobody_reads_there_is_no_room_and_what_was_said_before_is_not_los
             yield_now().await;
         }
     };
-    timeout(PATIENCE, says_more).await.expect("there is room again");
+    timeout(PATIENCE, says_more).await.expect("the pipe has space again");
     drop(node);
-    outlet.end().await.expect("all of it can be read");
+    outlet.end().await.expect("drain the pipe");
     assert_eq!(std::fs::read_to_string(log).expect("text"), "before\nafter\n");
 }

@@ -1,10 +1,10 @@
-//! Power cuts: nodes on disks of their own lose them without warning, come back, and must know all that they acknowledged.
+//! The power-loss test: nodes lose their disks without warning, restart, and must retain every acknowledged write.
 //!
-//! A cluster of real processes runs with each node's directory on its own loop-mounted file system. Writers register,
-//! overwrite and deregister through every node. At a moment of the plan the disks stop without flushing, the nodes
-//! are killed, the file systems are mounted again (their journals replayed) and the nodes started; then every node must show
-//! every acknowledged write at its revision, nothing that nobody asked for, and no older revision. The cluster lives on for the
-//! next cut. Before the first, every disk proves that a cut loses what was not synced.
+//! Each node's directory is a loop-mounted file system. Writers register, overwrite and deregister through every node.
+//! At a planned moment, the disks shut down without flushing and the nodes are killed. The file systems are then
+//! remounted, which replays their journals, and the nodes restart. Every node must return each acknowledged write at
+//! its revision, no unrequested data and no older revision. The cluster is reused for the next cut. Before the first
+//! cut, a self-test verifies that each disk loses unsynced data.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -34,61 +34,61 @@ use crate::plan::workload::TTL_FOREVER;
 use crate::plan::{self};
 use crate::report::cuts::LEDGER;
 
-/// What to run.
+/// The parameters of a power-loss test.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Everything random comes from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// Power cuts in all.
+    /// The total number of power cuts.
     pub cycles: usize,
-    /// The file systems to cut; they run side by side.
+    /// The file systems, which are tested concurrently.
     pub fs: Vec<Fs>,
-    /// Only clusters of one node, or of three; both if none.
+    /// Restricts the cluster size to 1 or 3. `None` tests both.
     pub nodes: Option<usize>,
     /// The nodes' `fsync` and `fdatasync` do nothing.
     pub drop_syncs: bool,
-    /// The run must lose something: it proves that the others would see it.
+    /// Pass only if data loss is detected. This tests the checker.
     pub must_lose: bool,
     /// An empty or new directory for everything that the run writes.
     pub dir: PathBuf,
 }
 
-/// What came of it.
+/// The totals of a power-loss test.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Cuts survived, by file system and mode.
     pub cuts: Vec<(Fs, Mode)>,
     /// Acknowledged writes.
     pub acked: u64,
-    /// Writes whose outcome nobody was told.
+    /// Writes with an unknown outcome.
     pub unknown: u64,
 }
 
-/// A rig that did not hold: what was lost, or what went wrong.
+/// The data loss or other failure of one cluster.
 #[derive(Debug)]
 struct Broken {
     rig: usize,
-    /// Whether the account shows it. A node that refuses to start proves that it looks, not that we do.
+    /// Whether the ledger detected data loss. A node that refuses to start tests the node's own checks, not the ledger.
     is_loss: bool,
     violations: Vec<String>,
 }
 
-/// Writers of a node.
+/// The number of writers per node.
 const WRITERS_PER_NODE: usize = 3;
 /// A call that takes longer has an unknown outcome.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// A read after a cut must succeed: it gets the time that any client would give.
+/// The timeout of the read after a cut, which must succeed.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// All nodes are ready again after their power is back.
+/// The timeout for all nodes to become ready after power is restored.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// The acknowledgements that a cut waits for. They take a fraction of a second; on a machine that is busy, several.
+/// The timeout for the acknowledgements before a cut. They take under a second, or several on a busy machine.
 const TRAFFIC_WITHIN: Duration = Duration::from_secs(60);
 const TRAFFIC_POLL: Duration = Duration::from_millis(2);
-/// Acknowledged by the others while one node is dark, so that it comes back to a log that went on.
+/// Writes acknowledged while one node is without power, so that it has to catch up.
 const ACKS_MEANWHILE: u64 = 60;
-/// Between two tries of a writer whose node is away.
+/// The delay before a writer retries a node that is down.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
-/// Small, so that snapshots and purges happen all the time; and elections as short as a busy machine allows.
+/// Frequent snapshots and purges, and elections as short as a busy machine allows.
 const NODE_ARGS: [&str; 10] = [
     "--snapshot-every",
     "150",
@@ -102,22 +102,22 @@ const NODE_ARGS: [&str; 10] = [
     "400",
 ];
 
-/// Runs all cuts. Fails with everything that was lost; the directory stays, whatever comes of it. SIGINT and SIGTERM end it
-/// early: what it has mounted goes with it.
+/// Executes all cuts. The error lists the lost data, and the directory is always kept. SIGINT and SIGTERM stop the test
+/// and unmount its disks.
 pub async fn run(settings: &Settings) -> anyhow::Result<Tally> {
-    anyhow::ensure!(nix::unistd::geteuid().is_root(), "power cuts mount file systems: run this as root");
+    anyhow::ensure!(nix::unistd::geteuid().is_root(), "power cuts require mounting file systems; run as root");
     std::fs::create_dir_all(&settings.dir)
         .with_context(|| format!("cannot create {}", settings.dir.display()))?;
-    disk::sweep().context("cannot sweep what an earlier run left")?;
+    disk::sweep().context("cannot clean up the disks of an earlier run")?;
     let rigs = plan(settings.seed, settings.cycles, &settings.fs, settings.nodes);
     let planned = specs_of(settings, &rigs)?;
     let beside = settings.fs.iter().map(async |fs| {
         let mut tally = Tally::default();
         for (rig, specs) in planned.iter().filter(|(rig, _)| rig.fs == *fs) {
             match Bench::run(settings, rig, specs.clone()).await {
-                // The next one may lose something.
+                // The next cluster may still show the expected loss.
                 Err(error) if settings.must_lose && is_broken(&error, false) => {
-                    info!(%error, "proves nothing")
+                    info!(%error, "cluster failed without detected data loss; continuing")
                 }
                 held => tally.add(held?),
             }
@@ -129,9 +129,9 @@ pub async fn run(settings: &Settings) -> anyhow::Result<Tally> {
         return Ok(survived?.into_iter().fold(Tally::default(), Tally::with));
     }
     match survived {
-        Ok(_) => anyhow::bail!("something must be lost, and nothing was found missing: the rig is blind"),
+        Ok(_) => anyhow::bail!("expected data loss, but the checker found none"),
         Err(error) if is_broken(&error, true) => {
-            info!(%error, "found, as it must be");
+            info!(%error, "data loss detected as expected");
             Ok(Tally::default())
         }
         Err(error) => Err(error),
@@ -142,8 +142,8 @@ fn is_broken(error: &anyhow::Error, by_loss: bool) -> bool {
     error.downcast_ref::<Broken>().is_some_and(|broken| broken.is_loss == by_loss)
 }
 
-/// The processes of every rig. No two rigs have a port in common: one whose nodes are down must not lose theirs to
-/// another that starts meanwhile.
+/// Plans the processes of every cluster with distinct ports, so that a starting cluster cannot take the ports of
+/// stopped nodes.
 fn specs_of<'a>(settings: &Settings, rigs: &'a [Rig]) -> anyhow::Result<Vec<(&'a Rig, Vec<ProcessSpec>)>> {
     let mut taken = HashSet::new();
     let mut planned = Vec::with_capacity(rigs.len());
@@ -190,18 +190,18 @@ fn options(rig: &Rig, dir: &Path) -> Options {
     }
 }
 
-/// A cluster on its disks, and the account of what it acknowledged.
+/// A running cluster with its disks and its ledger.
 struct Bench<'a> {
     rig: &'a Rig,
     seed: u64,
-    // Dropped in this order: nobody has a file open when the disks go.
+    // Field order matters: the processes must close their files before the disks are unmounted.
     cluster: Cluster,
     disks: Vec<Disk>,
     nodes: Vec<(String, String)>,
     book: Arc<Book>,
 }
 
-/// The account, and its story for whoever looks into a failure.
+/// The ledger, and an event log for debugging and the report.
 struct Book {
     ledger: Mutex<Ledger>,
     tape: Mutex<BufWriter<File>>,
@@ -227,7 +227,7 @@ impl<'a> Bench<'a> {
         survived.with_context(place)?;
         written?;
         stopped?;
-        // What is left proves nothing any more.
+        // The data of a cluster that passed is not needed.
         std::fs::remove_dir_all(&dir)?;
         Ok(tally)
     }
@@ -248,7 +248,7 @@ impl<'a> Bench<'a> {
         let nodes = super::node_urls_of(&specs);
         let cluster = Cluster::launch_specs(options(rig, dir), specs).await?;
         cluster.wait_ready().await?;
-        // Beside the directory, which goes when the rig has held: the page is made of it.
+        // The report needs this file, so keep it outside the directory that is deleted on success.
         let tape = File::create(settings.dir.join(format!("{LEDGER}{}.jsonl", name_of(rig))))?;
         let book =
             Book { ledger: Mutex::default(), tape: Mutex::new(BufWriter::new(tape)), began: Instant::now() };
@@ -265,7 +265,7 @@ impl<'a> Bench<'a> {
         struck?;
         let names: Vec<&str> = self.nodes.iter().map(|(name, _)| name.as_str()).collect();
         if let Err(error) = self.cluster.wait_ready_of(&names).await {
-            return Err(self.broken(false, vec![format!("a node does not come back: {error}")]));
+            return Err(self.broken(false, vec![format!("a node did not recover: {error}")]));
         }
         let wrong = self.judge().await?;
         anyhow::ensure!(wrong.is_empty(), self.broken(true, wrong));
@@ -279,7 +279,7 @@ impl<'a> Bench<'a> {
         Broken { rig: self.rig.number, is_loss, violations }.into()
     }
 
-    /// Starts the writers. Each has keys of its own, dealt anew for every cut.
+    /// Starts the writers. Each has its own keys, which are redistributed for every cut.
     fn write(&self, number: usize, stop: &CancellationToken) -> JoinSet<()> {
         let mut hands: Vec<Vec<String>> = vec![Vec::new(); self.nodes.len() * WRITERS_PER_NODE];
         let writers = hands.len();
@@ -297,7 +297,7 @@ impl<'a> Bench<'a> {
         tasks
     }
 
-    /// The cut itself, and everything up to the moment that all nodes are started again.
+    /// Cuts the power, kills the nodes, restores the disks and starts the nodes again.
     async fn strike(&self, number: usize, cut: &Cut) -> anyhow::Result<()> {
         self.acks(cut.acks).await?;
         tokio::time::sleep(cut.after).await;
@@ -321,7 +321,7 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Waits for so many further acknowledgements: a cut with nothing to lose proves nothing.
+    /// Waits for `more` further acknowledgements, so that a cut has data to lose.
     async fn acks(&self, more: u64) -> anyhow::Result<()> {
         let enough = self.book.ledger().acked() + more;
         let deadline = Instant::now() + TRAFFIC_WITHIN;
@@ -337,7 +337,7 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// SIGKILL. A node that has found its disk gone and ended by itself is as dead.
+    /// Sends SIGKILL. Succeeds if the node has already exited after losing its disk.
     async fn kill(&self, node: usize) -> Result<(), cluster::Error> {
         match self.cluster.kill(&self.nodes[node].0).await {
             Err(cluster::Error::NotRunning { .. }) => Ok(()),
@@ -345,7 +345,7 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// Everything as every node shows it; and two that show the same revision show the same.
+    /// Checks each node's catalog against the ledger, and against other nodes at the same revision.
     async fn judge(&self) -> anyhow::Result<Vec<String>> {
         let mut wrong = Vec::new();
         let mut shown: Vec<(&str, u64, Vec<Entry>)> = Vec::new();
@@ -354,7 +354,7 @@ impl<'a> Bench<'a> {
             let found = node.list(None, Consistency::Linearizable).await;
             let found =
                 found.map_err(|trouble| anyhow::anyhow!("{name} cannot be read: {}", trouble.message))?;
-            let revision = found.revision.context("a list names its revision")?;
+            let revision = found.revision.context("the list response has no revision")?;
             let mut entries = found.value;
             entries.sort_by(|one, other| one.0.cmp(&other.0));
             wrong.extend(self.book.ledger().judge(name, revision, &entries));
@@ -375,7 +375,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// A writer's keys: its own until the next cut.
+/// The keys that one writer owns until the next cut.
 struct Hand {
     name: String,
     keys: Vec<String>,
@@ -384,7 +384,7 @@ struct Hand {
 }
 
 impl Hand {
-    /// A key to write next: mostly one that has been written.
+    /// Takes the next key to write, usually an existing one.
     fn draw(&mut self) -> String {
         if self.keys.is_empty() || self.draw.u8(..4) == 0 {
             self.made += 1;
@@ -394,7 +394,7 @@ impl Hand {
     }
 }
 
-/// Writes until `stop`; the call in hand is finished. A key whose call has no known outcome is put aside.
+/// Writes until `stop`, completing the current call. A key with an unknown outcome is set aside.
 async fn write(door: Door, book: Arc<Book>, mut hand: Hand, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let key = hand.draw();
@@ -432,7 +432,8 @@ async fn write(door: Door, book: Arc<Book>, mut hand: Hand, stop: CancellationTo
     }
 }
 
-/// Runs a node under strace (`-D`: the node stays our child), which answers for its syncs that they are done.
+/// Runs a node under strace, which turns its fsync calls into successful no-ops. `-D` keeps the node a child of this
+/// process.
 fn drop_syncs(spec: &mut ProcessSpec) {
     let strace = ["strace", "-D", "-f", "--seccomp-bpf", "-qqq", "-o", "/dev/null"];
     let lie = ["-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:retval=0"];
@@ -449,7 +450,7 @@ impl Book {
         self.tape.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// For people and their page only: nothing is judged by it, so nothing depends on its order or on its being written.
+    /// Appends to the event log. No check uses it, so order and write errors do not matter.
     fn note(&self, mut line: serde_json::Value) {
         line["ms"] = (self.began.elapsed().as_micros() as f64 / 1_000.0).into();
         let _ = writeln!(self.tape(), "{line}");

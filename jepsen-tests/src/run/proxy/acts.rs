@@ -1,4 +1,4 @@
-//! What is done to the system while requests go through it: act after act.
+//! Executes the scenarios of the proxy test, one after another.
 
 use std::time::Duration;
 
@@ -20,31 +20,32 @@ use crate::plan;
 use crate::plan::acts::{Act, acts, possible};
 use crate::plan::links::{Host, Link, Rule};
 
-/// Traffic before the first act and between two.
+/// The fault-free time before each scenario.
 const CALM: Duration = Duration::from_millis(1_500);
-/// How long somebody who was killed stays away: less than a lease, and as long as balancers take to notice.
+/// How long a killed process stays down: less than a lease, and long enough for the balancers to notice.
 const AWAY: Duration = Duration::from_secs(2);
-/// For so long nobody hears what a backend answers that is to be lost: by then nearly every client has asked it.
+/// How long a backend's responses are dropped before its host is lost. Nearly every client sends it a request in this
+/// time.
 const UNHEARD: Duration = Duration::from_secs(1);
-/// How long the registry is away as a whole, or out of a balancer's reach. That one knows after 3 s.
+/// How long the whole registry is down or unreachable. A balancer detects this after 3 s.
 const SILENCE: Duration = Duration::from_secs(6);
-/// How long a backend is cut off: longer than a balancer tries to connect, which is 2 s. What was on its way arrives after
-/// twice this time at the latest, since TCP doubles its pauses, and clients are more patient than that.
+/// How long a backend is partitioned, which exceeds the balancer's 2 s connect timeout. With TCP's exponential backoff,
+/// data in flight arrives within twice this time, before the clients time out.
 const CUT: Duration = Duration::from_secs(3);
-/// A backend that is back gets requests of every balancer by then.
+/// The timeout for a restarted backend to be in rotation on every balancer.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 
-/// Endpoints are picked in another way.
+/// Routes with a different load balancing strategy.
 const OTHER_ROUTES: &str = "- {service: hello, strategy: least_request}";
-/// Who took this up to its mistake would send requests to the stranger.
+/// Routes with a typo. A balancer that applied them partially would send requests to the decoy service.
 const MISTAKEN_ROUTES: &str = "- {service: stranger}\n- {service: hello, stratgy: least_request}";
-/// What balancers count: configurations that were in force, those that were refused, and certificates that were.
+/// The balancers' counters of applied configurations, rejected configurations and rejected certificates.
 const CONFIGURED: &str = "balancer_config_generation";
 const CONFIG_REFUSED: &str = r#"balancer_config_reloads_total{result="failed"}"#;
 const CERTIFICATE_REFUSED: &str = r#"balancer_tls_reloads_total{result="failed"}"#;
 
 impl<'a> Rig<'a> {
-    /// Act after act.
+    /// Runs scenarios until each has run once and the time limit has passed.
     pub(super) async fn disturb(&self, settings: &Settings) -> anyhow::Result<()> {
         let (began, mut rng) = (Instant::now(), plan::rng(settings.seed, "whom"));
         let deck = possible(self.network.is_some(), settings.act);
@@ -55,7 +56,7 @@ impl<'a> Rig<'a> {
             }
             sleep(CALM).await;
             let whom = self.whom(act, &mut rng).await?;
-            info!(%act, whom = whom.join(" "), "begins");
+            info!(%act, targets = whom.join(" "), "starting scenario");
             let (f, scope) = act.name();
             let target = |error| Target {
                 fault: number as u64 + 1,
@@ -71,7 +72,7 @@ impl<'a> Rig<'a> {
         Ok(())
     }
 
-    /// Names of those whom `act` is about.
+    /// Chooses the processes that the scenario targets.
     async fn whom(&self, act: Act, rng: &mut fastrand::Rng) -> anyhow::Result<Vec<String>> {
         let all = |names: &mut dyn Iterator<Item = &String>| names.cloned().collect::<Vec<String>>();
         let nodes = all(&mut self.nodes.iter().map(|(name, _)| name));
@@ -86,7 +87,7 @@ impl<'a> Rig<'a> {
             Act::KillBackend | Act::LoseBackend | Act::RemoveInstance => one(backends),
             Act::CutBackend => {
                 let mut ends = [one(backends), one(balancers)].concat();
-                // From everybody if it is alone.
+                // With only one name, the backend is partitioned from all hosts.
                 ends.truncate(rng.usize(1..=2));
                 ends
             }
@@ -100,7 +101,7 @@ impl<'a> Rig<'a> {
             if let Some(leader) = self.cluster.leader().await? {
                 return Ok(leader);
             }
-            anyhow::ensure!(Instant::now() < end, "no node leads");
+            anyhow::ensure!(Instant::now() < end, "the registry has no leader");
             sleep(LOOK_EVERY).await;
         }
     }
@@ -125,7 +126,7 @@ impl<'a> Rig<'a> {
                 let cut = self.cut(act, whom)?;
                 sleep(UNHEARD).await;
                 self.cluster.kill(names[0]).await?;
-                // The kernel still has what it had answered, and would send it. Another host knows nothing of its connections.
+                // The kernel would retransmit the buffered responses. Reset the connections, as a rebooted host would.
                 cut.set(Rule { reset: 100, ..Rule::default() });
                 sleep(AWAY).await;
                 drop(cut);
@@ -139,7 +140,7 @@ impl<'a> Rig<'a> {
             }
             Act::RemoveInstance => self.remove(names[0]).await,
             Act::ReloadConfig => {
-                // What cannot be used changes nothing.
+                // An invalid configuration must have no effect.
                 self.balancers_count(CONFIG_REFUSED, || self.reroute(MISTAKEN_ROUTES)).await?;
                 self.balancers_count(CONFIGURED, || self.reroute(OTHER_ROUTES)).await?;
                 self.balancers_count(CONFIGURED, || self.reroute(ROUTES)).await
@@ -151,11 +152,11 @@ impl<'a> Rig<'a> {
             Act::CutBalancer => {
                 let cut = self.cut(act, whom)?;
                 sleep(SILENCE).await;
-                // Else nobody was cut off, or somebody else.
+                // Verify that the partition affected exactly the intended balancer.
                 let so = |look: &Look| look.registry.connected != whom.contains(&look.name);
-                self.balancers_say("it is as planned whether it hears the registry", so).await?;
+                self.balancers_say("the expected registry connection state", so).await?;
                 drop(cut);
-                self.balancers_say("it hears the registry", |look| look.registry.connected).await
+                self.balancers_say("a connection to the registry", |look| look.registry.connected).await
             }
             Act::CutBackend => {
                 let cut = self.cut(act, whom)?;
@@ -168,9 +169,9 @@ impl<'a> Rig<'a> {
         }
     }
 
-    /// Cuts them off for as long as the value is there.
+    /// Partitions the targets until the returned guard is dropped.
     fn cut(&self, act: Act, whom: &[String]) -> anyhow::Result<Cut<'a>> {
-        let network = self.network.context("nobody has a host of their own")?;
+        let network = self.network.context("partitions require a simulated network")?;
         let hit = self.hosts.iter().zip(1..).filter(|(name, _)| whom.contains(name));
         let hit: Vec<Host> = hit.map(|(_, host)| host).collect();
         let cut = Cut { network, links: act.links(&hit, self.nodes.len(), self.hosts.len()) };
@@ -178,7 +179,7 @@ impl<'a> Rig<'a> {
         Ok(cut)
     }
 
-    /// Starts them, and waits until everything is in rotation again everywhere.
+    /// Starts the processes and waits until all backends are in rotation on every balancer.
     async fn back(&self, names: &[&str]) -> anyhow::Result<()> {
         for name in names {
             self.cluster.start(name).await?;
@@ -192,10 +193,10 @@ impl<'a> Rig<'a> {
             let takes = |it: &&Endpoint| it.service == SERVICE && it.in_rotation;
             look.endpoints.iter().filter(takes).count() == self.backends.len()
         };
-        self.balancers_say("everybody is in rotation", all).await
+        self.balancers_say("all backends in rotation", all).await
     }
 
-    /// Waits until every balancer answers, and so.
+    /// Waits until every balancer's status satisfies `so`.
     async fn balancers_say(&self, what: &str, so: impl Fn(&Look) -> bool) -> anyhow::Result<()> {
         let looker = self.looker()?;
         let say = async || {
@@ -205,7 +206,7 @@ impl<'a> Rig<'a> {
         until(what, say).await
     }
 
-    /// Makes `change`, and waits until every balancer has counted one more of `series`.
+    /// Applies `change` and waits until `series` has increased on every balancer.
     async fn balancers_count(
         &self,
         series: &str,
@@ -216,37 +217,37 @@ impl<'a> Rig<'a> {
             let counts = looker.balancers.iter().map(|balancer| looker.count(balancer, series));
             join_all(counts).await.into_iter().collect::<Option<Vec<u64>>>()
         };
-        let before = until("it says what it counts", async || count().await).await?;
+        let before = until("its metrics", async || count().await).await?;
         change()?;
         let more = async || {
             let now = count().await?;
             now.iter().zip(&before).all(|(now, before)| now > before).then_some(())
         };
-        until(&format!("it counts one more {series}"), more).await
+        until(&format!("an increase in {series}"), more).await
     }
 
-    /// Requests go where `routes` say. One balancer is told to look at its file, the others look by themselves.
+    /// Writes new `routes`. One balancer gets SIGHUP, and the others must detect the file change.
     fn reroute(&self, routes: &str) -> anyhow::Result<()> {
         for balancer in &self.balancers {
             configure(self.dir, &balancer.name, balancer.http, routes)?;
         }
-        let pid = self.looker()?.pid(&self.balancers[0].name).context("a balancer does not run")?;
+        let pid = self.looker()?.pid(&self.balancers[0].name).context("the balancer is not running")?;
         Ok(kill(Pid::from_raw(pid), Signal::SIGHUP)?)
     }
 
-    /// Whoever connects is shown another certificate, and once all balancers show it nobody trusts those before.
+    /// Installs a new certificate. Once all balancers serve it, the clients stop trusting the old ones.
     async fn renew(&self) -> anyhow::Result<()> {
         let trusted = vec![certify(self.dir, &self.trusted)?];
         let is_shown = async || {
             let connected = self.balancers.iter().map(|it| connect(tls_of(it.http), &trusted));
             join_all(connected).await.iter().all(Result::is_ok).then_some(())
         };
-        until("it shows the new certificate", is_shown).await?;
+        until("the new certificate", is_shown).await?;
         self.trusted.send_replace(trusted);
         Ok(())
     }
 
-    /// Somebody else deregisters the instance, which notices with its next heartbeat.
+    /// Deregisters the backend's instance. The backend notices at its next heartbeat and registers again.
     async fn remove(&self, name: &str) -> anyhow::Result<()> {
         let (_, id) = self.backends.iter().find(|(known, _)| known == name).context("no such backend")?;
         let leader = self.leader().await?;
@@ -254,26 +255,26 @@ impl<'a> Rig<'a> {
         let removed = Rest::new(url, CALL_TIMEOUT).deregister(id, None).await;
         let removed = removed.map_err(|trouble| anyhow::anyhow!("cannot deregister {id}: {trouble:?}"))?;
         anyhow::ensure!(removed.value, "{id} was not registered");
-        // Not before it has gone: all are in rotation until then.
+        // Wait for the removal first, or the next wait would succeed immediately.
         let gone = |look: &Look| !look.endpoints.iter().any(|it| it.id == *id && it.in_rotation);
-        self.balancers_say(&format!("{id} is out of rotation"), gone).await?;
+        self.balancers_say(&format!("{id} out of rotation"), gone).await?;
         self.all_in_rotation().await
     }
 }
 
-/// What `look` finds, as soon as it finds it for every balancer.
+/// Polls `look` until it returns a value. `what` describes the condition for the timeout error.
 async fn until<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> anyhow::Result<T> {
     let end = Instant::now() + BACK_WITHIN;
     loop {
         if let Ok(Some(found)) = timeout_at(end, look()).await {
             return Ok(found);
         }
-        anyhow::ensure!(Instant::now() < end, "{BACK_WITHIN:?} are over, and not for every balancer {what}");
+        anyhow::ensure!(Instant::now() < end, "timed out after {BACK_WITHIN:?} waiting for every balancer to show {what}");
         sleep(LOOK_EVERY).await;
     }
 }
 
-/// Links that carry nothing until this is dropped.
+/// Links that stay cut until this is dropped.
 struct Cut<'a> {
     network: &'a Network,
     links: Vec<Link>,

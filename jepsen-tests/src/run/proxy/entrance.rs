@@ -1,5 +1,4 @@
-//! How clients get in: where balancers listen, where they send requests to, and the certificate that they show. All of it is in
-//! files, which change while requests go on.
+//! Writes the balancers' listener, route and certificate files, which the scenarios change under load.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -15,27 +14,27 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Whom clients trust.
+/// The certificates that clients trust.
 pub(super) type Trusted = Vec<CertificateDer<'static>>;
 
-/// What the certificate is for.
+/// The host name in the certificate.
 const HOST: &str = "hello.example";
-/// Where a balancer with a host of its own speaks TLS.
+/// The TLS port of a balancer on its own host.
 const TLS_PORT: u16 = 8_443;
-/// The certificate and its key, of all balancers.
+/// The certificate and key files, shared by all balancers.
 const CERTIFICATE: &str = "balancer.pem";
 const KEY: &str = "balancer.key";
 
-/// Where the balancer at `http` speaks TLS.
+/// Returns the TLS address of the balancer at `http`.
 pub(super) fn tls_of(http: SocketAddr) -> SocketAddr {
     match http.ip().is_loopback() {
-        // Nobody but these listens there, so the port is as free as the other.
+        // Only these listeners use 127.0.0.2, so the same port is free there.
         true => (Ipv4Addr::new(127, 0, 0, 2), http.port()).into(),
         false => (http.ip(), TLS_PORT).into(),
     }
 }
 
-/// From now on `balancer` listens where its file in `dir` says, and not where it was planned.
+/// Replaces the balancer's address flags with its configuration file in `dir`.
 pub(super) fn furnish(balancer: &mut ProcessSpec, dir: &Path) -> anyhow::Result<()> {
     let ProcessSpec { name, argv, .. } = balancer;
     for flag in ["--host", "--port"] {
@@ -46,7 +45,7 @@ pub(super) fn furnish(balancer: &mut ProcessSpec, dir: &Path) -> anyhow::Result<
     Ok(())
 }
 
-/// Writes the file of the balancer `name`: it listens at `http` and beside it with TLS, and requests go where `routes` say.
+/// Writes the configuration of balancer `name`, with a listener at `http`, a TLS listener and `routes`.
 pub(super) fn configure(dir: &Path, name: &str, http: SocketAddr, routes: &str) -> std::io::Result<()> {
     let (tls, cert, key) = (tls_of(http), dir.join(CERTIFICATE), dir.join(KEY));
     let text = format!(
@@ -62,7 +61,7 @@ fn config_of(dir: &Path, balancer: &str) -> PathBuf {
     dir.join(format!("{balancer}.yaml"))
 }
 
-/// Makes a certificate, which clients trust from now on beside those before, and has balancers show it.
+/// Generates a certificate, adds it to the trusted ones, and installs it for the balancers.
 pub(super) fn certify(
     dir: &Path,
     trusted: &watch::Sender<Trusted>,
@@ -75,19 +74,19 @@ pub(super) fn certify(
     Ok(certificate)
 }
 
-/// Puts something in the place of the certificate that is none.
+/// Replaces the certificate with an invalid file.
 pub(super) fn spoil(dir: &Path) -> std::io::Result<()> {
     replace(&dir.join(CERTIFICATE), "not a certificate")
 }
 
-/// In one step: who reads it finds the old or the new.
+/// Replaces a file atomically.
 fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     let beside = path.with_extension("new");
     std::fs::write(&beside, text)?;
     std::fs::rename(beside, path)
 }
 
-/// Connects to `address`, and speaks TLS with who shows one of the `trusted` certificates.
+/// Opens a TLS connection to `address`, accepting only the `trusted` certificates.
 pub(super) async fn connect(
     address: SocketAddr,
     trusted: &[CertificateDer<'static>],

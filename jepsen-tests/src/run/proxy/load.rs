@@ -1,7 +1,7 @@
-//! Clients that ask through the balancers, at a rate of their own, and write down what became of each request.
+//! Clients that send requests through the balancers at a fixed rate and record each result.
 //!
-//! A client asks one balancer for as long as its connection lasts, and the other when it does not. What was never sent
-//! is sent to the other one; what was sent and not answered is asked again only if it is a GET, as clients do.
+//! A client uses one balancer until its connection closes, then switches to the other. An unsent request is always
+//! retried. A request that was sent but not answered is retried only if it is a GET.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -28,13 +28,13 @@ use crate::history::write_line;
 use crate::plan;
 use crate::traffic::{Header, Method, Outcome, REQUESTS, Request};
 
-/// No answer takes as long, and no client tries for longer.
+/// The timeout of one attempt, and the time after which a request is no longer retried.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Before a client asks a balancer again that could not be reached.
+/// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Bodies are up to so long: more than a balancer reads at once.
+/// The maximum body size, which exceeds a balancer's read buffer.
 const BODY_BYTES_MAX: usize = 24 << 10;
-/// Names a request on its way.
+/// The header that identifies a request.
 const REQUEST_ID: &str = "x-request-id";
 
 /// What all clients share.
@@ -42,16 +42,16 @@ const REQUEST_ID: &str = "x-request-id";
 pub(super) struct Load {
     /// Names and addresses of the balancers.
     pub balancers: Arc<[(String, SocketAddr)]>,
-    /// Whose certificates count, for clients that speak TLS.
+    /// The trusted certificates, if the client uses TLS.
     pub trusted: Option<watch::Receiver<Trusted>>,
-    /// Whom requests are for.
+    /// The target service.
     pub service: Arc<str>,
     pub recorder: Recorder,
     pub ledger: Ledger,
     pub stop: CancellationToken,
 }
 
-/// Where requests are written down.
+/// The writer of `requests.jsonl`.
 #[derive(Clone, Debug)]
 pub(super) struct Ledger(Arc<Mutex<Pages>>);
 
@@ -62,7 +62,7 @@ struct Pages {
 }
 
 impl Ledger {
-    /// Begins the file.
+    /// Creates the file and writes its header.
     pub(super) fn begin(dir: &Path, header: &Header) -> std::io::Result<Self> {
         let mut file = BufWriter::new(File::create(dir.join(REQUESTS))?);
         write_line(&mut file, header)?;
@@ -76,7 +76,7 @@ impl Ledger {
         }
     }
 
-    /// Everything noted is in the file, or an error says why not.
+    /// Flushes the file, or returns the first write error.
     pub(super) fn flush(&self) -> std::io::Result<()> {
         let mut pages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match pages.failed.take() {
@@ -90,12 +90,12 @@ type Sender = http1::SendRequest<Full<Bytes>>;
 
 /// How one attempt ended.
 enum Attempt {
-    /// Nothing of it went to anybody.
+    /// No part of the request was sent.
     Unsent(String),
     Ended(Outcome, Option<String>, Option<String>),
 }
 
-/// The `nth` of `count` clients, which together make `rate` requests a second until the end.
+/// Runs the `nth` of `count` clients, which together send `rate` requests per second until stopped.
 pub(super) async fn client(load: Load, seed: u64, nth: u32, count: u32, rate: u32) {
     let mut rng = plan::rng(seed, &format!("client-{nth}"));
     let every = Duration::from_secs(1) * count / rate;
@@ -108,7 +108,7 @@ pub(super) async fn client(load: Load, seed: u64, nth: u32, count: u32, rate: u3
             _ = turns.tick() => {}
         }
         let method = if rng.bool() { Method::Get } else { Method::Post };
-        // Of a POST without a body a balancer has all that it takes to send it again, as it must not.
+        // A POST without a body is the easiest for a balancer to retry by mistake.
         let is_empty = method == Method::Get || rng.u8(..3) == 0;
         let mut body = vec![0; if is_empty { 0 } else { rng.usize(0..=BODY_BYTES_MAX) }];
         rng.fill(&mut body);
@@ -124,7 +124,7 @@ struct Line {
 }
 
 impl Line {
-    /// One request, until it has ended.
+    /// Sends one request, with retries, and returns its record.
     async fn ask(&mut self, load: &Load, id: String, method: Method, body: Bytes) -> Request {
         let (begun, deadline) = (load.recorder.now(), Instant::now() + PATIENCE);
         let mut tries = 0;
@@ -176,7 +176,7 @@ impl Line {
         };
         let (head, answer) = response.into_parts();
         let Ok(answer) = answer.collect().await else {
-            return ended(Outcome::BrokeOff, format!("{name}: {} and no end", head.status));
+            return ended(Outcome::BrokeOff, format!("{name}: truncated response with status {}", head.status));
         };
         let answer = answer.to_bytes();
         if head.status != StatusCode::OK {
@@ -194,7 +194,7 @@ fn ended(outcome: Outcome, why: String) -> Attempt {
     Attempt::Ended(outcome, None, Some(why))
 }
 
-/// Connects to the balancer at `address`, with TLS if there is anybody to trust.
+/// Connects to the balancer at `address`, with TLS if `trusted` is given.
 async fn connect(address: SocketAddr, trusted: Option<&watch::Receiver<Trusted>>) -> anyhow::Result<Sender> {
     let Some(trusted) = trusted else {
         let stream = TcpStream::connect(address).await?;
@@ -207,11 +207,11 @@ async fn connect(address: SocketAddr, trusted: Option<&watch::Receiver<Trusted>>
 
 async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> anyhow::Result<Sender> {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection); // it ends with the connection; what it meets, the request meets as well
+    tokio::spawn(connection); // The task ends with the connection, and its errors surface in the request.
     Ok(sender)
 }
 
-/// What a backend says that it got.
+/// A backend's description of the request that it received.
 #[derive(Deserialize)]
 struct Echo {
     instance: String,
@@ -219,19 +219,19 @@ struct Echo {
     body_crc32c: u32,
 }
 
-/// Whether an answer is to this request.
+/// Checks that a response matches the request's id and body.
 fn compare(id: &str, body: &[u8], whose: Option<&str>, answer: &[u8]) -> Attempt {
     let echo: Echo = match serde_json::from_slice(answer) {
         Ok(echo) => echo,
-        Err(error) => return ended(Outcome::Mixed, format!("an answer that is none: {error}")),
+        Err(error) => return ended(Outcome::Mixed, format!("invalid response body: {error}")),
     };
     if whose != Some(id) {
-        return ended(Outcome::Mixed, format!("the answer to {whose:?}"));
+        return ended(Outcome::Mixed, format!("received the response to request {whose:?}"));
     }
     if (echo.body_bytes, echo.body_crc32c) != (body.len(), crc32c::crc32c(body)) {
         return ended(
             Outcome::Mixed,
-            format!("{} of {} bytes arrived, or others", echo.body_bytes, body.len()),
+            format!("the body differs: the backend received {} bytes, the client sent {}", echo.body_bytes, body.len()),
         );
     }
     Attempt::Ended(Outcome::Ok, Some(echo.instance), None)

@@ -1,4 +1,4 @@
-//! What balancers say of themselves, asked again and again.
+//! Polls the balancers' admin API.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -18,12 +18,12 @@ use super::super::recorder::Recorder;
 use crate::history;
 use crate::traffic::Pool;
 
-/// Between two looks at the balancers.
+/// The polling interval.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A balancer that takes longer to say what it knows is asked again.
+/// The timeout of one admin request.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks balancers what they know.
+/// A client of the balancers' admin API.
 pub(super) struct Looker {
     cluster: Cluster,
     /// Names and admin addresses.
@@ -31,7 +31,7 @@ pub(super) struct Looker {
     http: Client<HttpConnector, Empty<Bytes>>,
 }
 
-/// What a balancer says.
+/// The response of `/v1/endpoints`.
 #[derive(Deserialize)]
 pub(super) struct Look {
     pub(super) name: String,
@@ -53,7 +53,7 @@ pub(super) struct Endpoint {
 }
 
 impl Looker {
-    /// Asks the `balancers`, names and admin addresses, of the cluster in `dir`.
+    /// Creates a poller for the cluster in `dir`. `balancers` holds names and admin addresses.
     pub(super) fn new(dir: &Path, balancers: Vec<(String, String)>) -> Result<Self, cluster::Error> {
         let http = Client::builder(TokioExecutor::new()).build_http();
         Ok(Self { cluster: Cluster::open(dir)?, balancers, http })
@@ -63,7 +63,7 @@ impl Looker {
         serde_json::from_slice(&self.get(format!("{admin}/v1/endpoints")).await?).ok()
     }
 
-    /// What it has counted of `series`, a metric with its labels.
+    /// Returns the value of `series`, a metric name with its labels.
     pub(super) async fn count(&self, (_, admin): &(String, String), series: &str) -> Option<u64> {
         let metrics = self.get(format!("{admin}/metrics")).await?;
         let mut lines = std::str::from_utf8(&metrics).ok()?.lines();
@@ -85,7 +85,7 @@ impl Looker {
     }
 }
 
-/// Asks all balancers again and again until `stop`, and writes down what they say.
+/// Polls all balancers until `stop` and writes the pool samples to `path`.
 pub(super) async fn look(
     looker: Looker,
     recorder: Recorder,
@@ -99,7 +99,7 @@ pub(super) async fn look(
         for balancer in &looker.balancers {
             let (time, pid) = (recorder.now(), looker.pid(&balancer.0));
             let Some(look) = looker.look(balancer).await else { continue };
-            // Of one process, and not of the one after it.
+            // Discard the sample if the balancer restarted during the request.
             let Some(pid) = pid.filter(|pid| looker.pid(&balancer.0) == Some(*pid)) else { continue };
             let ids = |of: fn(&Endpoint) -> bool| {
                 look.endpoints.iter().filter(|it| of(it)).map(|it| it.id.clone()).collect()

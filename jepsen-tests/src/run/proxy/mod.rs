@@ -1,14 +1,15 @@
-//! Requests through a whole system while every part of it is restarted, killed and cut off from the others.
+//! The proxy test: sends requests through the whole system while its parts are restarted, killed and partitioned.
 //!
-//! Three nodes, two balancers, five backends, and a stranger that nobody asks for. Acts come one after another, in an
-//! order drawn from the seed, until each has come and the time is over. As root everybody has a host of their own, and some
-//! are cut off from others; else all share the loopback address.
+//! The system has three nodes, two balancers, five backends and a decoy service. Scenarios run in a seeded order until
+//! each has run once and the time is up. As root, each process has its own host and partitions are injected. Otherwise
+//! all processes share the loopback address.
 //!
 //! ```text
-//! acts       what is done, and when it is over
-//! entrance   the balancers' files: listeners, routes, certificate
-//! load       clients, and what became of each request       stranger   who must get none
-//! looker     what balancers say of themselves
+//! scenarios         executes the scenarios and waits for recovery
+//! listener_config   writes the balancers' listeners, routes and certificate
+//! load              sends requests and records their results
+//! admin_poller      samples the balancers' pools and metrics
+//! decoy_service     an instance that must receive no requests
 //! ```
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -49,16 +50,16 @@ mod tests;
 use entrance::{Trusted, certify, configure, furnish};
 use looker::{Looker, look};
 
-/// What to run.
+/// The parameters of a proxy test.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Everything random comes from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// No act begins later than this, but that each comes once.
+    /// No scenario starts after this time, once each has run.
     pub time_limit: Duration,
-    /// Requests a second.
+    /// Requests per second.
     pub rate: u32,
-    /// Only this is done; else everything that can be.
+    /// Restricts the test to one scenario.
     pub act: Option<Act>,
     /// An empty or new directory for everything that the run writes.
     pub dir: PathBuf,
@@ -69,24 +70,24 @@ pub struct Settings {
 }
 
 const SERVICE: &str = "hello";
-/// Where balancers send requests.
+/// The balancers' initial routes.
 const ROUTES: &str = "- {service: hello}";
 const NODES: usize = 3;
 const BACKENDS: usize = 5;
 const BALANCERS: usize = 2;
 const CLIENTS: u32 = 32;
-/// One in so many speaks TLS. With an even number all of these would begin with the same balancer.
+/// Every n-th client uses TLS. With an even n, they would all start on the same balancer.
 const TLS_EVERY: u32 = 3;
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-/// After the last act: every balancer must know everything by then.
+/// The wait after the last scenario, within which every balancer must catch up.
 const QUIET: Duration = Duration::from_millis(5_500);
-/// What each backend writes down, in its own directory.
+/// The request log in each backend's directory.
 const RECEIVED_FILE: &str = "received.jsonl";
 
-/// Runs and judges. The files in the directory stay, whatever comes of it.
+/// Executes and checks a proxy test. The files are always kept.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
     if !geteuid().is_root() {
-        info!("nobody is cut off: that needs root");
+        info!("skipping partition scenarios, which require root");
         return Box::pin(unless_told(run_on(settings, None))).await;
     }
     let (settings, hosts) = (settings.clone(), NODES + BALANCERS + BACKENDS);
@@ -95,9 +96,9 @@ pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
 
 async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Result<Report> {
     let dir = &settings.dir;
-    anyhow::ensure!(!possible(network.is_some(), settings.act).is_empty(), "nobody is cut off without root");
+    anyhow::ensure!(!possible(network.is_some(), settings.act).is_empty(), "this scenario injects a partition and requires root");
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    // The processes have directories of their own.
+    // The path must be absolute, because each process has its own working directory.
     let dir = &dir.canonicalize()?;
     let history = dir.join(HISTORY);
     anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
@@ -113,14 +114,14 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     for (name, id) in &rig.backends {
         let written = dir.join(CLUSTER).join(name).join(RECEIVED_FILE);
         std::fs::copy(&written, dir.join(format!("{RECEIVED}{id}.jsonl")))
-            .with_context(|| format!("{name} has received nothing: no {}", written.display()))?;
+            .with_context(|| format!("{name} received no requests: cannot copy {}", written.display()))?;
     }
     let stopped = shut_down(cluster).await;
 
     verdict(dir, stalls, vec![disturbed, stopped])
 }
 
-/// In a network each process has the host whose number is its own in the order of the plan.
+/// Starts the system. In a simulated network, the n-th planned process runs on host n.
 async fn launch(dir: &Path, network: Option<&Network>) -> anyhow::Result<Cluster> {
     let options = settle(options(dir), network);
     let mut specs = Cluster::plan(&options, &dir.join(CLUSTER))?;
@@ -139,7 +140,7 @@ async fn launch(dir: &Path, network: Option<&Network>) -> anyhow::Result<Cluster
     Ok(cluster)
 }
 
-/// Moves a process to `host` that was planned for the loopback address, as balancers and backends are.
+/// Moves a balancer or backend from the loopback address to `host`.
 fn relocate(spec: &mut ProcessSpec, host: cluster::Host) {
     let (from, to) = (LOOPBACK.to_string(), host.address.to_string());
     let correct = |text: &mut String| *text = text.replace(&from, &to);
@@ -154,7 +155,7 @@ fn relocate(spec: &mut ProcessSpec, host: cluster::Host) {
 
 fn address_of(url: &str) -> anyhow::Result<SocketAddr> {
     let address = url.trim_start_matches("http://").parse::<SocketAddr>();
-    address.with_context(|| format!("{url} is no address"))
+    address.with_context(|| format!("invalid address: {url}"))
 }
 
 fn options(dir: &Path) -> Options {
@@ -170,11 +171,11 @@ fn options(dir: &Path) -> Options {
     }
 }
 
-/// The system and what it takes to disturb it.
+/// The system under test and the handles needed to inject faults.
 struct Rig<'a> {
     cluster: &'a Cluster,
     network: Option<&'a Network>,
-    /// Everybody's name, by the numbers of their hosts from 1 on.
+    /// The process names in host order, starting at host 1.
     hosts: Vec<String>,
     dir: &'a Path,
     recorder: Recorder,
@@ -271,7 +272,7 @@ impl<'a> Rig<'a> {
         stranger.leave().await?;
         let panicked = |who: &str| Broken::new("R4", format!("{who} panicked"));
         taped.await.context(panicked("the watcher"))?.context("a transcript could not be written")?;
-        pools.await.context(panicked("whoever asks the balancers"))?.context("pools could not be written")?;
+        pools.await.context(panicked("the admin poller"))?.context("pools could not be written")?;
         finished.and(disturbed)
     }
 
@@ -279,7 +280,7 @@ impl<'a> Rig<'a> {
         self.nodes.iter().map(|(_, rest)| rest.clone()).collect()
     }
 
-    /// The registry's log, as a watcher of everything sees it.
+    /// Starts an unfiltered watcher that records the registry's log.
     async fn watch(
         &self,
         tasks: &TaskTracker,
@@ -289,7 +290,7 @@ impl<'a> Rig<'a> {
         let (position, mut seen) = watch::channel(None);
         let client = flux::Client::builder(self.urls()).name("flux-1").build()?;
         let taped = tasks.spawn(watchers::through_flux(client.watch(None), tape, position, stop.clone()));
-        timeout(WATCHERS_WITHIN, seen.wait_for(Option::is_some)).await.context("no snapshot")??;
+        timeout(WATCHERS_WITHIN, seen.wait_for(Option::is_some)).await.context("the watcher received no snapshot")??;
         Ok(taped)
     }
 

@@ -1,4 +1,4 @@
-//! An instance of a service that nobody asks for: it must not be sent a request.
+//! An instance of a service without a route. The balancers must never send it a request.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -16,17 +16,17 @@ use super::monotonic_ns;
 use crate::traffic::RECEIVED;
 
 const ID: &str = "stranger-1";
-/// As much of a request as is looked at.
+/// The maximum number of bytes read from a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// Registered, and listening.
+/// A registered, listening decoy instance.
 pub(super) struct Stranger {
     registration: Registration,
     _listens: DropGuard,
 }
 
 impl Stranger {
-    /// Listens on some port of `host`, the caller's, and registers that.
+    /// Listens on a free port of `host`, the caller's address, and registers it.
     pub(super) async fn register(dir: &Path, registry: &[String], host: IpAddr) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((host, 0)).await?;
         let port = listener.local_addr()?.port();
@@ -51,7 +51,7 @@ async fn listen(listener: TcpListener, file: Arc<Path>) {
     }
 }
 
-/// Writes down the request that came, if it has an id: all that clients make have one, and probes have none.
+/// Records a request if it has an id. Client requests have one, and health checks do not.
 async fn note(stream: TcpStream, file: Arc<Path>) {
     let mut head = Vec::new();
     let mut stream = stream.take(HEAD_BYTES_MAX as u64);
@@ -67,6 +67,6 @@ async fn note(stream: TcpStream, file: Arc<Path>) {
     let method = head.split(' ').next().unwrap_or_default().to_ascii_uppercase();
     let line = format!("{}\n", json!({ "at_ns": at_ns, "method": method, "id": id.trim() }));
     if let Ok(mut file) = OpenOptions::new().append(true).open(&file) {
-        drop(file.write_all(line.as_bytes())); // the test fails all the same: nobody answers this request
+        drop(file.write_all(line.as_bytes())); // The request gets no response, so the test fails even if this write does.
     }
 }

@@ -7,7 +7,7 @@ use super::entrance::{configure, furnish};
 use super::{ROUTES, relocate};
 
 #[test]
-fn whoever_is_moved_is_known_by_its_new_address_and_asks_the_same_registry() {
+fn relocation_changes_own_address_but_not_registry() {
     let mut spec = ProcessSpec {
         name: "backend-1".into(),
         kind: Kind::Backend {
@@ -34,7 +34,7 @@ fn whoever_is_moved_is_known_by_its_new_address_and_asks_the_same_registry() {
 }
 
 #[test]
-fn a_balancer_goes_by_a_file_that_says_where_it_listens() {
+fn balancer_listens_as_config_file_specifies() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut spec = ProcessSpec {
         name: "lb-1".into(),
@@ -46,12 +46,12 @@ fn a_balancer_goes_by_a_file_that_says_where_it_listens() {
         dir: "lb-1".into(),
         netns: None,
     };
-    furnish(&mut spec, dir.path()).expect("it was planned with an address");
+    furnish(&mut spec, dir.path()).expect("the spec has --host and --port");
     let config = dir.path().join("lb-1.yaml").display().to_string();
     assert_eq!(spec.argv, ["jepsen", "balancer", "--admin", "10.88.0.5:8060", "--config", &config]);
 
     let written = |http: &str| {
-        configure(dir.path(), "lb-1", http.parse().expect("an address"), ROUTES).expect("it can be written");
+        configure(dir.path(), "lb-1", http.parse().expect("an address"), ROUTES).expect("write the configuration");
         let text = std::fs::read_to_string(&config).expect("text");
         text.replace(&dir.path().display().to_string(), "DIR")
     };

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::super::parties::{all_finish, at_work};
 use super::*;
 
-/// The verdict on a run that has done nothing, and saw this.
+/// Returns the report of an empty run with these task results.
 fn check(outcomes: Vec<anyhow::Result<()>>) -> Report {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let header = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],"git":"unknown","argv":[],"start":"2026-11-22T10:00:00Z"}"#;
@@ -11,17 +11,17 @@ fn check(outcomes: Vec<anyhow::Result<()>>) -> Report {
     let stall = 1_000_000..701_000_000;
     let report = verdict(dir.path(), vec![stall], outcomes).expect("the history can be read");
     assert!(dir.path().join(PAGE).exists());
-    let results = std::fs::read_to_string(dir.path().join("results.json")).expect("it is there");
+    let results = std::fs::read_to_string(dir.path().join("results.json")).expect("the path exists");
     let results: serde_json::Value = serde_json::from_str(&results).expect("JSON");
     assert_eq!(results["verdict"], report.verdict());
-    // From the files alone.
+    // The files alone must give the same report.
     let again = Evidence::read(&dir.path().join(HISTORY)).and_then(|evidence| evidence.judge());
-    assert_eq!(again.expect("it can be judged again"), report);
+    assert_eq!(again.expect("the history is well-formed"), report);
     report
 }
 
 #[test]
-fn what_a_run_has_seen_counts_also_when_it_is_judged_again() {
+fn observations_survive_recheck() {
     let gone = cluster::Error::NotRunning { name: "node-1".into() };
     let report = check(vec![
         Ok(()),
@@ -35,7 +35,7 @@ fn what_a_run_has_seen_counts_also_when_it_is_judged_again() {
     expect![[r#"
         C3: kill of node-1: node-1 is not running; start it with `start node-1`
         C4: not granted within 60s: no answer
-        D3: node-1 is not sound: a page is missing
+        D3: node-1 has corrupt or unreadable data: a page is missing
         gate: cannot run ip"#]]
     .assert_eq(&violations.chain(gates).collect::<Vec<_>>().join("\n"));
     assert_eq!(report.stall_ms(), 700);
@@ -43,18 +43,18 @@ fn what_a_run_has_seen_counts_also_when_it_is_judged_again() {
 }
 
 #[test]
-fn who_kept_the_run_waiting_is_excused_if_the_machine_stood_still_meanwhile() {
+fn stall_explains_harness_timeout() {
     let verdict = |until| {
         let late = Broken::late("C1", 0..until, "nothing was synced");
         check(vec![Err(anyhow::Error::new(late).context("bad-sync of node-1"))]).verdict()
     };
-    // A tenth of the time, and less.
+    // A stall of 10% of the wait, then slightly less.
     assert_eq!(verdict(7_000_000_000), "proves nothing");
     assert_eq!(verdict(7_000_000_001), "failed");
 }
 
 #[tokio::test]
-async fn a_client_that_panics_breaks_a_promise() {
+async fn client_panic_is_a_violation() {
     async fn falls() {
         panic!("as planned");
     }

@@ -29,7 +29,7 @@ fn content(packet: &[u8]) -> u32 {
     u32::from_be_bytes(packet[40..44].try_into().expect("four bytes"))
 }
 
-/// What arrives, and when: `count` packets over one link of `rule`, one each `every`.
+/// Sends `count` packets, `every` apart, over a link with `rule`. Returns the arrivals and their times.
 fn sent(seed: u64, rule: Rule, count: u32, every: Duration) -> Vec<(Duration, Vec<u8>)> {
     let mut switch = Switch::new(seed, 3);
     switch.set((1, 2), rule);
@@ -52,7 +52,7 @@ fn drain(switch: &mut Switch, now: Duration, arrived: &mut Vec<(Duration, Vec<u8
     }
 }
 
-/// Which of the packets over these links arrive.
+/// Returns the links that deliver a packet.
 fn pass(switch: &mut Switch, links: &[Link]) -> Vec<Link> {
     let arrives = |(from, to): &Link| {
         switch.take(Duration::ZERO, (*from, *to), numbered(0));
@@ -74,7 +74,7 @@ fn a_cut_is_one_way_and_heals() {
 }
 
 #[test]
-fn a_cut_takes_what_is_on_its_way() {
+fn cut_drops_packets_in_flight() {
     let mut switch = Switch::new(1, 3);
     switch.set((1, 2), Rule { delay: 10 * MS, ..Rule::default() });
     switch.take(Duration::ZERO, (1, 2), numbered(1));
@@ -84,7 +84,7 @@ fn a_cut_takes_what_is_on_its_way() {
 }
 
 #[test]
-fn only_connections_from_before_go_silent() {
+fn silence_affects_only_existing_connections() {
     const SYN: u8 = 0x02;
     const ACK: u8 = 0x10;
     let (client, server, later) = ((1, 1_000), (2, 80), (1, 1_001));
@@ -99,7 +99,7 @@ fn only_connections_from_before_go_silent() {
     switch.set((2, 1), silent);
     assert!(!passes(&mut switch, (1, 2), segment(client, server, ACK, 1)));
     assert!(!passes(&mut switch, (2, 1), segment(server, client, ACK, 1)));
-    assert!(!passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)), "nobody asked for it");
+    assert!(!passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)), "no SYN opened this connection");
     assert!(passes(&mut switch, (1, 2), segment(later, server, SYN, 0)));
     assert!(passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)));
     assert!(passes(&mut switch, (1, 2), segment(later, server, ACK, 1)));
@@ -109,7 +109,7 @@ fn only_connections_from_before_go_silent() {
 }
 
 #[test]
-fn a_share_is_a_share() {
+fn fault_rates_match_percentages() {
     let many = |rule| sent(7, rule, 20_000, MS);
     let lost = 20_000 - many(Rule { loss: 30, ..Rule::default() }).len();
     assert!((5_500..6_500).contains(&lost), "{lost} of 20 000 lost at 30 %");
@@ -129,14 +129,14 @@ fn a_share_is_a_share() {
     assert!(bad.iter().all(|bits| *bits == 1), "one bit each");
 }
 
-/// All words of it added up, with the carries added again: TCP's checksum makes this sum right (RFC 1071).
+/// The one's complement sum of the packet's words, which a correct checksum update preserves (RFC 1071).
 fn sum(packet: &[u8]) -> u64 {
     let words = packet.chunks(2).map(|word| u64::from(u16::from_be_bytes([word[0], word[1]])));
     words.sum::<u64>() % 0xffff
 }
 
 #[test]
-fn a_reset_is_a_segment_that_its_receiver_believes() {
+fn injected_reset_is_a_valid_segment() {
     const RST_ACK: u8 = 0x14;
     let (client, server) = ((1, 1_000), (2, 80));
     let arrives = |flags: u8| {
@@ -144,8 +144,8 @@ fn a_reset_is_a_segment_that_its_receiver_believes() {
         let mut switch = Switch::new(1, 3);
         switch.set((1, 2), Rule { reset: 100, ..Rule::default() });
         switch.take(Duration::ZERO, (1, 2), was.clone());
-        let (_, is) = switch.give(Duration::ZERO).expect("it arrives");
-        assert_eq!(sum(&is), sum(&was), "the checksum is as right as it was");
+        let (_, is) = switch.give(Duration::ZERO).expect("the packet arrives");
+        assert_eq!(sum(&is), sum(&was), "the checksum must stay valid");
         assert_eq!((&is[..33], &is[38..]), (&was[..33], &was[38..]), "connection, numbers and content stay");
         is[33]
     };
@@ -156,18 +156,18 @@ fn a_reset_is_a_segment_that_its_receiver_believes() {
 }
 
 #[test]
-fn a_narrow_link_is_as_narrow_as_said() {
-    // 44 bytes each, ten times what passes.
+fn throttled_link_matches_its_rate() {
+    // 44-byte packets, at about ten times the link's rate.
     let arrived = sent(1, Rule { bytes_per_s: Some(8_000), ..Rule::default() }, 20_000, MS / 2);
     let last = arrived.last().expect("some arrive").0;
     let rate = arrived.len() as f64 * 44.0 / last.as_secs_f64();
     assert!((7_500.0..8_100.0).contains(&rate), "{rate} bytes/s");
     let longest = arrived.iter().map(|(due, packet)| *due - MS / 2 * content(packet)).max();
-    assert!(longest.expect("some arrive") < BUFFER + 10 * MS, "no more than the buffer waits: {longest:?}");
+    assert!(longest.expect("some arrive") < BUFFER + 10 * MS, "queueing delay exceeds the buffer: {longest:?}");
 }
 
 #[test]
-fn who_is_overtaken_arrives_all_the_same() {
+fn reordered_packets_still_arrive() {
     let arrived = sent(3, Rule { reorder: 25, ..Rule::default() }, 2_000, MS);
     assert_eq!(arrived.len(), 2_000);
     let overtaken = arrived.windows(2).filter(|pair| content(&pair[0].1) > content(&pair[1].1)).count();
@@ -186,7 +186,7 @@ fn memory_is_bounded() {
 }
 
 #[test]
-fn scraps_of_packets_do_no_harm() {
+fn truncated_packets_do_not_panic() {
     let mut switch = Switch::new(1, 3);
     let mess = Rule { silent: true, corrupt: 100, reset: 100, duplicate: 100, ..Rule::default() };
     switch.set((1, 2), mess);
@@ -217,7 +217,7 @@ fn rules() -> impl Strategy<Value = Rule> {
 
 proptest! {
     #[test]
-    fn a_seed_decides(rule in rules(), seed in 0_u64..1_000) {
+    fn seed_determines_delivery(rule in rules(), seed in 0_u64..1_000) {
         prop_assert_eq!(sent(seed, rule, 200, MS), sent(seed, rule, 200, MS));
     }
 
@@ -233,7 +233,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_comes_from_nowhere(rule in rules(), seed in 0_u64..1_000) {
+    fn packets_arrive_at_most_twice_and_never_early(rule in rules(), seed in 0_u64..1_000) {
         let rule = Rule { corrupt: 0, ..rule };
         let mut seen = [0_u8; 300];
         for (due, packet) in sent(seed, rule, 300, MS) {
