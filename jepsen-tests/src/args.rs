@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use jepsen_tests::plan::acts::Act;
 use jepsen_tests::plan::nemesis::Profile;
+use jepsen_tests::plan::scenario::Scenario;
 
 /// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
@@ -110,7 +110,7 @@ pub struct ProxyArgs {
     pub rate: u32,
     /// Repeat only this scenario until the time is up. Default: all scenarios.
     #[arg(long, value_enum)]
-    pub act: Option<Act>,
+    pub act: Option<Scenario>,
     /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
     #[arg(long)]
     pub dir: Option<PathBuf>,

@@ -33,11 +33,12 @@ pub(crate) fn open(path: &Path) -> Result<BufReader<File>, Error> {
 }
 
 /// Parses each line as JSON. An error names `source` and the line.
-pub(crate) fn json_lines<T: DeserializeOwned>(whose: &str, from: impl BufRead) -> Result<Vec<T>, Error> {
-    from.lines().enumerate().map(|(at, line)| json(whose, at, &line?)).collect()
+pub(crate) fn json_lines<T: DeserializeOwned>(source: &str, from: impl BufRead) -> Result<Vec<T>, Error> {
+    from.lines().enumerate().map(|(at, line)| json(source, at, &line?)).collect()
 }
 
 /// Parses the line with zero-based number `at` as JSON.
-pub(crate) fn json<T: DeserializeOwned>(whose: &str, at: usize, line: &str) -> Result<T, Error> {
-    serde_json::from_str(line).map_err(|error| Error::Line { line: at + 1, why: format!("{whose}: {error}") })
+pub(crate) fn json<T: DeserializeOwned>(source: &str, at: usize, line: &str) -> Result<T, Error> {
+    serde_json::from_str(line)
+        .map_err(|error| Error::Line { line: at + 1, why: format!("{source}: {error}") })
 }

@@ -18,10 +18,10 @@
 //!
 //! `run` passes data to `checker` through the files. See `docs/testing.md` for usage.
 
-pub mod evidence;
+pub mod artifacts;
+pub mod checker;
 mod files;
 pub mod history;
-pub mod judge;
 mod kernel;
 pub mod nodelog;
 pub mod plan;
@@ -30,4 +30,4 @@ pub mod run;
 pub mod traffic;
 pub mod transcript;
 
-pub use kernel::machine::obey as obey_machine;
+pub use kernel::machine::attach as attach_machine;

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Parser as _, ValueEnum as _};
-use jepsen_tests::evidence::Evidence;
+use jepsen_tests::artifacts::Artifacts;
+use jepsen_tests::checker::Report;
 use jepsen_tests::history::edn::edn;
-use jepsen_tests::judge::Report;
-use jepsen_tests::plan::cuts::Fs;
 use jepsen_tests::plan::nemesis::Profile;
-use jepsen_tests::report::{cuts, page as page_of};
+use jepsen_tests::plan::power_loss::Fs;
+use jepsen_tests::report::{page as page_of, power_loss};
 use jepsen_tests::run::{Interrupted, PAGE, Settings, history_of, power, proxy, run, temporary_dir};
 use tikv_jemallocator::Jemalloc;
 
@@ -32,7 +32,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
     // The cluster's processes are this same binary. They must attach to their simulated machine before anything else.
-    if let Err(error) = jepsen_tests::obey_machine() {
+    if let Err(error) = jepsen_tests::attach_machine() {
         eprintln!("error: cannot attach to the simulated machine: {error}");
         return ExitCode::FAILURE;
     }
@@ -90,7 +90,7 @@ fn proxy_settings(args: &ProxyArgs, dir: &Path, argv: Vec<String>) -> proxy::Set
         seed: args.seed,
         time_limit: Duration::from_secs(args.time_limit_s),
         rate: args.rate,
-        act: args.act,
+        scenario: args.act,
         dir: dir.to_owned(),
         git: git_commit(),
         argv,
@@ -103,9 +103,12 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Runs the command recorded in the history's header.
 fn replay_command(file: &Path) -> anyhow::Result<bool> {
-    let argv = Evidence::read(file)?.history().header.argv.clone();
+    let argv = Artifacts::read(file)?.history().header.argv.clone();
     let mut args = Args::try_parse_from(&argv).map_err(|error| {
-        anyhow::anyhow!("{} was recorded by {argv:?}, which is no longer a valid command: {error}", file.display())
+        anyhow::anyhow!(
+            "{} was recorded by {argv:?}, which is no longer a valid command: {error}",
+            file.display()
+        )
     })?;
     match &mut args.command {
         Command::Run(args) => {
@@ -116,7 +119,10 @@ fn replay_command(file: &Path) -> anyhow::Result<bool> {
             (args.dir, args.verbose) = (None, true);
             proxy_command(args, argv)
         }
-        _ => anyhow::bail!("{} was recorded by {argv:?}; only `run` and `proxy` can be replayed", file.display()),
+        _ => anyhow::bail!(
+            "{} was recorded by {argv:?}; only `run` and `proxy` can be replayed",
+            file.display()
+        ),
     }
 }
 
@@ -129,8 +135,8 @@ fn soak_command(args: &SoakArgs) -> anyhow::Result<bool> {
     log_to_stderr(false);
     let (began, limit) = (Instant::now(), Duration::from_secs(60 * args.minutes));
     let seeds = (args.seed..).take_while(|_| began.elapsed() < limit);
-    let runs = seeds.map(|seed| (temporary_dir(seed), soaked_argv(args, seed)));
-    Soaked::default().soak(runs, |dir, argv| match &Args::try_parse_from(&argv)?.command {
+    let runs = seeds.map(|seed| (temporary_dir(seed), soak_argv(args, seed)));
+    SoakTotals::default().soak(runs, |dir, argv| match &Args::try_parse_from(&argv)?.command {
         Command::Run(args) => runtime()?.block_on(run(&run_settings(args, dir, argv))),
         Command::Proxy(args) => runtime()?.block_on(proxy::run(&proxy_settings(args, dir, argv))),
         _ => unreachable!("a soak only generates `run` and `proxy` commands"),
@@ -138,7 +144,7 @@ fn soak_command(args: &SoakArgs) -> anyhow::Result<bool> {
 }
 
 /// Returns the command line of the soak's run with this seed.
-fn soaked_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
+fn soak_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
     // The cycle has one extra slot, for `proxy`.
     let profiles = Profile::value_variants();
     let profile = args.profile.or_else(|| profiles.get(seed as usize % (profiles.len() + 1)).copied());
@@ -154,7 +160,7 @@ fn soaked_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
 
 /// Totals over the runs of a soak.
 #[derive(Debug, Default)]
-struct Soaked {
+struct SoakTotals {
     runs: u64,
     failed: u64,
     operations: u64,
@@ -164,7 +170,7 @@ struct Soaked {
     faults: BTreeMap<String, u64>,
 }
 
-impl Soaked {
+impl SoakTotals {
     /// Executes `runs`, each a directory and a command line, and prints the totals. Returns whether all passed.
     fn soak(
         &mut self,
@@ -198,14 +204,14 @@ impl Soaked {
             self.requests += report.requests.map_or(0, |tally| tally.requests);
             self.violations += report.violation_count();
         }
-        let Ok(evidence) = Evidence::read(&history_of(dir)) else { return };
-        for episode in evidence.history().episodes() {
+        let Ok(artifacts) = Artifacts::read(&history_of(dir)) else { return };
+        for episode in artifacts.history().episodes() {
             *self.faults.entry(episode.install.name()).or_default() += 1;
         }
     }
 }
 
-impl fmt::Display for Soaked {
+impl fmt::Display for SoakTotals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let by_name: Vec<String> =
             self.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
@@ -236,13 +242,13 @@ fn conclude_tries(
     let first = given.map_or_else(|| temporary_dir(seed), Path::to_owned);
     let (mut dir, mut outcome) = (first.clone(), attempt(&first));
     // If a violation is expected, any run that does not find it is inconclusive.
-    let proves_nothing = |report: &&Report| match rules {
-        [] => report.proves_nothing(),
+    let is_inconclusive = |report: &&Report| match rules {
+        [] => report.is_inconclusive(),
         rules => report.proof(rules).is_none(),
     };
     for number in 2..=tries {
-        let Some(report) = outcome.as_ref().ok().filter(proves_nothing) else { break };
-        tell(report);
+        let Some(report) = outcome.as_ref().ok().filter(is_inconclusive) else { break };
+        print_report(report);
         // Keep the directory, so that the cause can be investigated.
         println!("inconclusive, retrying; kept: {}", history_of(&dir).display());
         dir = first.with_extension(number.to_string());
@@ -255,7 +261,7 @@ fn conclude_tries(
 fn conclude(outcome: anyhow::Result<Report>, dir: &Path, keep: bool) -> anyhow::Result<bool> {
     let passed = matches!(&outcome, Ok(report) if report.passed());
     if passed && !keep {
-        leave_page(dir)?;
+        keep_only_report(dir)?;
     } else if history_of(dir).exists() {
         println!("kept: {}", history_of(dir).display());
     }
@@ -265,7 +271,7 @@ fn conclude(outcome: anyhow::Result<Report>, dir: &Path, keep: bool) -> anyhow::
     if !passed && history_of(dir).exists() {
         println!("replay: cargo jepsen replay {}", history_of(dir).display());
     }
-    tell(&outcome?);
+    print_report(&outcome?);
     Ok(passed)
 }
 
@@ -282,7 +288,7 @@ fn conclude_expecting(
     let report = outcome?;
     let Some(first) = report.proof(rules) else {
         println!("kept: {}", history_of(dir).display());
-        tell(&report);
+        print_report(&report);
         println!("FAILED: expected a violation of {}, but the checkers found none", rules.join(" or "));
         return Ok(false);
     };
@@ -294,7 +300,7 @@ fn conclude_expecting(
 }
 
 /// Deletes everything in `dir` except the HTML report.
-fn leave_page(dir: &Path) -> std::io::Result<()> {
+fn keep_only_report(dir: &Path) -> std::io::Result<()> {
     let page = std::fs::read(dir.join(PAGE))?;
     std::fs::remove_dir_all(dir)?;
     std::fs::create_dir(dir)?;
@@ -327,10 +333,10 @@ fn power_cuts_command(args: &PowerCutsArgs) -> anyhow::Result<bool> {
     };
     // Without root, the run fails before it creates the directory.
     if dir.exists() {
-        std::fs::write(dir.join(PAGE), cuts::page(&dir, args.seed, passed, &sum)?)?;
+        std::fs::write(dir.join(PAGE), power_loss::page(&dir, args.seed, passed, &sum)?)?;
     }
     if passed && args.dir.is_none() {
-        leave_page(&dir)?;
+        keep_only_report(&dir)?;
     }
     if !passed {
         println!("kept: {} (each disk is an image there: mount -o loop IMAGE DIR)", dir.display());
@@ -352,22 +358,22 @@ fn log_to_stderr(verbose: bool) {
 }
 
 fn check_command(file: &Path) -> anyhow::Result<bool> {
-    let evidence = Evidence::read(file)?;
-    let report = evidence.judge()?;
+    let artifacts = Artifacts::read(file)?;
+    let report = artifacts.analyze()?;
     let page = file.with_file_name(PAGE);
-    std::fs::write(&page, page_of(&evidence, &report))
+    std::fs::write(&page, page_of(&artifacts, &report))
         .with_context(|| format!("cannot write {}", page.display()))?;
-    tell(&report);
+    print_report(&report);
     Ok(report.passed())
 }
 
 fn edn_command(file: &Path) -> anyhow::Result<bool> {
-    print!("{}", edn(Evidence::read(file)?.history()));
+    print!("{}", edn(Artifacts::read(file)?.history()));
     Ok(true)
 }
 
 /// Prints violations, missed coverage requirements and, as the last line, the result.
-fn tell(report: &Report) {
+fn print_report(report: &Report) {
     for violation in &report.violations {
         println!("violation {}: {}", violation.rule, violation.what);
     }

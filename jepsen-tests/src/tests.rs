@@ -1,11 +1,11 @@
 //! Tests of how run results determine retries and the exit status.
 
+use jepsen_tests::checker::proxy::Tally;
+use jepsen_tests::checker::{Report, Violation, analyze};
 use jepsen_tests::history::History;
-use jepsen_tests::judge::proxy::Tally;
-use jepsen_tests::judge::{Report, Violation, judge};
 use jepsen_tests::run::{PAGE, history_of};
 
-use super::{Soaked, conclude_tries};
+use super::{SoakTotals, conclude_tries};
 
 /// A history with one fault.
 const HISTORY: &str = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],"git":"unknown","argv":[],"start":"2026-11-22T10:00:00Z"}
@@ -15,7 +15,7 @@ const HISTORY: &str = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],
 /// Builds a report. `what` is `passed`, `idle` or the id of a violated rule.
 fn report(what: &str) -> Report {
     let history = History::read(HISTORY.as_bytes()).expect("well-formed");
-    let report = judge(&history, &[], &[], None).expect("well-formed");
+    let report = analyze(&history, &[], &[], None).expect("well-formed");
     match what {
         "passed" => report,
         "idle" => Report { gates: vec!["too little happened".into()], ..report },
@@ -60,7 +60,7 @@ fn soak_continues_after_failure_and_then_fails() {
     let soaked = |outcomes: &[&str]| {
         let home = tempfile::tempdir().expect("a temporary directory");
         let runs = outcomes.iter().map(|what| (home.path().join(what), vec![(*what).to_owned()]));
-        let mut soaked = Soaked::default();
+        let mut soaked = SoakTotals::default();
         let passed = soaked.soak(runs, |dir, argv| {
             std::fs::create_dir(dir)?;
             std::fs::write(dir.join(PAGE), "")?;

@@ -40,7 +40,7 @@ fn operation(out: &mut String, op: &Op) -> fmt::Result {
     let key = op.key.as_deref().map_or("nil".into(), |key| Quoted(key).to_string());
     let (f, value) = match transaction(op) {
         Some(transaction) => ("txn", transaction),
-        None => (f, format!("[{key} {}]", Said(&op.value))),
+        None => (f, format!("[{key} {}]", EdnValue(&op.value))),
     };
     write!(
         out,
@@ -112,9 +112,9 @@ impl Display for Quoted<'_> {
 }
 
 /// Formats an EDN value.
-struct Said<'a>(&'a Value);
+struct EdnValue<'a>(&'a Value);
 
-impl Display for Said<'_> {
+impl Display for EdnValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Value::None => f.write_str("nil"),

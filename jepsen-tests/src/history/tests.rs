@@ -92,7 +92,10 @@ fn malformed_history_is_rejected() {
         assert!(error.starts_with(why), "{error}");
     }
     for (line, why) in [
-        (r#"{"index":1,"time":5,"process":3,"type":"invoke","f":"list"}"#, "line 2: found index 1, expected 0"),
+        (
+            r#"{"index":1,"time":5,"process":3,"type":"invoke","f":"list"}"#,
+            "line 2: found index 1, expected 0",
+        ),
         (r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"lis"#, "line 2: EOF"),
         (
             r#"{"index":0,"time":5,"process":3,"type":"invoke","f":"dance"}"#,
@@ -118,7 +121,7 @@ fn history_round_trips() {
         write_line(&mut written, line).expect("writing to a Vec cannot fail");
     }
     assert_eq!(String::from_utf8(written).expect("JSON is UTF-8"), text);
-    assert_eq!(history.header.gates, Gates::default());
+    assert_eq!(history.header.gates, Coverage::default());
     expect![[r#"
         {:index 0 :time 5 :process 3 :type :invoke :f :cas :value ["cas-1" [nil 7]] :node "n1"}
         {:index 1 :time 6 :process 3 :type :ok :f :cas :value ["cas-1" [nil 7]] :revision 1 :reg-rev 1 :mod-rev 1}

@@ -19,7 +19,7 @@ use nix::errno::Errno;
 use nix::libc::{self, clockid_t, epoll_event, timespec};
 use nix::unistd::{dup2_stderr, dup2_stdout};
 
-use crate::plan::machines::Machine as Manner;
+use crate::plan::machines::Machine as Behavior;
 
 #[cfg(test)]
 mod tests;
@@ -32,7 +32,7 @@ pub(crate) const OUTPUT_ENV: &str = "JEPSEN_OUTPUT";
 /// A swinging wall clock alternates between the offset and the real time at this interval.
 const SWING_NS: i64 = 20_000_000;
 /// How often a delayed fsync rereads its delay.
-const SYNC_LOOK_EVERY: Duration = Duration::from_millis(5);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The state shared by the harness and the node. All zeros means no faults.
 #[repr(C)]
@@ -53,7 +53,7 @@ struct Page {
     /// The number of upcoming fsync calls that fail.
     syncs_to_fail: AtomicU64,
     /// The number of clock reads, incremented by the node.
-    looks: AtomicU64,
+    clock_reads: AtomicU64,
 }
 
 /// The harness's handle to one node's simulated machine.
@@ -76,7 +76,7 @@ impl Machine {
     }
 
     /// Applies `behavior`. The monotonic clock continues from its current value.
-    pub(crate) fn set(&self, manner: Manner) {
+    pub(crate) fn set(&self, behavior: Behavior) {
         let page = self.page();
         let real = now(libc::CLOCK_MONOTONIC);
         let shown = page.monotonic(real);
@@ -84,11 +84,11 @@ impl Machine {
         fence(Ordering::Release);
         page.since.store(real, Ordering::Relaxed);
         page.shown.store(shown, Ordering::Relaxed);
-        page.faster_percent.store(i64::from(manner.clock_percent) - 100, Ordering::Relaxed);
-        page.wall_ns.store(manner.wall_s * 1_000_000_000, Ordering::Relaxed);
-        page.swings.store(manner.swings.into(), Ordering::Relaxed);
+        page.faster_percent.store(i64::from(behavior.clock_percent) - 100, Ordering::Relaxed);
+        page.wall_ns.store(behavior.wall_s * 1_000_000_000, Ordering::Relaxed);
+        page.swings.store(behavior.swings.into(), Ordering::Relaxed);
         page.version.fetch_add(1, Ordering::Release);
-        page.sync_late_ns.store(nanos(manner.sync_late), Ordering::Relaxed);
+        page.sync_late_ns.store(nanos(behavior.sync_late), Ordering::Relaxed);
     }
 
     /// Makes the next fsync fail.
@@ -97,13 +97,13 @@ impl Machine {
     }
 
     /// Cancels the fsync failure. Returns whether it was still pending.
-    pub(crate) fn forgive_sync(&self) -> bool {
+    pub(crate) fn cancel_sync_failure(&self) -> bool {
         self.page().syncs_to_fail.swap(0, Ordering::Relaxed) > 0
     }
 
     /// The number of clock reads, which is 0 if no process is attached.
-    pub(crate) fn looks(&self) -> u64 {
-        self.page().looks.load(Ordering::Relaxed)
+    pub(crate) fn clock_reads(&self) -> u64 {
+        self.page().clock_reads.load(Ordering::Relaxed)
     }
 
     fn page(&self) -> &Page {
@@ -114,7 +114,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // SAFETY: it was mapped by `map` with this size, and no reference outlives the value.
+        // SAFETY: the page was mapped by `map` with this size, and no reference outlives the value.
         unsafe { libc::munmap(self.page.as_ptr().cast(), size_of::<Page>()) };
     }
 }
@@ -134,8 +134,8 @@ impl Page {
     }
 
     /// Reads the simulated `clock`, retrying if the settings change during the read.
-    fn look(&self, clock: clockid_t) -> i64 {
-        self.looks.fetch_add(1, Ordering::Relaxed);
+    fn read_clock(&self, clock: clockid_t) -> i64 {
+        self.clock_reads.fetch_add(1, Ordering::Relaxed);
         loop {
             let version = self.version.load(Ordering::Acquire);
             let real = now(clock);
@@ -156,7 +156,7 @@ impl Page {
         let waited = || (now(libc::CLOCK_MONOTONIC) - called) as u64;
         while waited() < self.sync_late_ns.load(Ordering::Relaxed) {
             #[expect(clippy::disallowed_methods, reason = "a slow disk blocks the calling thread")]
-            std::thread::sleep(SYNC_LOOK_EVERY);
+            std::thread::sleep(SYNC_POLL_INTERVAL);
         }
         let one_less = |left: u64| left.checked_sub(1);
         if self.syncs_to_fail.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok() {
@@ -167,13 +167,13 @@ impl Page {
 }
 
 /// The machine that this process is attached to, or null.
-static HERE: AtomicPtr<Page> = AtomicPtr::new(null_mut());
+static ATTACHED: AtomicPtr<Page> = AtomicPtr::new(null_mut());
 /// The C library's `clock_gettime`, which avoids a system call. Null until [`attach`] resolves it.
 static CLOCK: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
 
 /// Attaches this process to the simulated machine and output pipe named in its environment, if any. Call it first in
 /// `main`.
-pub fn obey() -> io::Result<()> {
+pub fn attach() -> io::Result<()> {
     if let Some(path) = std::env::var_os(OUTPUT_ENV) {
         // Open both ends, so that the process neither waits for a reader nor fails when the reader exits.
         let pipe = OpenOptions::new().read(true).write(true).open(path)?;
@@ -185,14 +185,14 @@ pub fn obey() -> io::Result<()> {
     if let Some(path) = std::env::var_os(MACHINE_ENV) {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         // Never unmapped, because threads read it until the process exits.
-        HERE.store(map(&file)?.as_ptr(), Ordering::Release);
+        ATTACHED.store(map(&file)?.as_ptr(), Ordering::Release);
     }
     Ok(())
 }
 
-fn here() -> Option<&'static Page> {
+fn attached() -> Option<&'static Page> {
     // SAFETY: `attach` stores only a mapping that is never unmapped, and every bit pattern is a valid `Page`.
-    unsafe { HERE.load(Ordering::Acquire).as_ref() }
+    unsafe { ATTACHED.load(Ordering::Acquire).as_ref() }
 }
 
 fn map(file: &std::fs::File) -> io::Result<NonNull<Page>> {
@@ -221,7 +221,7 @@ unsafe fn real_clock(clock: clockid_t, time: *mut timespec) -> c_int {
         // SAFETY: the kernel checks the pointer itself.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) } as c_int;
     }
-    // SAFETY: it is the address of the C library's function of this type.
+    // SAFETY: `known` is the address of the C library's function of this type.
     let real: unsafe extern "C" fn(clockid_t, *mut timespec) -> c_int = unsafe { std::mem::transmute(known) };
     // SAFETY: the caller guarantees that `time` is valid.
     unsafe { real(clock, time) }
@@ -237,7 +237,7 @@ fn nanos(time: Duration) -> u64 {
 /// As the C library's: `time` must be valid for writes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
-    let page = here().filter(|_| {
+    let page = attached().filter(|_| {
         matches!(
             clock,
             libc::CLOCK_REALTIME
@@ -252,7 +252,7 @@ pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) ->
         // SAFETY: the caller guarantees that `time` is valid.
         return unsafe { real_clock(clock, time) };
     };
-    let shown = page.look(clock);
+    let shown = page.read_clock(clock);
     // SAFETY: the caller guarantees that `time` is valid.
     unsafe { time.write(timespec { tv_sec: shown / 1_000_000_000, tv_nsec: shown % 1_000_000_000 }) };
     0
@@ -264,7 +264,7 @@ pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) ->
 /// As the C library's: `events` must be valid for writes of `max`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn epoll_wait(epoll: c_int, events: *mut epoll_event, max: c_int, ms: c_int) -> c_int {
-    let faster = here().map_or(0, |page| page.faster_percent.load(Ordering::Relaxed));
+    let faster = attached().map_or(0, |page| page.faster_percent.load(Ordering::Relaxed));
     let ms =
         if ms > 0 { (i64::from(ms) * 100 / (100 + faster)).clamp(1, i32::MAX.into()) as c_int } else { ms };
     // SAFETY: the caller guarantees that `events` is valid, and the signal mask is null. `epoll_pwait` is used because
@@ -287,7 +287,7 @@ pub extern "C" fn fsync(file: c_int) -> c_int {
 }
 
 fn sync(call: libc::c_long, file: c_int) -> c_int {
-    if let Err(error) = here().map_or(Ok(()), Page::sync) {
+    if let Err(error) = attached().map_or(Ok(()), Page::sync) {
         error.set();
         return -1;
     }

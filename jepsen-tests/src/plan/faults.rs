@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::links::{CLIENTS, Host, Link, Rule};
 use super::machines::Machine;
 
-/// What a fault does to its target nodes.
+/// The action that a fault applies to its target nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Action {
     /// SIGKILL. The heal starts the node again.
@@ -159,7 +159,7 @@ impl Action {
             Self::Swizzle => true,
             Self::Kill | Self::Term | Self::Pause | Self::Starve | Self::Squeeze | Self::Mute => true,
             Self::BadSync | Self::Fill | Self::Full | Self::Power | Self::Roll => true,
-            _ => self.costs_memory(),
+            _ => self.loses_data(),
         }
     }
 
@@ -170,7 +170,7 @@ impl Action {
     }
 
     /// Returns whether a node may lose acknowledged state. At most a minority may do so at a time.
-    pub(super) fn costs_memory(self) -> bool {
+    pub(super) fn loses_data(self) -> bool {
         let damage = matches!(self, Self::Flip | Self::Zero | Self::Shorten | Self::Delete);
         damage || matches!(self, Self::Wipe | Self::Remove | Self::Grow)
     }

@@ -150,10 +150,10 @@ const OPERATIONS: [Kind; 12] = [
 ];
 
 /// The candidates for the long final fault. Each leaves a healthy majority.
-const LASTING_ONES: [Kind; 3] =
+const FINAL_FAULTS: [Kind; 3] =
     [(Action::Pause, Scope::Leader), (Action::Kill, Scope::Leader), (Action::HangSync, Scope::Leader)];
 /// The candidates with a simulated network. The leader stays up, but the nodes have different views of the cluster.
-const LASTING_CUTS: [Kind; 7] = [
+const FINAL_NETWORK_FAULTS: [Kind; 7] = [
     (Action::HangSync, Scope::Leader),
     (Action::Cut, Scope::Leader),
     (Action::CutIn, Scope::Leader),
@@ -172,13 +172,13 @@ const FIRST_MS: u64 = 500;
 /// Fault durations range from well below one election timeout to several, to cover both outcomes of that race.
 const LASTS_MS: std::ops::RangeInclusive<u64> = 200..=3_500;
 /// One pause in three is shortened by this factor, so that it interrupts the node's work without triggering a timeout.
-const BLINK: u64 = 20;
+const SHORT_PAUSE_DIVISOR: u64 = 20;
 /// The number of nodes that a swizzle partitions, [`SWIZZLE_EVERY`] apart.
 const SWIZZLED: u32 = 3;
 const SWIZZLE_EVERY: Duration = Duration::from_millis(300);
 /// The duration of the final fault: enough to elect a leader and then serve for as long again. A node paused for this
 /// long resumes after all of its leases have run out.
-const LASTING: Duration = Duration::from_secs(10);
+const FINAL_FAULT_DURATION: Duration = Duration::from_secs(10);
 
 impl Profile {
     /// Returns whether the profile needs a simulated network.
@@ -216,8 +216,8 @@ impl Profile {
     /// Generates the final fault. It is too long to wait out and overlaps no other fault, so the healthy majority must
     /// serve.
     fn last(self, seed: u64, nodes: usize, limit: Duration) -> Option<Fault> {
-        let deck: &[Kind] = if self.needs_network() { &LASTING_CUTS } else { &LASTING_ONES };
-        let (mut rng, at, lasts) = (super::rng(seed, "lasting"), limit, LASTING);
+        let deck: &[Kind] = if self.needs_network() { &FINAL_NETWORK_FAULTS } else { &FINAL_FAULTS };
+        let (mut rng, at, lasts) = (super::rng(seed, "lasting"), limit, FINAL_FAULT_DURATION);
         let (action, scope) = rng.choice(possible(deck, nodes))?;
         let (rule, machine) = (action.rule(&mut rng), action.machine(&mut rng));
         // A cluster of fewer than three nodes tolerates no faulty node.
@@ -247,7 +247,7 @@ fn possible(deck: &[Kind], nodes: usize) -> Vec<Kind> {
         // A cluster has at most nine nodes.
         (Action::Grow, _) => (3..9).contains(&nodes),
         // Two other nodes must keep the data.
-        (action, _) if action.costs_memory() => nodes >= 3,
+        (action, _) if action.loses_data() => nodes >= 3,
         (Action::Transfer, _) => nodes > 1,
         (_, Scope::Follower) => nodes > 1,
         _ => true,
@@ -314,7 +314,7 @@ fn dealt(
 /// Converts a random `ms` into the fault's duration.
 fn lasts(action: Action, ms: u64) -> Duration {
     let blinks = action == Action::Pause && ms.is_multiple_of(3);
-    Duration::from_millis(if blinks { ms / BLINK } else { ms })
+    Duration::from_millis(if blinks { ms / SHORT_PAUSE_DIVISOR } else { ms })
 }
 
 impl fmt::Display for Profile {

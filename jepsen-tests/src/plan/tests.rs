@@ -3,13 +3,13 @@ use std::time::Duration;
 
 use expect_test::expect;
 
-use super::acts::{ACTS, Act, acts, possible};
-use super::board::Board;
 use super::faults::{Action, Fault, Scope};
 use super::links::{Link, Rule};
 use super::machines::Machine;
 use super::nemesis::{Profile, schedule};
-use super::workload::{Fate, Keeper, Mixed};
+use super::scenario::{SCENARIOS, Scenario, possible, scenarios};
+use super::targets::Targets;
+use super::workload::{Ending, LeaseGenerator, MixedGenerator};
 use crate::history::F;
 
 #[test]
@@ -66,7 +66,7 @@ fn run_ends_with_long_isolated_fault() {
         }
         format!("{profile}, {nodes} nodes: {}", names.into_iter().collect::<Vec<_>>().join(" "))
     };
-    let said = [
+    let lines = [
         ends(Profile::Processes, 2),
         ends(Profile::Processes, 3),
         ends(Profile::Partition, 3),
@@ -77,7 +77,7 @@ fn run_ends_with_long_isolated_fault() {
         processes, 3 nodes: hang-sync-leader kill-leader pause-leader
         partition, 3 nodes: bridge-leader cut-in-leader cut-leader cut-out-leader hang-sync-leader pause-leader
         everything, 5 nodes: bridge-leader cut-in-leader cut-leader cut-out-leader hang-sync-leader pause-leader ring-all"#]]
-    .assert_eq(&said.join("\n"));
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn every_profile_has_its_faults() {
     };
     let profiles = <Profile as clap::ValueEnum>::value_variants();
     let (everything, others) = profiles.split_last().expect("there is at least one profile");
-    let said: Vec<String> = others.iter().map(|profile| of(*profile)).collect();
+    let lines: Vec<String> = others.iter().map(|profile| of(*profile)).collect();
     expect![[r#"
         processes: kill-leader kill-follower kill-majority kill-all term-one pause-leader pause-one pause-majority
         partition: cut-leader cut-minority cut-half cut-all cut-in-leader cut-in-follower cut-out-leader cut-out-follower bridge-minority ring-all swizzle-one unplug-leader unplug-follower
@@ -99,7 +99,7 @@ fn every_profile_has_its_faults() {
         damage: flip-leader flip-follower zero-leader zero-follower shorten-leader shorten-follower delete-leader delete-follower
         members: kill-leader kill-follower kill-majority kill-all term-one pause-leader pause-one pause-majority wipe-leader wipe-follower remove-leader remove-follower remove-minority grow-follower
         operations: transfer-leader snapshot-leader snapshot-all term-leader roll-all starve-leader starve-follower squeeze-leader squeeze-follower mute-leader mute-all pause-all"#]]
-    .assert_eq(&said.join("\n"));
+    .assert_eq(&lines.join("\n"));
     let parts = [
         Profile::Processes,
         Profile::Partition,
@@ -137,10 +137,10 @@ fn faults_affect_expected_links() {
         let (rule, machine) = (Rule::CUT, Machine::default());
         let fault = Fault { id: 1, at, lasts, action, scope, rule, machine, alone: false };
         let links = fault.links(hit, nodes);
-        let say = |(from, to): &Link| format!("{from}>{to}");
-        format!("{action}: {}", links.iter().map(say).collect::<Vec<_>>().join(" "))
+        let format_link = |(from, to): &Link| format!("{from}>{to}");
+        format!("{action}: {}", links.iter().map(format_link).collect::<Vec<_>>().join(" "))
     };
-    let said = [
+    let lines = [
         cut(Action::Pause, Scope::One, &[1], 3),
         cut(Action::Cut, Scope::Leader, &[1], 3),
         cut(Action::Cut, Scope::Minority, &[1, 2], 5),
@@ -173,7 +173,7 @@ fn faults_affect_expected_links() {
         requests: 0>2
         answers: 2>0
         delay: 0>1 1>0 1>2 2>1"#]]
-    .assert_eq(&said.join("\n"));
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn a_bridge_leaves_two_halves_that_share_one_node() {
         let faults = schedule(Profile::Partition, 1, nodes, Duration::from_secs(60));
         let bridge = faults.iter().find(|fault| fault.action == Action::Bridge && !fault.alone);
         let bridge = bridge.expect("a 60 s schedule has every fault kind");
-        let board = Board::new((1..=nodes).map(|node| node.to_string()).collect());
+        let board = Targets::new((1..=nodes).map(|node| node.to_string()).collect());
         let hit = board.choose((bridge.action, bridge.scope), None, &mut super::rng(1, "test"));
         let hit = hit.expect("all nodes are healthy");
         let hit: Vec<usize> = hit.iter().map(|node| node.parse().expect("a number")).collect();
@@ -201,17 +201,17 @@ fn a_bridge_leaves_two_halves_that_share_one_node() {
 #[test]
 fn scenarios_cut_expected_links() {
     // Three nodes, two balancers, five backends.
-    let cut = |act: Act, hit: &[usize]| {
-        let links = act.links(hit, 3, 10);
-        let say = |(from, to): &Link| format!("{from}>{to}");
-        format!("{act}: {}", links.iter().map(say).collect::<Vec<_>>().join(" "))
+    let cut = |scenario: Scenario, hit: &[usize]| {
+        let links = scenario.links(hit, 3, 10);
+        let format_link = |(from, to): &Link| format!("{from}>{to}");
+        format!("{scenario}: {}", links.iter().map(format_link).collect::<Vec<_>>().join(" "))
     };
-    let said = [
-        cut(Act::KillBalancer, &[4]),
-        cut(Act::LoseBackend, &[6]),
-        cut(Act::CutBalancer, &[4]),
-        cut(Act::CutBackend, &[6]),
-        cut(Act::CutBackend, &[5, 6]),
+    let lines = [
+        cut(Scenario::KillBalancer, &[4]),
+        cut(Scenario::LoseBackend, &[6]),
+        cut(Scenario::CutBalancer, &[4]),
+        cut(Scenario::CutBackend, &[6]),
+        cut(Scenario::CutBackend, &[5, 6]),
     ];
     expect![[r#"
         kill-balancer: 
@@ -219,25 +219,28 @@ fn scenarios_cut_expected_links() {
         cut-balancer: 4>1 1>4 4>2 2>4 4>3 3>4
         cut-backend: 6>0 0>6 6>1 1>6 6>2 2>6 6>3 3>6 6>4 4>6 6>5 5>6 6>7 7>6 6>8 8>6 6>9 9>6 6>10 10>6
         cut-backend: 5>6 6>5"#]]
-    .assert_eq(&said.join("\n"));
+    .assert_eq(&lines.join("\n"));
 }
 
 #[test]
 fn scenarios_run_in_rounds_and_partitions_need_network() {
     for seed in 0..20 {
-        let of = |has_network| -> Vec<Act> {
+        let of = |has_network| -> Vec<Scenario> {
             let deck = possible(has_network, None);
             let each = deck.len();
-            let mut dealt: Vec<Act> = acts(seed, deck).take(2 * each).skip(each).collect();
+            let mut dealt: Vec<Scenario> = scenarios(seed, deck).take(2 * each).skip(each).collect();
             dealt.sort();
             dealt
         };
-        assert_eq!(of(true), ACTS);
-        let cuts = [Act::LoseBackend, Act::CutBalancer, Act::CutBackend];
-        assert_eq!(of(false), ACTS.into_iter().filter(|act| !cuts.contains(act)).collect::<Vec<_>>());
+        assert_eq!(of(true), SCENARIOS);
+        let cuts = [Scenario::LoseBackend, Scenario::CutBalancer, Scenario::CutBackend];
+        assert_eq!(
+            of(false),
+            SCENARIOS.into_iter().filter(|scenario| !cuts.contains(scenario)).collect::<Vec<_>>()
+        );
     }
-    assert_eq!(possible(true, Some(Act::CutBackend)), [Act::CutBackend]);
-    assert!(possible(false, Some(Act::CutBackend)).is_empty());
+    assert_eq!(possible(true, Some(Scenario::CutBackend)), [Scenario::CutBackend]);
+    assert!(possible(false, Some(Scenario::CutBackend)).is_empty());
 }
 
 #[test]
@@ -282,10 +285,10 @@ fn machine_faults_combine() {
 fn exclusive_faults_do_not_overlap_on_a_node() {
     let mut rng = super::rng(7, "test");
     let names = ["node-1", "node-2", "node-3"].map(str::to_owned);
-    let mut board = Board::new(names.to_vec());
+    let mut board = Targets::new(names.to_vec());
     let mut log = Vec::new();
     let leader = Some("node-2");
-    let mut hit = |board: &mut Board, id, scope, leader| {
+    let mut hit = |board: &mut Targets, id, scope, leader| {
         let nodes = board.choose((Action::Kill, scope), leader, &mut rng);
         if let Some(nodes) = &nodes {
             board.install(id, Action::Kill, nodes);
@@ -326,7 +329,7 @@ fn exclusive_faults_do_not_overlap_on_a_node() {
 fn values_are_unique_over_all_clients() {
     let mut seen = BTreeSet::new();
     for number in 1..=6 {
-        let mut client = Mixed::new(1, number, number < 4);
+        let mut client = MixedGenerator::new(1, number, number < 4);
         for _ in 0..500 {
             let step = client.step();
             if step.f == F::Read {
@@ -336,9 +339,9 @@ fn values_are_unique_over_all_clients() {
         }
     }
     for number in 7..=9 {
-        let mut keeper = Keeper::new(1, number);
+        let mut keeper = LeaseGenerator::new(1, number);
         for _ in 0..50 {
-            assert!(seen.insert(keeper.life().value));
+            assert!(seen.insert(keeper.lease().value));
             assert!(seen.insert(keeper.again()));
         }
     }
@@ -347,7 +350,7 @@ fn values_are_unique_over_all_clients() {
 #[test]
 fn workload_covers_all_calls_and_reads_before_cas() {
     for seed in 0..20 {
-        let mut client = Mixed::new(seed, 1, true);
+        let mut client = MixedGenerator::new(seed, 1, true);
         let mut calls = BTreeSet::new();
         let mut seen: HashSet<String> = HashSet::new();
         for _ in 0..600 {
@@ -369,15 +372,15 @@ fn workload_covers_all_calls_and_reads_before_cas() {
 
 #[test]
 fn even_lease_clients_keep_and_odd_ones_end_leases() {
-    assert_eq!(Keeper::new(1, 10).life().fate, Fate::Kept);
-    let mut odd = Keeper::new(1, 11);
-    let fates: HashSet<String> = (0..40).map(|_| format!("{:?}", odd.life().fate)).collect();
+    assert_eq!(LeaseGenerator::new(1, 10).lease().ending, Ending::Kept);
+    let mut odd = LeaseGenerator::new(1, 11);
+    let fates: HashSet<String> = (0..40).map(|_| format!("{:?}", odd.lease().ending)).collect();
     assert_eq!(fates, HashSet::from(["Abandoned", "Deregistered", "Replaced"].map(str::to_owned)));
 }
 
 #[test]
 fn power_cuts_are_even_and_deterministic() {
-    use super::cuts::{CUTS_PER_RIG_MAX, Fs, Mode, plan};
+    use super::power_loss::{CUTS_PER_RIG_MAX, Fs, Mode, plan};
 
     let both = [Fs::Ext4, Fs::Xfs];
     let rigs = plan(1, 120, &both, None);

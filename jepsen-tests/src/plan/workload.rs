@@ -8,9 +8,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::history::{APPEND, Consistency, F};
-use crate::judge::leases::LOCK;
-use crate::judge::linear::SERVICE as CAS;
+use crate::history::{APPEND, CAS, Consistency, F, LOCK};
 
 /// The service that is written without conditions.
 pub const REGISTER: &str = "register";
@@ -25,7 +23,7 @@ pub const BEAT_EVERY: Duration = Duration::from_millis(600);
 
 /// Keys in use at once per service.
 const SLOTS: u64 = 6;
-/// Calls of one client until a slot moves on to a new key.
+/// The number of calls by one client after which a slot switches to a new key.
 const SLOT_CALLS: std::ops::RangeInclusive<u64> = 40..=90;
 /// The size of each client's value range, which exceeds the number of calls in any run.
 const VALUES_PER_CLIENT: u64 = 10_000_000;
@@ -47,14 +45,14 @@ pub struct Step {
 
 /// Generates reads and writes of long-lived records.
 #[derive(Debug)]
-pub struct Mixed {
+pub struct MixedGenerator {
     rng: fastrand::Rng,
     number: u64,
     seq: u64,
     slot_calls: Vec<u64>,
     weights: [(Choice, u64); 9],
     may_read_stale: bool,
-    /// What was last seen under each cas key.
+    /// The last observed `(value, mod_rev)` of each cas key.
     known: HashMap<String, Option<(u64, u64)>>,
 }
 
@@ -71,7 +69,7 @@ enum Choice {
     ListAppended,
 }
 
-impl Mixed {
+impl MixedGenerator {
     /// Creates the generator of client `number`. Set `may_read_stale` for a client bound to one node, whose stale reads
     /// can be checked.
     pub fn new(seed: u64, number: u64, may_read_stale: bool) -> Self {
@@ -185,28 +183,28 @@ impl Mixed {
 
 /// Generates leases that are renewed for a while and then ended in one of several ways.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct LeaseGenerator {
     rng: fastrand::Rng,
     number: u64,
-    lives: u64,
+    leases: u64,
 }
 
 /// The plan for one lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Life {
-    /// The id.
+pub struct LeasePlan {
+    /// The instance id.
     pub key: String,
     /// The value to register.
     pub value: u64,
     /// The number of renewals.
     pub beats: u64,
     /// How the lease ends.
-    pub fate: Fate,
+    pub ending: Ending,
 }
 
 /// How a lease ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Ending {
     /// The client renews it until the run ends.
     Kept,
     /// The client stops renewing it, so it must expire.
@@ -217,26 +215,26 @@ pub enum Fate {
     Replaced,
 }
 
-impl Keeper {
+impl LeaseGenerator {
     /// Creates the generator of client `number`, which must be unique among all clients.
     pub fn new(seed: u64, number: u64) -> Self {
-        Self { rng: super::rng(seed, &format!("keeper {number}")), number, lives: 0 }
+        Self { rng: super::rng(seed, &format!("keeper {number}")), number, leases: 0 }
     }
 
     /// Plans the next lease. Even-numbered clients keep their first lease until the end.
-    pub fn life(&mut self) -> Life {
-        self.lives += 1;
-        let fate = match self.rng.u64(0..4) {
-            _ if self.number.is_multiple_of(2) => Fate::Kept,
-            0 => Fate::Deregistered,
-            1 => Fate::Replaced,
-            _ => Fate::Abandoned,
+    pub fn lease(&mut self) -> LeasePlan {
+        self.leases += 1;
+        let ending = match self.rng.u64(0..4) {
+            _ if self.number.is_multiple_of(2) => Ending::Kept,
+            0 => Ending::Deregistered,
+            1 => Ending::Replaced,
+            _ => Ending::Abandoned,
         };
-        Life {
-            key: format!("{LEASE}-{}-{}", self.number, self.lives),
+        LeasePlan {
+            key: format!("{LEASE}-{}-{}", self.number, self.leases),
             value: self.fresh(0),
             beats: self.rng.u64(2..=12),
-            fate,
+            ending,
         }
     }
 
@@ -246,13 +244,13 @@ impl Keeper {
     }
 
     fn fresh(&self, nth: u64) -> u64 {
-        self.number * VALUES_PER_CLIENT + self.lives * 2 + nth
+        self.number * VALUES_PER_CLIENT + self.leases * 2 + nth
     }
 }
 
 /// Generates attempts to take a lock, hold it, and then release it or let it expire.
 #[derive(Debug)]
-pub struct Locker {
+pub struct LockGenerator {
     rng: fastrand::Rng,
     number: u64,
     claims: u64,
@@ -260,8 +258,8 @@ pub struct Locker {
 
 /// The plan for one attempt to take a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
-    /// The lock.
+pub struct LockPlan {
+    /// The lock's instance id.
     pub key: String,
     /// The value to register.
     pub value: u64,
@@ -274,16 +272,16 @@ pub struct Claim {
 /// Fewer locks than clients, to ensure contention.
 const LOCKS: u64 = 2;
 
-impl Locker {
+impl LockGenerator {
     /// Creates the generator of client `number`, which must be unique among all clients.
     pub fn new(seed: u64, number: u64) -> Self {
         Self { rng: super::rng(seed, &format!("locker {number}")), number, claims: 0 }
     }
 
     /// The next attempt.
-    pub fn claim(&mut self) -> Claim {
+    pub fn claim(&mut self) -> LockPlan {
         self.claims += 1;
-        Claim {
+        LockPlan {
             key: format!("{LOCK}-{}", self.rng.u64(..LOCKS)),
             value: self.number * VALUES_PER_CLIENT + self.claims,
             beats: self.rng.u64(..=3),

@@ -1,8 +1,8 @@
 //! Tests of the HTML reports.
 
 use super::timeline::when;
-use super::{cuts, page};
-use crate::evidence::Evidence;
+use super::{page, power_loss};
+use crate::artifacts::Artifacts;
 
 const HISTORY: &str = r#"{"format":"flux-history/1","seed":7,"nodes":["node-1"],"git":"abc<d","argv":["jepsen","run"],"start":"2026-11-22T10:00:00Z"}
 {"index":0,"time":1000000000,"process":0,"type":"invoke","f":"register","key":"web-1","value":10,"ttl_ms":3600000}
@@ -25,9 +25,9 @@ fn report_shows_violation_and_timeline() {
     let file = dir.path().join("history.jsonl");
     std::fs::write(&file, HISTORY).expect("write");
     std::fs::write(dir.path().join("watch-w1.jsonl"), TRANSCRIPT).expect("write");
-    let evidence = Evidence::read(&file).expect("the files are readable");
-    let report = evidence.judge().expect("the history is well-formed");
-    let page = page(&evidence, &report);
+    let artifacts = Artifacts::read(&file).expect("the files are readable");
+    let report = artifacts.analyze().expect("the history is well-formed");
+    let page = page(&artifacts, &report);
     for shown in [
         "<title>failed: seed 7</title>",
         "abc&lt;d",
@@ -49,8 +49,8 @@ fn duration_in_message_is_not_a_timestamp() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("history.jsonl");
     std::fs::write(&file, HISTORY).expect("write");
-    let evidence = Evidence::read(&file).expect("the files are readable");
-    let seconds = |what| when(&evidence, what).map(|time| time / 1_000_000_000);
+    let artifacts = Artifacts::read(&file).expect("the files are readable");
+    let seconds = |what| when(&artifacts, what).map(|time| time / 1_000_000_000);
     assert_eq!(seconds("it expired 100 ms before its lease ran out (line 3)"), Some(4));
     assert_eq!(seconds("it was there 3495 ms after it had to be gone, at 5000 ms"), Some(5));
     assert_eq!(seconds("600 ms after revision 7"), None);
@@ -69,7 +69,8 @@ const LEDGER: &str = r#"{"ask":"a-1","value":1,"ms":100.0}
 fn power_loss_report_shows_outages_and_losses() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(dir.path().join("ledger-rig-1-ext4-3.jsonl"), LEDGER).expect("write");
-    let page = cuts::page(dir.path(), 7, false, "FAILED: rig 1: 1 violations").expect("the files are readable");
+    let page = power_loss::page(dir.path(), 7, false, "FAILED: rig 1: 1 violations")
+        .expect("the files are readable");
     for shown in [
         "<title>failed: seed 7</title>",
         "<p>rig 1: 1 violations</p>",

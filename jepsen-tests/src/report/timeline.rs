@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use super::Text;
-use crate::evidence::Evidence;
+use crate::artifacts::Artifacts;
+use crate::checker::Violation;
 use crate::history::Kind;
-use crate::judge::Violation;
 use crate::traffic::Outcome;
 
 /// The width in SVG units. The browser scales it to fit.
@@ -53,21 +53,21 @@ pub(super) struct Hit {
 /// A violation, with its number on the page and when it was seen.
 pub(super) type Mark<'a> = (usize, u64, &'a Violation);
 
-pub(super) fn draw(out: &mut String, evidence: &Evidence, violations: &[Violation]) -> fmt::Result {
-    let end = last(evidence);
+pub(super) fn draw(out: &mut String, artifacts: &Artifacts, violations: &[Violation]) -> fmt::Result {
+    let end = last(artifacts);
     if end == 0 {
         return Ok(());
     }
     let scale = Scale { end };
     let counted = [
-        ("calls", ["ok", "fail", "unknown"], count_calls(evidence, &scale)),
-        ("requests", ["ok", "fail", "bad"], count_requests(evidence, &scale)),
+        ("calls", ["ok", "fail", "unknown"], count_calls(artifacts, &scale)),
+        ("requests", ["ok", "fail", "bad"], count_requests(artifacts, &scale)),
     ];
     let numbered = (1..).zip(violations);
     let seen: Vec<Mark<'_>> =
-        numbered.filter_map(|(number, it)| Some((number, when(evidence, &it.what)?, it))).collect();
+        numbered.filter_map(|(number, it)| Some((number, when(artifacts, &it.what)?, it))).collect();
     key(out);
-    chart(out, &scale, &hits(evidence, end), &counted, &seen)
+    chart(out, &scale, &hits(artifacts, end), &counted, &seen)
 }
 
 /// Writes the heading and the legend.
@@ -103,17 +103,18 @@ pub(super) fn chart(
 }
 
 /// The time of the last recorded event.
-fn last(evidence: &Evidence) -> u64 {
-    let told = evidence.history().lines.iter().map(|line| line.time()).max().unwrap_or_default();
-    let asked = evidence.traffic().and_then(|traffic| traffic.requests.iter().map(|it| it.ended).max());
-    told.max(asked.unwrap_or_default())
+fn last(artifacts: &Artifacts) -> u64 {
+    let last_line = artifacts.history().lines.iter().map(|line| line.time()).max().unwrap_or_default();
+    let last_request =
+        artifacts.traffic().and_then(|traffic| traffic.requests.iter().map(|it| it.ended).max());
+    last_line.max(last_request.unwrap_or_default())
 }
 
 /// Returns the fault intervals of each process. An unhealed fault lasts until `end`.
-fn hits(evidence: &Evidence, end: u64) -> BTreeMap<String, Vec<Hit>> {
-    let nodes = evidence.history().header.nodes.iter();
+fn hits(artifacts: &Artifacts, end: u64) -> BTreeMap<String, Vec<Hit>> {
+    let nodes = artifacts.history().header.nodes.iter();
     let mut hits: BTreeMap<String, Vec<Hit>> = nodes.map(|node| (node.clone(), Vec::new())).collect();
-    for episode in evidence.history().episodes() {
+    for episode in artifacts.history().episodes() {
         for node in &episode.install.value.nodes {
             hits.entry(node.clone()).or_default().push(Hit {
                 from: episode.install.time,
@@ -165,9 +166,9 @@ fn lanes(out: &mut String, scale: &Scale, hits: &BTreeMap<String, Vec<Hit>>) -> 
     Ok(y + GAP / 2.0)
 }
 
-fn count_calls(evidence: &Evidence, scale: &Scale) -> BTreeMap<u64, Counts> {
+fn count_calls(artifacts: &Artifacts, scale: &Scale) -> BTreeMap<u64, Counts> {
     let mut counts: BTreeMap<u64, Counts> = BTreeMap::new();
-    for call in evidence.history().calls().unwrap_or_default() {
+    for call in artifacts.history().calls().unwrap_or_default() {
         let slice = counts.entry(call.invoked() / scale.slice()).or_default();
         slice[match call.kind() {
             Kind::Ok => 0,
@@ -178,9 +179,9 @@ fn count_calls(evidence: &Evidence, scale: &Scale) -> BTreeMap<u64, Counts> {
     counts
 }
 
-fn count_requests(evidence: &Evidence, scale: &Scale) -> BTreeMap<u64, Counts> {
+fn count_requests(artifacts: &Artifacts, scale: &Scale) -> BTreeMap<u64, Counts> {
     let mut counts: BTreeMap<u64, Counts> = BTreeMap::new();
-    for request in evidence.traffic().map(|traffic| &traffic.requests[..]).unwrap_or_default() {
+    for request in artifacts.traffic().map(|traffic| &traffic.requests[..]).unwrap_or_default() {
         let slice = counts.entry(request.begun / scale.slice()).or_default();
         slice[match request.outcome {
             Outcome::Ok => 0,
@@ -263,13 +264,13 @@ fn marks(out: &mut String, scale: &Scale, seen: &[Mark<'_>], bottom: f64) -> fmt
 
 /// Derives a violation's time from the first `line N` or `N ms` in its message. `N ms before` and `N ms after` are
 /// durations and are skipped.
-pub(super) fn when(evidence: &Evidence, what: &str) -> Option<u64> {
+pub(super) fn when(artifacts: &Artifacts, what: &str) -> Option<u64> {
     let words = what.split(|char: char| char.is_whitespace() || ",():;".contains(char));
     let words: Vec<&str> = words.chain([""]).collect();
     words.windows(3).find_map(|three| match three {
         ["line", number, _] => {
             let index: usize = number.parse().ok()?;
-            Some(evidence.history().lines.get(index)?.time())
+            Some(artifacts.history().lines.get(index)?.time())
         }
         [_, "ms", "before" | "after"] => None,
         [number, "ms", _] => Some(number.parse::<u64>().ok()? * 1_000_000),

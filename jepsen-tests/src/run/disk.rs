@@ -20,7 +20,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::process::Command;
 
 use crate::kernel;
-use crate::plan::cuts::Fs;
+use crate::plan::power_loss::Fs;
 
 /// The prefix of image names, followed by the owner's pid, its start time and a name.
 const PREFIX: &str = "flux-power-";
@@ -75,7 +75,7 @@ impl Disk {
     }
 
     /// Verifies that a power cut keeps a synced file and loses an unsynced one.
-    pub(super) async fn prove(&self) -> anyhow::Result<()> {
+    pub(super) async fn self_test(&self) -> anyhow::Result<()> {
         let (kept, lost) = (self.at.join("synced"), self.at.join("not-synced"));
         let write = |path: &Path| -> std::io::Result<std::fs::File> {
             let mut file = std::fs::File::create(path)?;
@@ -87,11 +87,7 @@ impl Disk {
         self.cut()?;
         self.restore().await?;
         let holds = |path: &Path| std::fs::read(path).is_ok_and(|bytes| bytes == PROOF);
-        anyhow::ensure!(
-            holds(&kept),
-            "power cut self-test failed on {}: a synced file was lost",
-            self.fs
-        );
+        anyhow::ensure!(holds(&kept), "power cut self-test failed on {}: a synced file was lost", self.fs);
         anyhow::ensure!(
             !holds(&lost),
             "power cut self-test failed on {}: an unsynced file survived, so data loss cannot be simulated",
@@ -108,8 +104,7 @@ impl Disk {
 
     /// Allocates all free space except `spare_bytes`.
     pub(super) fn fill(&self, spare_bytes: u64) -> anyhow::Result<()> {
-        let file =
-            std::fs::File::create(self.at.join(FILLER)).context("cannot create the filler file")?;
+        let file = std::fs::File::create(self.at.join(FILLER)).context("cannot create the filler file")?;
         let free = statvfs(&self.at)?;
         let mut left = (free.blocks_free() * free.fragment_size()).saturating_sub(spare_bytes);
         // The filler's own metadata takes space too, so reduce the step on ENOSPC.
@@ -210,28 +205,10 @@ async fn tool(command: &mut Command) -> anyhow::Result<()> {
     let output = command.output().await.with_context(|| {
         format!("cannot run {program}: power cuts need root and the packages mount, e2fsprogs and xfsprogs")
     })?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "{program}: {}", said.trim());
+    let text = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{program}: {}", text.trim());
     Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn freed_space_survives_power_cut() {
-        if !nix::unistd::geteuid().is_root() {
-            assert!(std::env::var_os("CI").is_none(), "mounting a disk image requires root");
-            return eprintln!("NOT RUN: mounting a disk image requires root");
-        }
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let made = Disk::make(Fs::Ext4, dir.path(), "room", dir.path().join("disk")).await;
-        let disk = made.expect("a disk");
-        disk.fill(0).and_then(|()| Ok(disk.sync()?)).expect("fill the disk");
-        disk.empty().expect("free the space");
-        disk.cut().expect("cut the power");
-        disk.restore().await.expect("remount the disk");
-        assert!(!disk.at.join(FILLER).exists());
-    }
-}
+mod tests;

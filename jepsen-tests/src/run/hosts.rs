@@ -12,33 +12,33 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::disk::{self, Disk};
-use super::outlet::Outlet;
-use super::squeeze::Squeeze;
+use super::memory_pressure::MemoryPressure;
+use super::stdout_pipe::StdoutPipe;
 use crate::kernel::machine::{MACHINE_ENV, Machine, OUTPUT_ENV};
-use crate::plan::cuts::Fs;
 use crate::plan::machines;
+use crate::plan::power_loss::Fs;
 
 #[cfg(test)]
 mod tests;
 
 /// A starved node alternates between these pause and run times, like a 5% CPU quota.
-const STANDS: Duration = Duration::from_millis(95);
+const PAUSED: Duration = Duration::from_millis(95);
 const RUNS: Duration = Duration::from_millis(5);
 /// The timeout for draining the output of exited nodes, with a margin for a busy machine.
-const HEARD_WITHIN: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Each node's machine, output pipe and optional disk, by node name.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
     machines: BTreeMap<String, Machine>,
-    outlets: BTreeMap<String, Outlet>,
+    stdout_pipes: BTreeMap<String, StdoutPipe>,
     disks: BTreeMap<String, Disk>,
     /// The extra node for the `grow` fault, with its own addresses.
-    pub(super) guest: Option<ProcessSpec>,
+    pub(super) extra_node: Option<ProcessSpec>,
     /// The task that throttles each starved node. It is aborted on drop.
     starving: Mutex<BTreeMap<String, Starving>>,
     /// The nodes under memory pressure. After the heal, an entry stays as `None` until the node restarts.
-    squeezed: Mutex<BTreeMap<String, Option<Squeeze>>>,
+    squeezed: Mutex<BTreeMap<String, Option<MemoryPressure>>>,
 }
 
 type Starving = AbortOnDropHandle<Result<(), cluster::Error>>;
@@ -50,7 +50,7 @@ impl Hosts {
         specs: &mut [ProcessSpec],
         with_disks: bool,
     ) -> anyhow::Result<Self> {
-        let (mut machines, mut outlets) = (BTreeMap::new(), BTreeMap::new());
+        let (mut machines, mut stdout_pipes) = (BTreeMap::new(), BTreeMap::new());
         for spec in &mut *specs {
             let path = dir.join(format!("machine-{}", spec.name));
             let machine = Machine::make(&path).with_context(|| format!("cannot make {}", path.display()))?;
@@ -59,26 +59,26 @@ impl Hosts {
             let pipe = dir.join(format!("output-{}", spec.name));
             std::fs::create_dir_all(&spec.dir)?;
             // The cluster expects the log next to the node's directory.
-            let outlet = Outlet::lay(&pipe, &spec.dir.with_extension("log"));
-            let outlet = outlet.with_context(|| format!("cannot read {}", pipe.display()))?;
+            let stdout_pipe = StdoutPipe::create(&pipe, &spec.dir.with_extension("log"));
+            let stdout_pipe = stdout_pipe.with_context(|| format!("cannot read {}", pipe.display()))?;
             spec.env.insert(OUTPUT_ENV.into(), pipe.display().to_string());
-            outlets.insert(spec.name.clone(), outlet);
+            stdout_pipes.insert(spec.name.clone(), stdout_pipe);
         }
         if with_disks {
             disk::sweep().context("cannot clean up the disks of an earlier run")?;
         }
         let disks = specs.iter().filter(|_| with_disks).map(async |spec| {
             let disk = Disk::make(Fs::Ext4, dir, &spec.name, spec.dir.clone()).await?;
-            disk.prove().await?;
+            disk.self_test().await?;
             anyhow::Ok((spec.name.clone(), disk))
         });
         let disks = try_join_all(disks).await?.into_iter().collect();
-        Ok(Self { machines, outlets, disks, ..Self::default() })
+        Ok(Self { machines, stdout_pipes, disks, ..Self::default() })
     }
 
     /// Fails if a node is not attached to its simulated machine, because clock and fsync faults would have no effect.
-    pub(super) fn prove(&self) -> anyhow::Result<()> {
-        let heeded = self.machines.values().all(|machine| machine.looks() > 0);
+    pub(super) fn self_test(&self) -> anyhow::Result<()> {
+        let heeded = self.machines.values().all(|machine| machine.clock_reads() > 0);
         anyhow::ensure!(
             heeded,
             "the nodes do not use the simulated clocks; they must run from the jepsen binary"
@@ -92,14 +92,15 @@ impl Hosts {
     }
 
     /// The output pipe of `node`.
-    pub(super) fn outlet(&self, node: &str) -> anyhow::Result<&Outlet> {
-        self.outlets.get(node).with_context(|| format!("{node} has no output pipe"))
+    pub(super) fn stdout_pipe(&self, node: &str) -> anyhow::Result<&StdoutPipe> {
+        self.stdout_pipes.get(node).with_context(|| format!("{node} has no output pipe"))
     }
 
     /// Waits until all output is in the nodes' logs. The nodes must have exited.
-    pub(super) async fn hear_out(&mut self) -> anyhow::Result<()> {
-        let outlets = std::mem::take(&mut self.outlets);
-        let heard = timeout(HEARD_WITHIN, try_join_all(outlets.into_values().map(Outlet::end))).await;
+    pub(super) async fn drain_output(&mut self) -> anyhow::Result<()> {
+        let stdout_pipes = std::mem::take(&mut self.stdout_pipes);
+        let heard =
+            timeout(DRAIN_TIMEOUT, try_join_all(stdout_pipes.into_values().map(StdoutPipe::end))).await;
         heard.context("a node's output pipe is still open")?.context("cannot write a node's log")?;
         Ok(())
     }
@@ -110,13 +111,13 @@ impl Hosts {
     }
 
     /// The extra node for the `grow` fault.
-    pub(super) fn guest(&self) -> anyhow::Result<&ProcessSpec> {
-        self.guest.as_ref().context("no further node was planned")
+    pub(super) fn extra_node(&self) -> anyhow::Result<&ProcessSpec> {
+        self.extra_node.as_ref().context("no further node was planned")
     }
 
     /// Sets each node's machine to the result of `behavior`.
-    pub(super) fn set(&self, manner: impl Fn(&str) -> machines::Machine) {
-        self.machines.iter().for_each(|(node, machine)| machine.set(manner(node)));
+    pub(super) fn set(&self, behavior: impl Fn(&str) -> machines::Machine) {
+        self.machines.iter().for_each(|(node, machine)| machine.set(behavior(node)));
     }
 
     /// Limits `node` to 5% of a CPU.
@@ -138,14 +139,14 @@ impl Hosts {
     }
 
     /// Records that `node` is under memory pressure.
-    pub(super) fn squeeze(&self, node: &str, squeeze: Squeeze) {
+    pub(super) fn squeeze(&self, node: &str, squeeze: MemoryPressure) {
         self.squeezed().insert(node.to_owned(), Some(squeeze));
     }
 
     /// Removes the memory limit of `node`.
     pub(super) fn release(&self, node: &str) -> std::io::Result<()> {
         let squeeze = self.squeezed().get_mut(node).and_then(Option::take);
-        squeeze.map_or(Ok(()), Squeeze::end)
+        squeeze.map_or(Ok(()), MemoryPressure::end)
     }
 
     /// Returns whether `node` has been under memory pressure since it started.
@@ -158,7 +159,7 @@ impl Hosts {
         self.squeezed().remove(node);
     }
 
-    fn squeezed(&self) -> MutexGuard<'_, BTreeMap<String, Option<Squeeze>>> {
+    fn squeezed(&self) -> MutexGuard<'_, BTreeMap<String, Option<MemoryPressure>>> {
         self.squeezed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -171,7 +172,7 @@ impl Hosts {
 async fn take_turns(cluster: Cluster, node: String) -> Result<(), cluster::Error> {
     loop {
         cluster.pause(&node).await?;
-        sleep(STANDS).await;
+        sleep(PAUSED).await;
         cluster.resume(&node).await?;
         sleep(RUNS).await;
     }

@@ -34,7 +34,7 @@ struct History {
 
 /// The writer of one watcher's transcript.
 #[derive(Debug)]
-pub(super) struct Tape {
+pub(super) struct TranscriptWriter {
     file: BufWriter<File>,
     began: Instant,
     failed: Option<std::io::Error>,
@@ -75,16 +75,16 @@ impl Recorder {
     }
 
     /// A new transcript.
-    pub(super) fn tape(
+    pub(super) fn transcript(
         &self,
         id: &str,
         service: Option<&str>,
         endpoints: Vec<String>,
-    ) -> std::io::Result<Tape> {
+    ) -> std::io::Result<TranscriptWriter> {
         let file = BufWriter::new(File::create(self.dir.join(format!("watch-{id}.jsonl")))?);
-        let mut tape = Tape { file, began: self.began, failed: None };
-        tape.write(Body::Open { service: service.map(str::to_owned), endpoints });
-        Ok(tape)
+        let mut transcript = TranscriptWriter { file, began: self.began, failed: None };
+        transcript.write(Body::Open { service: service.map(str::to_owned), endpoints });
+        Ok(transcript)
     }
 
     /// Flushes the history, or returns the first write error.
@@ -115,7 +115,7 @@ impl History {
     }
 }
 
-impl Tape {
+impl TranscriptWriter {
     /// Records what was just received.
     pub(super) fn write(&mut self, body: Body) {
         let time = self.began.elapsed().as_nanos() as u64;

@@ -16,8 +16,8 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::json;
 
-use super::door::{Found, Trouble, Write, port_of, value_of};
-use crate::evidence::UNREADABLE;
+use super::call::{CallError, Reply, Write, port_of, value_of};
+use crate::artifacts::UNREADABLE;
 use crate::history::{Consistency, Entry, VALUE};
 use crate::transcript::{Change, Changed, Event};
 
@@ -39,9 +39,9 @@ pub(super) struct Rest {
 pub(super) enum Update {
     /// A part of a snapshot.
     Reset { revision: u64, instances: Vec<Entry>, more: bool },
-    /// Changes.
+    /// A batch of change events.
     Events { revision: u64, events: Vec<Event> },
-    /// Nothing new.
+    /// A progress notification without changes.
     Progress { revision: u64 },
 }
 
@@ -65,7 +65,7 @@ impl Rest {
         Self { base: base.to_owned(), call_timeout, http }
     }
 
-    pub(super) async fn put(&self, write: &Write<'_>) -> Result<Found<Entry>, Trouble> {
+    pub(super) async fn put(&self, write: &Write<'_>) -> Result<Reply<Entry>, CallError> {
         let port = port_of(write.value);
         let body = json!({
             "id": write.key,
@@ -80,33 +80,33 @@ impl Rest {
         let path = format!("/v1/instances/{}{query}", write.key);
         let answer: Answer = self.call(Method::PUT, &path, Some(body), self.call_timeout).await?;
         let entry = answer.its_instance()?;
-        Ok(Found { revision: Some(entry.3), value: entry })
+        Ok(Reply { revision: Some(entry.3), value: entry })
     }
 
-    pub(super) async fn deregister(&self, key: &str, reg_rev: Option<u64>) -> Result<Found<bool>, Trouble> {
+    pub(super) async fn deregister(&self, key: &str, reg_rev: Option<u64>) -> Result<Reply<bool>, CallError> {
         let query = reg_rev.map_or(String::new(), |reg_rev| format!("?reg_rev={reg_rev}"));
         let path = format!("/v1/instances/{key}{query}");
         let answer: Answer = self.call(Method::DELETE, &path, None, self.call_timeout).await?;
-        Ok(Found { revision: Some(answer.header.revision), value: answer.found })
+        Ok(Reply { revision: Some(answer.header.revision), value: answer.found })
     }
 
-    pub(super) async fn renew(&self, key: &str, reg_rev: u64) -> Result<Found<bool>, Trouble> {
+    pub(super) async fn renew(&self, key: &str, reg_rev: u64) -> Result<Reply<bool>, CallError> {
         let path = format!("/v1/instances/{key}/heartbeat?reg_rev={reg_rev}");
         match self.call::<Answer>(Method::POST, &path, None, self.call_timeout).await {
-            Ok(answer) => Ok(Found { revision: Some(answer.header.revision), value: true }),
-            Err(trouble) if trouble.code == "LEASE_LOST" => Ok(Found { revision: None, value: false }),
-            Err(trouble) => Err(trouble),
+            Ok(answer) => Ok(Reply { revision: Some(answer.header.revision), value: true }),
+            Err(error) if error.code == "LEASE_LOST" => Ok(Reply { revision: None, value: false }),
+            Err(error) => Err(error),
         }
     }
 
-    pub(super) async fn get(&self, key: &str) -> Result<Found<Option<Entry>>, Trouble> {
+    pub(super) async fn get(&self, key: &str) -> Result<Reply<Option<Entry>>, CallError> {
         let path = format!("/v1/instances/{key}");
         match self.call::<Answer>(Method::GET, &path, None, self.call_timeout).await {
             Ok(answer) => {
-                Ok(Found { revision: Some(answer.header.revision), value: Some(answer.its_instance()?) })
+                Ok(Reply { revision: Some(answer.header.revision), value: Some(answer.its_instance()?) })
             }
-            Err(trouble) if trouble.code == "NOT_FOUND" => Ok(Found { revision: None, value: None }),
-            Err(trouble) => Err(trouble),
+            Err(error) if error.code == "NOT_FOUND" => Ok(Reply { revision: None, value: None }),
+            Err(error) => Err(error),
         }
     }
 
@@ -114,7 +114,7 @@ impl Rest {
         &self,
         service: Option<&str>,
         consistency: Consistency,
-    ) -> Result<Found<Vec<Entry>>, Trouble> {
+    ) -> Result<Reply<Vec<Entry>>, CallError> {
         let path = service.map_or("/v1/instances".into(), |service| format!("/v1/services/{service}"));
         let consistency = match consistency {
             Consistency::Linearizable => "linearizable",
@@ -123,28 +123,28 @@ impl Rest {
         let path = format!("{path}?consistency={consistency}");
         let answer: Answer = self.call(Method::GET, &path, None, self.call_timeout).await?;
         let value = answer.instances.into_iter().map(Instance::entry).collect();
-        Ok(Found { revision: Some(answer.header.revision), value })
+        Ok(Reply { revision: Some(answer.header.revision), value })
     }
 
     /// Returns the latest retained changes of one instance.
-    pub(super) async fn past(&self, key: &str) -> Result<Vec<Changed>, Trouble> {
+    pub(super) async fn past(&self, key: &str) -> Result<Vec<Changed>, CallError> {
         let path = format!("/v1/instances/{key}/history?consistency=stale&limit={PAST_MAX}");
         let answer: Answer = self.call(Method::GET, &path, None, self.call_timeout).await?;
         Ok(answer.changes.into_iter().map(WireChanged::changed).collect())
     }
 
     /// Returns the node's term if it reports that it is the leader.
-    pub(super) async fn leads(&self) -> Result<Option<u64>, Trouble> {
+    pub(super) async fn leads(&self) -> Result<Option<u64>, CallError> {
         let status = self.status().await?;
         Ok((status.role == "LEADER").then_some(status.header.term))
     }
 
     /// Returns the alarm in the node's status, or an empty string.
-    pub(super) async fn alarm(&self) -> Result<String, Trouble> {
+    pub(super) async fn alarm(&self) -> Result<String, CallError> {
         Ok(self.status().await?.alarm)
     }
 
-    async fn status(&self) -> Result<Status, Trouble> {
+    async fn status(&self) -> Result<Status, CallError> {
         self.call(Method::GET, "/v1/status", None, self.call_timeout).await
     }
 
@@ -154,7 +154,7 @@ impl Rest {
         service: Option<&str>,
         position: Option<(&str, u64)>,
         wait: Duration,
-    ) -> Result<(String, Vec<Update>), Trouble> {
+    ) -> Result<(String, Vec<Update>), CallError> {
         let mut path = format!("/v1/watch?wait={}s", wait.as_secs());
         if let Some(service) = service {
             path.push_str(&format!("&service={service}"));
@@ -173,25 +173,25 @@ impl Rest {
     }
 
     /// Opens a watch over server-sent events, from `position` or from a snapshot.
-    pub(super) async fn follow(&self, position: Option<(&str, u64)>) -> Result<Followed, Trouble> {
+    pub(super) async fn follow(&self, position: Option<(&str, u64)>) -> Result<EventStream, CallError> {
         let query = position
             .map_or(String::new(), |(cluster_id, since)| format!("?cluster_id={cluster_id}&since={since}"));
         let request = Request::builder()
             .uri(format!("{}/v1/watch{query}", self.base))
             .header(header::ACCEPT, "text/event-stream")
             .body(Full::new(Bytes::new()))
-            .map_err(|error| Trouble::refused(error.to_string()))?;
+            .map_err(|error| CallError::refused(error.to_string()))?;
         let answer = async {
             let response = self.http.request(request).await;
-            let response = response.map_err(|error| Trouble::unknown(error.to_string()))?;
+            let response = response.map_err(|error| CallError::unknown(error.to_string()))?;
             let (status, body) = (response.status(), response.into_body());
             match status.is_success() {
-                true => Ok(Followed { body, read: Vec::new() }),
+                true => Ok(EventStream { body, read: Vec::new() }),
                 false => Err(problem(status, &whole(body).await?)),
             }
         };
         let answered = tokio::time::timeout(self.call_timeout, answer).await;
-        answered.unwrap_or_else(|_| Err(Trouble::unknown("the watch request timed out")))
+        answered.unwrap_or_else(|_| Err(CallError::unknown("the watch request timed out")))
     }
 
     async fn call<A: DeserializeOwned>(
@@ -200,11 +200,12 @@ impl Rest {
         path: &str,
         body: Option<serde_json::Value>,
         within: Duration,
-    ) -> Result<A, Trouble> {
+    ) -> Result<A, CallError> {
         let reads = method == Method::GET;
         let called = tokio::time::timeout(within, self.exchange(method, path, body)).await;
-        let result = called.unwrap_or_else(|_| Err(Trouble::unknown(format!("no answer within {within:?}"))));
-        result.map_err(|trouble| Trouble { no_effect: trouble.no_effect || reads, ..trouble })
+        let result =
+            called.unwrap_or_else(|_| Err(CallError::unknown(format!("no answer within {within:?}"))));
+        result.map_err(|error| CallError { no_effect: error.no_effect || reads, ..error })
     }
 
     async fn exchange<A: DeserializeOwned>(
@@ -212,20 +213,20 @@ impl Rest {
         method: Method,
         path: &str,
         body: Option<serde_json::Value>,
-    ) -> Result<A, Trouble> {
+    ) -> Result<A, CallError> {
         let bytes = body.map_or(Bytes::new(), |body| Bytes::from(body.to_string()));
         let request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.base))
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(bytes))
-            .map_err(|error| Trouble::refused(error.to_string()))?;
+            .map_err(|error| CallError::refused(error.to_string()))?;
         let response = self.http.request(request).await.map_err(|error| {
             let text = format!(
                 "{error}{}",
                 std::error::Error::source(&error).map_or(String::new(), |s| format!(": {s}"))
             );
-            if error.is_connect() { Trouble::refused(text) } else { Trouble::unknown(text) }
+            if error.is_connect() { CallError::refused(text) } else { CallError::unknown(text) }
         })?;
         let status = response.status();
         let body = whole(response.into_body()).await?;
@@ -238,16 +239,16 @@ impl Rest {
 
 /// A watch by server-sent events. It ends with its connection.
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct EventStream {
     body: Incoming,
     /// The bytes received of the next event.
     read: Vec<u8>,
 }
 
-impl Followed {
+impl EventStream {
     /// Returns the cluster id and the next update. Fails if nothing arrives `within` the timeout; an idle watch sends
     /// progress every second. Cancel-safe.
-    pub(super) async fn next(&mut self, within: Duration) -> Result<(String, Update), Trouble> {
+    pub(super) async fn next(&mut self, within: Duration) -> Result<(String, Update), CallError> {
         loop {
             if let Some(end) = self.read.windows(2).position(|two| two == b"\n\n") {
                 let event: Vec<u8> = self.read.drain(..end + 2).collect();
@@ -257,29 +258,29 @@ impl Followed {
                 return Ok((response.header.cluster_id.clone(), response.update()));
             }
             let frame = tokio::time::timeout(within, self.body.frame()).await;
-            let frame = frame.map_err(|_| Trouble::unknown("the watch timed out"))?;
-            let frame = frame.ok_or_else(|| Trouble::unknown("the watch ended"))?;
-            let frame = frame.map_err(|error| Trouble::unknown(error.to_string()))?;
+            let frame = frame.map_err(|_| CallError::unknown("the watch timed out"))?;
+            let frame = frame.ok_or_else(|| CallError::unknown("the watch ended"))?;
+            let frame = frame.map_err(|error| CallError::unknown(error.to_string()))?;
             self.read.extend(frame.into_data().unwrap_or_default());
             if self.read.len() > ANSWER_BYTES_MAX {
-                return Err(Trouble::unknown("a watch event exceeds the size limit"));
+                return Err(CallError::unknown("a watch event exceeds the size limit"));
             }
         }
     }
 }
 
 /// Reads a whole response body.
-async fn whole(body: Incoming) -> Result<Bytes, Trouble> {
+async fn whole(body: Incoming) -> Result<Bytes, CallError> {
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-    Ok(body.map_err(|error| Trouble::unknown(error.to_string()))?.to_bytes())
+    Ok(body.map_err(|error| CallError::unknown(error.to_string()))?.to_bytes())
 }
 
 /// Builds the error for a complete response that cannot be parsed.
-fn unreadable(why: impl Display) -> Trouble {
-    Trouble::unknown(format!("{UNREADABLE}: {why}"))
+fn unreadable(why: impl Display) -> CallError {
+    CallError::unknown(format!("{UNREADABLE}: {why}"))
 }
 
-fn problem(status: StatusCode, body: &[u8]) -> Trouble {
+fn problem(status: StatusCode, body: &[u8]) -> CallError {
     #[derive(Deserialize)]
     struct Problem {
         code: String,
@@ -289,12 +290,12 @@ fn problem(status: StatusCode, body: &[u8]) -> Trouble {
         had_no_effect: bool,
     }
     match serde_json::from_slice::<Problem>(body) {
-        Ok(problem) => Trouble {
+        Ok(problem) => CallError {
             no_effect: problem.had_no_effect,
             message: format!("{status} {}: {}", problem.code, problem.detail),
             code: problem.code,
         },
-        Err(_) => Trouble::unknown(format!("{status} without a problem document")),
+        Err(_) => CallError::unknown(format!("{status} without a problem document")),
     }
 }
 
@@ -389,7 +390,7 @@ enum WireChange {
 }
 
 impl Answer {
-    fn its_instance(self) -> Result<Entry, Trouble> {
+    fn its_instance(self) -> Result<Entry, CallError> {
         self.instance.map(Instance::entry).ok_or_else(|| unreadable("the response has no instance"))
     }
 }

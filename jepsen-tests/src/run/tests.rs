@@ -7,8 +7,8 @@ use expect_test::expect;
 use serde_json::json;
 
 use super::{Settings, header};
+use crate::checker::{Report, analyze};
 use crate::history::History;
-use crate::judge::{Report, judge};
 use crate::plan::nemesis::{Profile, schedule};
 
 /// Returns the report of a one-minute run whose history has only these lines.
@@ -27,7 +27,7 @@ fn report(lines: &str) -> Report {
     let nodes = ["node-1", "node-2", "node-3"].map(|name| (name.to_owned(), String::new()));
     let header = serde_json::to_string(&header(&settings, &nodes, &faults)).expect("JSON");
     let history = History::read(format!("{header}\n{lines}").as_bytes()).expect("well-formed");
-    judge(&history, &[], &[], None).expect("well-formed")
+    analyze(&history, &[], &[], None).expect("well-formed")
 }
 
 const ASKED: &str =

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::PAGE;
 use super::recorder::HISTORY;
-use crate::evidence::{Evidence, Seen};
-use crate::judge::{Report, Violation};
+use crate::artifacts::{Artifacts, Observations};
+use crate::checker::{Report, Violation};
 use crate::report;
 
 #[cfg(test)]
@@ -17,14 +17,14 @@ mod tests;
 /// A violation that the harness detected directly.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
-pub(super) struct Broken {
+pub(super) struct RuleViolation {
     rule: &'static str,
     what: String,
     /// As [`Violation::during`].
     during: Option<Range<u64>>,
 }
 
-impl Broken {
+impl RuleViolation {
     pub(super) fn new(rule: &'static str, what: impl Into<String>) -> Self {
         Self { rule, what: what.into(), during: None }
     }
@@ -38,7 +38,7 @@ impl Broken {
 /// The data of a cleanly stopped node is corrupt or unreadable.
 #[derive(Debug, thiserror::Error)]
 #[error("{node} has corrupt or unreadable data: {what}")]
-pub(super) struct Unsound {
+pub(super) struct CorruptStore {
     pub(super) node: String,
     pub(super) what: String,
 }
@@ -58,34 +58,34 @@ pub(super) fn verdict(
     stalls: Vec<Range<u64>>,
     outcomes: Vec<anyhow::Result<()>>,
 ) -> anyhow::Result<Report> {
-    let mut evidence = Evidence::read(&dir.join(HISTORY))?;
-    let mut seen = Seen { stalls, ..Seen::default() };
+    let mut artifacts = Artifacts::read(&dir.join(HISTORY))?;
+    let mut seen = Observations { stalls, ..Observations::default() };
     for error in outcomes.into_iter().filter_map(Result::err) {
         let what = format!("{error:#}");
-        match broken_by(&error, &evidence) {
+        match violated_rule(&error, &artifacts) {
             Some(rule) => {
-                let during = error.downcast_ref::<Broken>().and_then(|broken| broken.during.clone());
+                let during = error.downcast_ref::<RuleViolation>().and_then(|broken| broken.during.clone());
                 seen.violations.push(Violation { during, ..Violation::new(rule, what) });
             }
             None => seen.gates.push(what),
         }
     }
-    evidence.note(dir, seen)?;
-    let report = evidence.judge()?;
+    artifacts.note(dir, seen)?;
+    let report = artifacts.analyze()?;
     let results = Results { verdict: report.verdict(), report: &report };
     std::fs::write(dir.join("results.json"), serde_json::to_vec_pretty(&results)?)?;
-    std::fs::write(dir.join(PAGE), report::page(&evidence, &report))?;
+    std::fs::write(dir.join(PAGE), report::page(&artifacts, &report))?;
     Ok(report)
 }
 
 /// Returns the rule that `error` violates, or `None` for a harness error, such as a fault that could not be installed.
-fn broken_by(error: &anyhow::Error, evidence: &Evidence) -> Option<&'static str> {
+fn violated_rule(error: &anyhow::Error, artifacts: &Artifacts) -> Option<&'static str> {
     use cluster::Error::{Died, NotReady, NotRunning, Stubborn, Unkillable};
-    if let Some(broken) = error.downcast_ref::<Broken>() {
+    if let Some(broken) = error.downcast_ref::<RuleViolation>() {
         return Some(broken.rule);
     }
-    if let Some(Unsound { node, .. }) = error.downcast_ref::<Unsound>() {
-        return (!evidence.is_harmed(node)).then_some("D3");
+    if let Some(CorruptStore { node, .. }) = error.downcast_ref::<CorruptStore>() {
+        return (!artifacts.has_unhealed_disk_fault(node)).then_some("D3");
     }
     match error.downcast_ref::<cluster::Error>()? {
         // A node exited unexpectedly or is not serving.

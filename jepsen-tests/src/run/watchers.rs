@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::door::{Trouble, entry};
-use super::recorder::Tape;
+use super::call::{CallError, entry};
+use super::recorder::TranscriptWriter;
 use super::rest::{Rest, Update};
-use crate::evidence::is_bug;
+use crate::artifacts::is_bug;
 use crate::history::Entry;
 use crate::transcript::{Body, Change, Event};
 
@@ -24,7 +24,7 @@ const BACK_MAX: u64 = 600;
 /// How many revisions a seek may go ahead of the watcher's position.
 const AHEAD_MAX: u64 = 30;
 /// A seeking watcher queries an instance's history after one in this many responses with changes.
-const LOOKS_BACK: u8 = 8;
+const HISTORY_QUERY_EVERY: u8 = 8;
 
 /// A watcher's current revision, or `None` before its first snapshot.
 pub(super) type Position = watch::Sender<Option<u64>>;
@@ -32,13 +32,13 @@ pub(super) type Position = watch::Sender<Option<u64>>;
 /// Follows through flux until `stop`.
 pub(super) async fn through_flux(
     mut watch: flux::Watch,
-    mut tape: Tape,
+    mut transcript: TranscriptWriter,
     position: Position,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     loop {
         let update = tokio::select! {
-            () = stop.cancelled() => return tape.finish(),
+            () = stop.cancelled() => return transcript.finish(),
             update = watch.next() => update,
         };
         let (revision, body) = match update {
@@ -52,7 +52,7 @@ pub(super) async fn through_flux(
             }
             flux::Update::Progress { revision } => (revision, Body::Progress { revision }),
         };
-        tape.write(body);
+        transcript.write(body);
         position.send_replace(Some(revision));
     }
 }
@@ -61,28 +61,28 @@ pub(super) async fn through_flux(
 /// sometimes resumes at another revision, usually an older one, and queries the history of a just-changed instance.
 pub(super) async fn through_node(
     node: Rest,
-    tape: Tape,
+    transcript: TranscriptWriter,
     position: Position,
-    mut leaps: Option<fastrand::Rng>,
+    mut seeks: Option<fastrand::Rng>,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let mut cluster_id = String::new();
-    let mut told = Told { tape, position, snapshot: Vec::new(), first: None };
+    let mut state = WatcherState { transcript, position, snapshot: Vec::new(), first: None };
     loop {
-        if let Some(rng) = &mut leaps
+        if let Some(rng) = &mut seeks
             && rng.u8(..4) == 0
         {
-            told.leap(rng.u64(..=BACK_MAX + AHEAD_MAX));
+            state.seek(rng.u64(..=BACK_MAX + AHEAD_MAX));
         }
-        let at = *told.position.borrow();
+        let at = *state.position.borrow();
         let resume = at.map(|at| (cluster_id.as_str(), at));
         let Some(polled) = stop.run_until_cancelled(node.poll(None, resume, POLL_WAIT)).await else {
-            return told.tape.finish();
+            return state.transcript.finish();
         };
         let (cluster, updates) = match polled {
             Ok(polled) => polled,
-            Err(trouble) => {
-                told.note_bug(trouble);
+            Err(error) => {
+                state.note_bug(error);
                 stop.run_until_cancelled(tokio::time::sleep(RETRY)).await;
                 continue;
             }
@@ -90,16 +90,16 @@ pub(super) async fn through_node(
         if !cluster.is_empty() {
             cluster_id = cluster;
         }
-        told.snapshot.clear();
+        state.snapshot.clear();
         let changed = updates.iter().rev().find_map(Update::latest).map(str::to_owned);
-        updates.into_iter().for_each(|update| told.note(update));
-        if let (Some(rng), Some(key)) = (&mut leaps, changed)
-            && rng.u8(..LOOKS_BACK) == 0
+        updates.into_iter().for_each(|update| state.note(update));
+        if let (Some(rng), Some(key)) = (&mut seeks, changed)
+            && rng.u8(..HISTORY_QUERY_EVERY) == 0
             && let Some(past) = stop.run_until_cancelled(node.past(&key)).await
         {
             match past {
-                Ok(changes) => told.tape.write(Body::Past { changes }),
-                Err(trouble) => told.note_bug(trouble),
+                Ok(changes) => state.transcript.write(Body::Past { changes }),
+                Err(error) => state.note_bug(error),
             }
         }
     }
@@ -108,27 +108,27 @@ pub(super) async fn through_node(
 /// Follows one node with server-sent events until `stop`, resuming after failures and restarts.
 pub(super) async fn through_events(
     node: Rest,
-    tape: Tape,
+    transcript: TranscriptWriter,
     position: Position,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let mut cluster_id = String::new();
-    let mut told = Told { tape, position, snapshot: Vec::new(), first: None };
+    let mut state = WatcherState { transcript, position, snapshot: Vec::new(), first: None };
     loop {
         let follow = async {
-            let at = *told.position.borrow();
+            let at = *state.position.borrow();
             let mut followed = node.follow(at.map(|at| (cluster_id.as_str(), at))).await?;
-            told.snapshot.clear();
+            state.snapshot.clear();
             loop {
                 let (cluster, update) = followed.next(SILENCE).await?;
                 cluster_id = cluster;
-                told.note(update);
+                state.note(update);
             }
         };
-        let ended: Option<Result<(), Trouble>> = stop.run_until_cancelled(follow).await;
+        let ended: Option<Result<(), CallError>> = stop.run_until_cancelled(follow).await;
         match ended {
-            None => return told.tape.finish(),
-            Some(Err(trouble)) => told.note_bug(trouble),
+            None => return state.transcript.finish(),
+            Some(Err(error)) => state.note_bug(error),
             Some(Ok(())) => {}
         }
         stop.run_until_cancelled(tokio::time::sleep(RETRY)).await;
@@ -136,8 +136,8 @@ pub(super) async fn through_events(
 }
 
 /// The state of a watcher of one node.
-struct Told {
-    tape: Tape,
+struct WatcherState {
+    transcript: TranscriptWriter,
     position: Position,
     /// The parts of an incomplete snapshot.
     snapshot: Vec<Entry>,
@@ -145,21 +145,21 @@ struct Told {
     first: Option<u64>,
 }
 
-impl Told {
+impl WatcherState {
     /// Moves the position to [`AHEAD_MAX`] ahead minus `by`, but not before the first snapshot, where the log has no
     /// data.
-    fn leap(&mut self, by: u64) {
+    fn seek(&mut self, by: u64) {
         let Some(at) = *self.position.borrow() else { return };
         let first = *self.first.get_or_insert(at);
         let revision = (at + AHEAD_MAX).saturating_sub(by).max(first);
-        self.tape.write(Body::Resume { revision });
+        self.transcript.write(Body::Resume { revision });
         self.position.send_replace(Some(revision));
     }
 
     /// Records an error only if it indicates a bug in the node.
-    fn note_bug(&mut self, trouble: Trouble) {
-        if is_bug(&trouble.message) {
-            self.tape.write(Body::Bug { error: trouble.message });
+    fn note_bug(&mut self, error: CallError) {
+        if is_bug(&error.message) {
+            self.transcript.write(Body::Bug { error: error.message });
         }
     }
 
@@ -173,7 +173,7 @@ impl Told {
             Update::Events { revision, events } => (revision, Body::Events { revision, events }),
             Update::Progress { revision } => (revision, Body::Progress { revision }),
         };
-        self.tape.write(body);
+        self.transcript.write(body);
         self.position.send_replace(Some(revision));
     }
 }

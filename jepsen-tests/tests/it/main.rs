@@ -39,9 +39,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A running `jepsen` process, which is killed and reaped on drop.
 #[must_use]
-struct Underway(Child);
+struct Running(Child);
 
-impl Underway {
+impl Running {
     /// Starts `command` and waits until `shows`, which receives its pid, reports that the nodes are running.
     fn begin(command: &mut Command, shows: impl Fn(u32) -> bool) -> Self {
         let mut run = Self(command.stdout(Stdio::piped()).spawn().expect("the binary runs"));
@@ -62,14 +62,14 @@ impl Underway {
     fn interrupt(mut self, signal: Signal) -> String {
         let pid = i32::try_from(self.pid()).expect("Linux pids are below 2^22");
         kill(Pid::from_raw(pid), signal).expect("the process is running");
-        let mut said = String::new();
-        self.0.stdout.take().expect("the stream is piped").read_to_string(&mut said).expect("text");
-        assert_eq!(self.0.wait().expect("a child").code(), Some(1), "{said}");
-        said
+        let mut output = String::new();
+        self.0.stdout.take().expect("the stream is piped").read_to_string(&mut output).expect("text");
+        assert_eq!(self.0.wait().expect("a child").code(), Some(1), "{output}");
+        output
     }
 }
 
-impl Drop for Underway {
+impl Drop for Running {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
@@ -251,11 +251,14 @@ fn short_run_passes_and_can_be_rechecked() {
     assert_all_gone(&run);
 
     // Removing one watch message must make the check fail.
-    let tape = run.join("watch-flux-1.jsonl");
-    let told = std::fs::read_to_string(&tape).expect("every watcher has a transcript");
-    let dropped =
-        told.lines().filter(|line| line.contains(r#""kind":"events""#)).nth(20).expect("hundreds of events");
-    std::fs::write(&tape, told.replacen(&format!("{dropped}\n"), "", 1)).expect("write");
+    let transcript = run.join("watch-flux-1.jsonl");
+    let messages = std::fs::read_to_string(&transcript).expect("every watcher has a transcript");
+    let dropped = messages
+        .lines()
+        .filter(|line| line.contains(r#""kind":"events""#))
+        .nth(20)
+        .expect("hundreds of events");
+    std::fs::write(&transcript, messages.replacen(&format!("{dropped}\n"), "", 1)).expect("write");
     let less = jepsen().arg("check").arg(run.join("history.jsonl")).output().expect("the binary runs");
     assert!(text(&less).contains("violation W3: watch flux-1"), "{}", text(&less));
     assert_eq!(less.status.code(), Some(1));
@@ -265,33 +268,33 @@ fn short_run_passes_and_can_be_rechecked() {
 #[test]
 fn soak_run_can_be_replayed() {
     let home = tempfile::tempdir().expect("a temporary directory");
-    let (soaked, said) = begun(home.path(), &["soak", "--seed", "7", "--profile", "processes"]);
+    let (soaked, output) = begun(home.path(), &["soak", "--seed", "7", "--profile", "processes"]);
     let command = "cargo jepsen run --seed 7 --time-limit-s 60 --profile processes --nodes 3";
-    assert!(said.contains(command), "{said}");
-    assert!(last_line_of(&said).starts_with("passed: 0 runs, 0 failed"), "{said}");
+    assert!(output.contains(command), "{output}");
+    assert!(last_line_of(&output).starts_with("passed: 0 runs, 0 failed"), "{output}");
 
     let history = soaked.join("history.jsonl").display().to_string();
-    let (replayed, said) = begun(home.path(), &["replay", &history]);
+    let (replayed, output) = begun(home.path(), &["replay", &history]);
     assert_eq!(header(&replayed), header(&soaked));
     // A failed run, including an interrupted one, is kept and prints its replay command.
     let kept = replayed.join("history.jsonl");
     for line in
         [format!("kept: {}", kept.display()), format!("replay: cargo jepsen replay {}", kept.display())]
     {
-        assert!(said.lines().any(|it| it == line), "{line} is not in {said}");
+        assert!(output.lines().any(|it| it == line), "{line} is not in {output}");
     }
 }
 
 /// Interrupts `jepsen` once it has started a run with seed 7. Returns the run's directory and the output.
 fn begun(home: &Path, args: &[&str]) -> (PathBuf, String) {
     let run = |pid: u32| home.join(format!("jepsen-7-{pid}"));
-    let under_way = Underway::begin(jepsen().args(args).env("TMPDIR", home), |pid| {
+    let under_way = Running::begin(jepsen().args(args).env("TMPDIR", home), |pid| {
         run(pid).join("history.jsonl").exists()
     });
     let run = run(under_way.pid());
-    let said = under_way.interrupt(Signal::SIGINT);
+    let output = under_way.interrupt(Signal::SIGINT);
     assert_all_gone(&run);
-    (run, said)
+    (run, output)
 }
 
 /// Returns the history's header without the start time.
@@ -306,8 +309,8 @@ fn last_line(output: &Output) -> String {
     last_line_of(&String::from_utf8_lossy(&output.stdout)).to_owned()
 }
 
-fn last_line_of(said: &str) -> &str {
-    said.lines().next_back().unwrap_or_default()
+fn last_line_of(output: &str) -> &str {
+    output.lines().next_back().unwrap_or_default()
 }
 
 /// Asserts that no process has its working directory inside the run's directory.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Run, Underway, assert_all_gone, jepsen, last_line, run_in, text};
+use super::{Run, Running, assert_all_gone, jepsen, last_line, run_in, text};
 
 /// Where `ip netns` keeps its names.
 const NAMESPACES: &str = "/run/netns";
@@ -27,17 +27,17 @@ fn partition_run_passes_and_cleans_up_after_killed_run() {
     assert!(left.iter().all(|name| !Path::new(NAMESPACES).join(name).exists()), "{left:?} stayed");
 
     let history = std::fs::read_to_string(run.join("history.jsonl")).expect("the run keeps its history");
-    let said = |word: &str| history.lines().filter(|line| line.contains(word)).count();
-    assert!(said(r#""phase":"installed""#) >= 3, "{}", text(&ran));
-    assert_eq!(said(r#""phase":"installed""#), said(r#""phase":"healed""#));
-    assert!(said(r#""rule":"cut""#) >= 6 && said(r#""links":["node-"#) >= 6, "cuts are recorded");
+    let output = |word: &str| history.lines().filter(|line| line.contains(word)).count();
+    assert!(output(r#""phase":"installed""#) >= 3, "{}", text(&ran));
+    assert_eq!(output(r#""phase":"installed""#), output(r#""phase":"healed""#));
+    assert!(output(r#""rule":"cut""#) >= 6 && output(r#""links":["node-"#) >= 6, "cuts are recorded");
 }
 
 /// Starts a run, kills it once it has created a history, and returns the namespaces that it left.
 fn killed_when_its_nodes_run(dir: &Path) -> Vec<String> {
     let mut victim = jepsen();
     victim.args(["run", "--profile", "partition", "--seed", "1", "--time-limit-s", "60", "--dir"]).arg(dir);
-    let victim = Underway::begin(&mut victim, |_| dir.join("history.jsonl").exists());
+    let victim = Running::begin(&mut victim, |_| dir.join("history.jsonl").exists());
     let pid = victim.pid();
     drop(victim);
     let left = namespaces_of(pid);

@@ -14,24 +14,24 @@ const HOUR_NS: i64 = 3_600_000_000_000;
 fn default_machine_shows_real_time() {
     let (_dir, machine) = made();
     for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
-        let (before, shown, after) = (now(clock), machine.page().look(clock), now(clock));
+        let (before, shown, after) = (now(clock), machine.page().read_clock(clock), now(clock));
         assert!(before <= shown && shown <= after, "{before} {shown} {after}");
     }
     assert_eq!(machine.page().sync(), Ok(()));
-    assert_eq!(machine.looks(), 2);
+    assert_eq!(machine.clock_reads(), 2);
 }
 
 #[test]
 fn wall_clock_jumps_and_monotonic_clock_is_continuous() {
     let (_dir, machine) = made();
-    machine.set(Manner { wall_s: -3_600, clock_percent: 200, ..Manner::default() });
+    machine.set(Behavior { wall_s: -3_600, clock_percent: 200, ..Behavior::default() });
     let page = machine.page();
     assert_eq!(page.wall(HOUR_NS), 0);
     let since = page.since.load(Ordering::Relaxed);
     assert_eq!(page.monotonic(since), since, "the clock jumped when its rate changed");
     assert_eq!(page.monotonic(since + HOUR_NS), since + 2 * HOUR_NS);
 
-    machine.set(Manner { clock_percent: 50, ..Manner::default() });
+    machine.set(Behavior { clock_percent: 50, ..Behavior::default() });
     let (then, shown) = (page.since.load(Ordering::Relaxed), page.shown.load(Ordering::Relaxed));
     let drift = shown - since - 2 * (then - since);
     assert!((-100..=0).contains(&drift), "{drift} ns were lost in between");
@@ -41,7 +41,7 @@ fn wall_clock_jumps_and_monotonic_clock_is_continuous() {
 #[test]
 fn swinging_clock_alternates() {
     let (_dir, machine) = made();
-    machine.set(Manner { wall_s: 3_600, swings: true, ..Manner::default() });
+    machine.set(Behavior { wall_s: 3_600, swings: true, ..Behavior::default() });
     let offsets: Vec<i64> =
         (0..4).map(|moment| moment * SWING_NS).map(|at| machine.page().wall(at) - at).collect();
     assert_eq!(offsets, [0, HOUR_NS, 0, HOUR_NS]);
@@ -53,16 +53,16 @@ fn one_fsync_fails_unless_cancelled() {
     let page = machine.page();
     machine.fail_sync();
     assert_eq!([page.sync(), page.sync()], [Err(Errno::EIO), Ok(())]);
-    assert!(!machine.forgive_sync(), "the failure was consumed");
+    assert!(!machine.cancel_sync_failure(), "the failure was consumed");
     machine.fail_sync();
-    assert!(machine.forgive_sync(), "the failure is still pending");
+    assert!(machine.cancel_sync_failure(), "the failure is still pending");
     assert_eq!(page.sync(), Ok(()));
 }
 
 #[test]
 fn fsync_hangs_until_healed() {
     let (_dir, machine) = made();
-    machine.set(Manner { sync_late: Duration::MAX, ..Manner::default() });
+    machine.set(Behavior { sync_late: Duration::MAX, ..Behavior::default() });
     let begun = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let sync = scope.spawn(|| {
@@ -72,12 +72,12 @@ fn fsync_hangs_until_healed() {
         while !begun.load(Ordering::SeqCst) {
             std::thread::yield_now();
         }
-        let looked = std::time::Instant::now() + 4 * SYNC_LOOK_EVERY;
+        let looked = std::time::Instant::now() + 4 * SYNC_POLL_INTERVAL;
         while std::time::Instant::now() < looked {
             assert!(!sync.is_finished(), "fsync returned before the heal");
             std::thread::yield_now();
         }
-        machine.set(Manner::default());
+        machine.set(Behavior::default());
         assert_eq!(sync.join().expect("the thread does not panic"), Ok(()));
     });
 }
@@ -87,10 +87,10 @@ fn fsync_hangs_until_healed() {
 fn std_uses_simulated_clock() {
     let (_dir, machine) = made();
     let before = std::time::Instant::now();
-    HERE.store(machine.page.as_ptr(), Ordering::Release);
+    ATTACHED.store(machine.page.as_ptr(), Ordering::Release);
     let within = std::time::Instant::now();
-    HERE.store(null_mut(), Ordering::Release);
-    assert!(machine.looks() > 0 && within >= before);
+    ATTACHED.store(null_mut(), Ordering::Release);
+    assert!(machine.clock_reads() > 0 && within >= before);
     // Leak the mapping, because another test's thread may still be reading it.
     std::mem::forget(machine);
 }

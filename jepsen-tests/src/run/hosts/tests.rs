@@ -3,10 +3,10 @@ use cluster::{Kind, Options, Pid};
 use super::*;
 
 /// A generous timeout for pausing or resuming a process on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until the process is stopped or running, according to `/proc/PID/stat` (proc(5)).
-async fn until_it_stands(pid: Pid, still: bool) {
+async fn wait_until_stopped(pid: Pid, still: bool) {
     let stat = || std::fs::read_to_string(format!("/proc/{}/stat", pid.pid)).expect("the process is running");
     while stat().contains(") T ") != still {
         sleep(Duration::from_millis(1)).await;
@@ -33,13 +33,13 @@ async fn starved_node_alternates_until_healed() {
     hosts.starve(&cluster, "node-1").expect("the process is running");
     let turns = async {
         for still in [true, false, true, false] {
-            until_it_stands(pid, still).await;
+            wait_until_stopped(pid, still).await;
         }
     };
-    timeout(PATIENCE, turns).await.expect("the process alternates between stopped and running");
+    timeout(TIMEOUT, turns).await.expect("the process alternates between stopped and running");
 
     hosts.feed(&cluster, "node-1").await.expect("the process is running");
-    timeout(PATIENCE, until_it_stands(pid, false)).await.expect("the process resumes");
-    let again = timeout(3 * (STANDS + RUNS), until_it_stands(pid, true)).await;
+    timeout(TIMEOUT, wait_until_stopped(pid, false)).await.expect("the process resumes");
+    let again = timeout(3 * (PAUSED + RUNS), wait_until_stopped(pid, true)).await;
     assert!(again.is_err(), "the process was paused after the heal");
 }

@@ -8,7 +8,7 @@ use super::{NAMESPACES, Network, address, can_make, host_of, is_left_over};
 use crate::plan::links::Rule;
 
 /// A generous timeout for delivery or retransmission on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates a network of two nodes. Without the prerequisites, returns `None`, or panics in CI.
 fn network(label: &str) -> Option<Network> {
@@ -24,14 +24,14 @@ fn network(label: &str) -> Option<Network> {
 fn connect(network: &Network) -> (TcpStream, mpsc::Receiver<u8>) {
     let at = SocketAddr::from((address(2), 80));
     let listener = network.on(2, || TcpListener::bind(at)).expect("enter the namespace").expect("binds");
-    let stream = network.on(1, || TcpStream::connect_timeout(&at, PATIENCE)).expect("enter the namespace");
+    let stream = network.on(1, || TcpStream::connect_timeout(&at, TIMEOUT)).expect("enter the namespace");
     let stream = stream.expect("connects");
     stream.set_nodelay(true).expect("a TCP socket");
     let (peer, from) = listener.accept().expect("the connection is there");
     assert_eq!(from.ip(), address(1));
-    let (told, arrives) = mpsc::channel();
+    let (sender, arrives) = mpsc::channel();
     std::thread::spawn(move || {
-        BufReader::new(peer).bytes().map_while(Result::ok).try_for_each(|byte| told.send(byte))
+        BufReader::new(peer).bytes().map_while(Result::ok).try_for_each(|byte| sender.send(byte))
     });
     (stream, arrives)
 }
@@ -41,12 +41,12 @@ fn a_cut_stops_a_connection_and_a_heal_revives_it() {
     let Some(network) = network("cut") else { return };
     let (mut stream, arrives) = connect(&network);
     stream.write_all(&[1]).expect("writes");
-    assert_eq!(arrives.recv_timeout(PATIENCE), Ok(1));
+    assert_eq!(arrives.recv_timeout(TIMEOUT), Ok(1));
 
     network.set([((1, 2), Rule::CUT)]);
     let before = network.dropped();
     stream.write_all(&[2]).expect("the kernel buffers the write");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // Wait until the segment and two retransmissions have been dropped.
     while network.dropped() < before + 3 {
         assert!(Instant::now() < deadline, "nothing was dropped");
@@ -54,7 +54,7 @@ fn a_cut_stops_a_connection_and_a_heal_revives_it() {
     }
 
     network.set([((1, 2), Rule::default())]);
-    assert_eq!(arrives.recv_timeout(PATIENCE), Ok(2));
+    assert_eq!(arrives.recv_timeout(TIMEOUT), Ok(2));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn tcp_survives_a_bad_link_unharmed() {
     let copy = sent.clone();
     let writer = std::thread::spawn(move || stream.write_all(&copy));
     let got: Vec<u8> =
-        sent.iter().map(|_| arrives.recv_timeout(PATIENCE).expect("every byte arrives")).collect();
+        sent.iter().map(|_| arrives.recv_timeout(TIMEOUT).expect("every byte arrives")).collect();
     assert!(got == sent, "corrupted data reached the reader");
     writer.join().expect("no panic").expect("writes");
     assert!(network.dropped() > 0);
@@ -87,11 +87,11 @@ fn a_reset_breaks_a_connection_at_both_ends() {
     let (mut stream, arrives) = connect(&network);
     network.set([((1, 2), Rule { reset: 100, ..Rule::default() })]);
     stream.write_all(&[1]).expect("the kernel buffers the write");
-    assert_eq!(arrives.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+    assert_eq!(arrives.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
 
     // The sender retransmits to a peer that has already closed the connection.
     network.set([((1, 2), Rule::default())]);
-    stream.set_read_timeout(Some(PATIENCE)).expect("a TCP socket");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a TCP socket");
     let broken = stream.read(&mut [0]).expect_err("the peer reset the connection");
     assert_eq!(broken.kind(), ErrorKind::ConnectionReset);
 }
@@ -99,7 +99,7 @@ fn a_reset_breaks_a_connection_at_both_ends() {
 #[test]
 fn hosts_are_isolated_and_removed_on_drop() {
     let Some(network) = network("alone") else { return };
-    let outside = network.on(1, || TcpStream::connect_timeout(&([192, 0, 2, 1], 80).into(), PATIENCE));
+    let outside = network.on(1, || TcpStream::connect_timeout(&([192, 0, 2, 1], 80).into(), TIMEOUT));
     let refused = outside.expect("enter the namespace").expect_err("there is no route out of the network");
     assert_eq!(refused.kind(), ErrorKind::NetworkUnreachable);
     let name = network.host(1).netns.expect("a namespace");

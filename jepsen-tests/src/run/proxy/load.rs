@@ -23,13 +23,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::super::recorder::Recorder;
-use super::entrance::{self, Trusted, tls_of};
+use super::listener_config::{self, Trusted, tls_of};
 use crate::history::write_line;
 use crate::plan;
 use crate::traffic::{Header, Method, Outcome, REQUESTS, Request};
 
 /// The timeout of one attempt, and the time after which a request is no longer retried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The maximum body size, which exceeds a balancer's read buffer.
@@ -37,7 +37,7 @@ const BODY_BYTES_MAX: usize = 24 << 10;
 /// The header that identifies a request.
 const REQUEST_ID: &str = "x-request-id";
 
-/// What all clients share.
+/// The state shared by all load clients.
 #[derive(Clone, Debug)]
 pub(super) struct Load {
     /// Names and addresses of the balancers.
@@ -53,10 +53,10 @@ pub(super) struct Load {
 
 /// The writer of `requests.jsonl`.
 #[derive(Clone, Debug)]
-pub(super) struct Ledger(Arc<Mutex<Pages>>);
+pub(super) struct Ledger(Arc<Mutex<RequestFile>>);
 
 #[derive(Debug)]
-struct Pages {
+struct RequestFile {
     file: BufWriter<File>,
     failed: Option<std::io::Error>,
 }
@@ -66,22 +66,22 @@ impl Ledger {
     pub(super) fn begin(dir: &Path, header: &Header) -> std::io::Result<Self> {
         let mut file = BufWriter::new(File::create(dir.join(REQUESTS))?);
         write_line(&mut file, header)?;
-        Ok(Self(Arc::new(Mutex::new(Pages { file, failed: None }))))
+        Ok(Self(Arc::new(Mutex::new(RequestFile { file, failed: None }))))
     }
 
     fn note(&self, request: &Request) {
-        let mut pages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = write_line(&mut pages.file, request) {
-            pages.failed.get_or_insert(error);
+        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = write_line(&mut log.file, request) {
+            log.failed.get_or_insert(error);
         }
     }
 
     /// Flushes the file, or returns the first write error.
     pub(super) fn flush(&self) -> std::io::Result<()> {
-        let mut pages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match pages.failed.take() {
+        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match log.failed.take() {
             Some(error) => Err(error),
-            None => pages.file.flush(),
+            None => log.file.flush(),
         }
     }
 }
@@ -126,14 +126,14 @@ struct Line {
 impl Line {
     /// Sends one request, with retries, and returns its record.
     async fn ask(&mut self, load: &Load, id: String, method: Method, body: Bytes) -> Request {
-        let (begun, deadline) = (load.recorder.now(), Instant::now() + PATIENCE);
+        let (begun, deadline) = (load.recorder.now(), Instant::now() + TIMEOUT);
         let mut tries = 0;
         let (balancer, outcome, instance, why) = loop {
             tries += 1;
             let asked = load.balancers[self.at].0.clone();
-            let attempt = timeout(PATIENCE, self.attempt(load, &id, method, &body)).await;
+            let attempt = timeout(TIMEOUT, self.attempt(load, &id, method, &body)).await;
             let attempt =
-                attempt.unwrap_or_else(|_| ended(Outcome::Refused, format!("no answer within {PATIENCE:?}")));
+                attempt.unwrap_or_else(|_| ended(Outcome::Refused, format!("no answer within {TIMEOUT:?}")));
             let again = Instant::now() < deadline;
             match attempt {
                 Attempt::Unsent(_) if again => tries -= 1,
@@ -176,7 +176,10 @@ impl Line {
         };
         let (head, answer) = response.into_parts();
         let Ok(answer) = answer.collect().await else {
-            return ended(Outcome::BrokeOff, format!("{name}: truncated response with status {}", head.status));
+            return ended(
+                Outcome::BrokeOff,
+                format!("{name}: truncated response with status {}", head.status),
+            );
         };
         let answer = answer.to_bytes();
         if head.status != StatusCode::OK {
@@ -202,7 +205,7 @@ async fn connect(address: SocketAddr, trusted: Option<&watch::Receiver<Trusted>>
         return begin(stream).await;
     };
     let trusted = trusted.borrow().clone();
-    begin(entrance::connect(tls_of(address), &trusted).await?).await
+    begin(listener_config::connect(tls_of(address), &trusted).await?).await
 }
 
 async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> anyhow::Result<Sender> {
@@ -220,18 +223,22 @@ struct Echo {
 }
 
 /// Checks that a response matches the request's id and body.
-fn compare(id: &str, body: &[u8], whose: Option<&str>, answer: &[u8]) -> Attempt {
+fn compare(id: &str, body: &[u8], source: Option<&str>, answer: &[u8]) -> Attempt {
     let echo: Echo = match serde_json::from_slice(answer) {
         Ok(echo) => echo,
         Err(error) => return ended(Outcome::Mixed, format!("invalid response body: {error}")),
     };
-    if whose != Some(id) {
-        return ended(Outcome::Mixed, format!("received the response to request {whose:?}"));
+    if source != Some(id) {
+        return ended(Outcome::Mixed, format!("received the response to request {source:?}"));
     }
     if (echo.body_bytes, echo.body_crc32c) != (body.len(), crc32c::crc32c(body)) {
         return ended(
             Outcome::Mixed,
-            format!("the body differs: the backend received {} bytes, the client sent {}", echo.body_bytes, body.len()),
+            format!(
+                "the body differs: the backend received {} bytes, the client sent {}",
+                echo.body_bytes,
+                body.len()
+            ),
         );
     }
     Attempt::Ended(Outcome::Ok, Some(echo.instance), None)

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use cluster::{Host, Kind, ProcessSpec};
 use expect_test::expect;
 
-use super::entrance::{configure, furnish};
+use super::listener_config::{configure, use_config_file};
 use super::{ROUTES, relocate};
 
 #[test]
@@ -46,12 +46,13 @@ fn balancer_listens_as_config_file_specifies() {
         dir: "lb-1".into(),
         netns: None,
     };
-    furnish(&mut spec, dir.path()).expect("the spec has --host and --port");
+    use_config_file(&mut spec, dir.path()).expect("the spec has --host and --port");
     let config = dir.path().join("lb-1.yaml").display().to_string();
     assert_eq!(spec.argv, ["jepsen", "balancer", "--admin", "10.88.0.5:8060", "--config", &config]);
 
     let written = |http: &str| {
-        configure(dir.path(), "lb-1", http.parse().expect("an address"), ROUTES).expect("write the configuration");
+        configure(dir.path(), "lb-1", http.parse().expect("an address"), ROUTES)
+            .expect("write the configuration");
         let text = std::fs::read_to_string(&config).expect("text");
         text.replace(&dir.path().display().to_string(), "DIR")
     };

@@ -1,6 +1,6 @@
 use expect_test::expect;
 
-use super::super::parties::{all_finish, at_work};
+use super::super::workers::{join_workers, spawn_worker};
 use super::*;
 
 /// Returns the report of an empty run with these task results.
@@ -15,7 +15,7 @@ fn check(outcomes: Vec<anyhow::Result<()>>) -> Report {
     let results: serde_json::Value = serde_json::from_str(&results).expect("JSON");
     assert_eq!(results["verdict"], report.verdict());
     // The files alone must give the same report.
-    let again = Evidence::read(&dir.path().join(HISTORY)).and_then(|evidence| evidence.judge());
+    let again = Artifacts::read(&dir.path().join(HISTORY)).and_then(|artifacts| artifacts.analyze());
     assert_eq!(again.expect("the history is well-formed"), report);
     report
 }
@@ -26,8 +26,8 @@ fn observations_survive_recheck() {
     let report = check(vec![
         Ok(()),
         Err(anyhow::Error::new(gone).context("kill of node-1")),
-        Err(anyhow::anyhow!("no answer").context(Broken::new("C4", "not granted within 60s"))),
-        Err(Unsound { node: "node-1".into(), what: "a page is missing".into() }.into()),
+        Err(anyhow::anyhow!("no answer").context(RuleViolation::new("C4", "not granted within 60s"))),
+        Err(CorruptStore { node: "node-1".into(), what: "a page is missing".into() }.into()),
         Err(anyhow::anyhow!("cannot run ip")),
     ]);
     let violations = report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what));
@@ -45,7 +45,7 @@ fn observations_survive_recheck() {
 #[test]
 fn stall_explains_harness_timeout() {
     let verdict = |until| {
-        let late = Broken::late("C1", 0..until, "nothing was synced");
+        let late = RuleViolation::late("C1", 0..until, "nothing was synced");
         check(vec![Err(anyhow::Error::new(late).context("bad-sync of node-1"))]).verdict()
     };
     // A stall of 10% of the wait, then slightly less.
@@ -58,8 +58,8 @@ async fn client_panic_is_a_violation() {
     async fn falls() {
         panic!("as planned");
     }
-    let clients = vec![at_work("client-1".into(), async {}), at_work("client-2".into(), falls())];
-    let report = check(vec![all_finish(clients).await]);
+    let clients = vec![spawn_worker("client-1".into(), async {}), spawn_worker("client-2".into(), falls())];
+    let report = check(vec![join_workers(clients).await]);
     let [found] = &report.violations[..] else { panic!("{:?}", report.violations) };
     assert!(found.rule == "R4" && found.what.starts_with("client-2 panicked: "), "{found:?}");
 }

@@ -99,7 +99,10 @@ fn silence_affects_only_existing_connections() {
     switch.set((2, 1), silent);
     assert!(!passes(&mut switch, (1, 2), segment(client, server, ACK, 1)));
     assert!(!passes(&mut switch, (2, 1), segment(server, client, ACK, 1)));
-    assert!(!passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)), "no SYN opened this connection");
+    assert!(
+        !passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)),
+        "no SYN opened this connection"
+    );
     assert!(passes(&mut switch, (1, 2), segment(later, server, SYN, 0)));
     assert!(passes(&mut switch, (2, 1), segment(server, later, SYN | ACK, 0)));
     assert!(passes(&mut switch, (1, 2), segment(later, server, ACK, 1)));
@@ -163,7 +166,10 @@ fn throttled_link_matches_its_rate() {
     let rate = arrived.len() as f64 * 44.0 / last.as_secs_f64();
     assert!((7_500.0..8_100.0).contains(&rate), "{rate} bytes/s");
     let longest = arrived.iter().map(|(due, packet)| *due - MS / 2 * content(packet)).max();
-    assert!(longest.expect("some arrive") < BUFFER + 10 * MS, "queueing delay exceeds the buffer: {longest:?}");
+    assert!(
+        longest.expect("some arrive") < BUFFER + 10 * MS,
+        "queueing delay exceeds the buffer: {longest:?}"
+    );
 }
 
 #[test]
