@@ -67,16 +67,16 @@ fn the_wall_clock_is_for_people() {
     assert!(readers.is_empty(), "{readers:#?}");
 }
 
-/// Every invariant is listed in README.md with a place that exists.
+/// docs/invariants.md lists every invariant, with the paths of existing files that check it.
 #[test]
 fn every_invariant_names_where_it_is_checked() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let readme = fs::read_to_string(package.join("README.md")).expect("readable");
+    let page = fs::read_to_string(package.join("../docs/invariants.md")).expect("readable");
     let ids = [("S", 9), ("D", 5), ("E", 7), ("W", 12)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))
     {
-        let row = readme.lines().find(|line| line.starts_with(&format!("| {id} |")));
+        let row = page.lines().find(|line| line.starts_with(&format!("| {id} |")));
         let row = row.unwrap_or_else(|| panic!("{id} is not listed"));
         let place = row.split('|').nth(3).unwrap_or_default();
         let paths: Vec<&str> = place.split('`').skip(1).step_by(2).collect();
