@@ -6,6 +6,7 @@
 mod backend;
 mod bench;
 mod blocked;
+mod docs;
 mod faults;
 mod lifecycle;
 mod load;

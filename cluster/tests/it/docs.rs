@@ -1,0 +1,19 @@
+//! Checks the documentation: links, page lengths and examples.
+
+mod examples;
+mod links;
+mod markdown;
+mod walk;
+
+use std::process::{Command, Stdio};
+
+/// Returns whether `program` can be run. A missing program skips a test, except in CI, where it fails the test.
+fn is_installed(program: &str) -> bool {
+    let status = Command::new(program).arg("--version").stdout(Stdio::null()).status();
+    let installed = status.is_ok_and(|status| status.success());
+    if !installed {
+        assert!(std::env::var_os("CI").is_none(), "{program} is not installed");
+        println!("skipped: {program} is not installed");
+    }
+    installed
+}

@@ -1,0 +1,130 @@
+//! Runs the configuration examples and the Python service of the manual.
+
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+    path::Path,
+};
+
+use cluster::Options;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use tokio::process::Command;
+
+use super::{
+    is_installed,
+    markdown::{Block, Page, pages},
+};
+use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, get_json, only_nodes, rest_urls, with_cluster};
+
+#[test]
+fn yaml_examples_pass_balancer_check() {
+    let dir = fresh_dir("docs_yaml");
+    write_certificate(&dir);
+    let (mut checked, mut rejected) = (0, Vec::new());
+    for page in pages() {
+        for block in page.blocks("yaml") {
+            // This makes the paths relative to `dir`.
+            let config = block.text.replace("/etc/balancer/", "");
+            fs::write(dir.join("config.yaml"), config).expect("the directory is writable");
+            let mut check = std::process::Command::new(EXE);
+            check.args(["balancer", "check", "config.yaml"]).current_dir(&dir);
+            let output = check.output().expect("the binary runs");
+            checked += 1;
+            if !output.status.success() {
+                let error = String::from_utf8_lossy(&output.stderr);
+                rejected.push(format!("{}:{}: {error}", page.path.display(), block.line));
+            }
+        }
+    }
+    assert!(checked > 20, "found only {checked} examples");
+    assert!(rejected.is_empty(), "`balancer check` rejected these examples:\n{}", rejected.join("\n"));
+}
+
+/// Uses the service of docs/registering.md, and the first configuration and request of docs/routing.md.
+#[test]
+fn python_service_is_served_through_the_tls_route() {
+    if !is_installed("python3") || !is_installed("curl") {
+        return;
+    }
+    let (registering, routing) = (Page::read("docs/registering.md"), Page::read("docs/routing.md"));
+    let options = Options { nodes: 1, ..only_nodes("docs_python_registry") };
+    let host = options.host;
+    with_cluster(options, async |cluster| {
+        let registry = &rest_urls(cluster)["node-1"];
+        let [service_address, listener, admin] = free_addresses(host);
+        let dir = fresh_dir("docs_python");
+        write_certificate(&dir);
+        let config = first(&routing, "yaml")
+            .text
+            .replace("http://127.0.0.1:8081", registry)
+            .replace("127.0.0.1:8443", &listener.to_string())
+            .replace("127.0.0.1:8065", &admin.to_string());
+        assert!(!config.contains("127.0.0.1:"), "the example has an address that is not mapped:\n{config}");
+        fs::write(dir.join("config.yaml"), config).expect("the directory is writable");
+        fs::write(dir.join("service.py"), &first(&registering, "python").text)
+            .expect("the directory is writable");
+
+        let command = |program: &str| {
+            let mut command = Command::new(program);
+            command.current_dir(&dir).env("no_proxy", "*").kill_on_drop(true);
+            command
+        };
+        let mut service = command("python3")
+            .arg("service.py")
+            .env("REGISTRY_URL", registry)
+            .env("HOST", host.to_string())
+            .env("PORT", service_address.port().to_string())
+            .env_remove("SERVICE_NAME")
+            .spawn()
+            .expect("python3 runs");
+        let log = fs::File::create(dir.join("balancer.log")).expect("the directory is writable");
+        let _balancer = command(EXE)
+            .args(["balancer", "--config", "config.yaml"])
+            .stderr(log)
+            .spawn()
+            .expect("the binary runs");
+
+        let (curl, shown) = first(&routing, "console").transcript().remove(0);
+        let curl = format!("{curl} --fail --max-time 10 --connect-to ::{listener}");
+        let response = eventually("the route returns a response from the service", TIMEOUT, async || {
+            let output = command("sh").args(["-c", &curl]).output().await.expect("sh runs");
+            output.status.success().then_some(output.stdout)
+        })
+        .await;
+        let expected = shown.replace("127.0.0.1-9000", &format!("{host}-{}", service_address.port()));
+        assert_eq!(String::from_utf8_lossy(&response), expected);
+
+        let pid = service.id().expect("the service is running").cast_signed();
+        kill(Pid::from_raw(pid), Signal::SIGTERM).expect("the service is our child");
+        let exit = tokio::time::timeout(TIMEOUT, service.wait()).await.expect("the service exits on SIGTERM");
+        assert!(exit.expect("the service is our child").success());
+        let list = get_json(&format!("{registry}/v1/instances")).await.expect("the registry responds");
+        assert!(
+            list["instances"].as_array().is_none_or(Vec::is_empty),
+            "the service did not deregister: {list}"
+        );
+    });
+}
+
+fn first<'a>(page: &'a Page, language: &'a str) -> &'a Block {
+    page.blocks(language).next().unwrap_or_else(|| panic!("{} has no {language} block", page.path.display()))
+}
+
+/// Writes `cert.pem` and `key.pem` for `localhost`.
+fn write_certificate(dir: &Path) {
+    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("the name is valid");
+    for (name, pem) in
+        [("cert.pem", generated.cert.pem()), ("key.pem", generated.signing_key.serialize_pem())]
+    {
+        fs::write(dir.join(name), pem).expect("the directory is writable");
+    }
+}
+
+/// Returns distinct free addresses. They stay free, because no other test uses `host`.
+fn free_addresses<const N: usize>(host: Ipv4Addr) -> [SocketAddr; N] {
+    let listeners = [(); N].map(|()| TcpListener::bind((host, 0)).expect("a port is free"));
+    listeners.map(|listener| listener.local_addr().expect("the listener is bound"))
+}

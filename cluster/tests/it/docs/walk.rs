@@ -1,0 +1,210 @@
+//! Runs the README's walk-through against real processes, and compares the output with the README.
+//!
+//! The cluster runs on free ports of its own loopback address. Addresses are translated from the documented ones to
+//! the actual ones in commands, and back in output.
+
+use std::{collections::BTreeMap, fs::File, path::PathBuf, process::Stdio, time::Duration};
+
+use cluster::{Cluster, Kind};
+use regex::Regex;
+use tokio::{process::Command, task::JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    is_installed,
+    markdown::{Block, Page},
+};
+use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, leader, own_address, rest_urls, run};
+
+/// Starting a cluster waits for several things in turn, each of which can be slow on a busy machine.
+const COMMAND_TIMEOUT: Duration = TIMEOUT.saturating_mul(3);
+
+/// The documented client port and second port (gRPC, admin or metrics) of each process.
+const DOCUMENTED_PORTS: [(&str, [u16; 2]); 8] = [
+    ("node-1", [8081, 9091]),
+    ("node-2", [8181, 9191]),
+    ("node-3", [8281, 9291]),
+    ("lb-1", [8080, 8060]),
+    ("lb-2", [8070, 8061]),
+    ("backend-1", [8082, 9092]),
+    ("backend-2", [8083, 9093]),
+    ("backend-3", [8084, 9094]),
+];
+
+/// Patterns for the parts of the output that differ between runs, with their replacements.
+const VARIABLE_PARTS: [(&str, &str); 6] = [
+    (r"^node-\d killed$", "NODE killed"),
+    (r"^(node-\d) (leader|follower) \d+ (.*) revision \d+$", "$1 ROLE PID $3 revision N"),
+    (r" up \d+ http", " up PID http"),
+    (r#"^\{"instance":"hello-127\.0\.0\.1-808[234]"\}$"#, "ANY BACKEND"),
+    (r"^\d+ \d{4}-\S+Z ", "REVISION TIME "),
+    (r"registryctl (on )?\S+", "registryctl USER"),
+];
+
+#[test]
+fn readme_walk_works_with_each_node_as_leader() {
+    if !is_installed("curl") {
+        return;
+    }
+    let readme = Page::read("README.md");
+    let mut first_commands = readme.blocks("sh").flat_map(|block| block.text.lines());
+    let up =
+        first_commands.find(|line| line.starts_with("cargo cluster")).expect("the README starts a cluster");
+    let up = up.split('#').next().unwrap_or(up);
+    let steps: Vec<_> = readme.blocks("console").flat_map(Block::transcript).collect();
+    assert!(steps.iter().any(|(command, _)| *command == "cargo cluster kill leader"), "{steps:?}");
+    for node in ["node-1", "node-2", "node-3"] {
+        run(walk(up, &steps, node));
+    }
+}
+
+async fn walk(up: &str, steps: &[(&str, String)], first_leader: &str) {
+    let mut terminal = Terminal::new(&format!("docs_walk_{first_leader}"));
+    let (cluster, up) = terminal.start_cluster(up).await;
+    transfer_leadership(&cluster, first_leader).await;
+    for (command, shown) in steps {
+        let output = terminal.execute(command).await;
+        assert_eq!(normalise(&output), normalise(shown), "`{command}` with leader {first_leader}:\n{output}");
+        if command.ends_with("kill leader") {
+            // The README tells the reader that writes pause for the election.
+            leader(&cluster).await;
+        }
+    }
+    let exit = tokio::time::timeout(TIMEOUT, up).await.expect("the walk ends by stopping the cluster");
+    assert!(exit.expect("the task does not panic"), "`up` failed");
+}
+
+async fn transfer_leadership(cluster: &Cluster, node: &str) {
+    let endpoints = rest_urls(cluster).into_values().collect::<Vec<_>>().join(",");
+    eventually("leadership is transferred", TIMEOUT, async || {
+        if leader(cluster).await == node {
+            return Some(());
+        }
+        if let Err(error) = registryctl(&endpoints, &["cluster", "transfer", node]).await {
+            println!("retrying the transfer: {error}");
+        }
+        None
+    })
+    .await;
+}
+
+/// Runs `registryctl` in this process. Returns its standard output, or its standard error if it fails.
+async fn registryctl(endpoints: &str, args: &[&str]) -> Result<String, String> {
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let args = [&["registryctl", "--endpoints", endpoints], args].concat();
+    match Box::pin(flux::cli::run(args, &mut stdout, &mut stderr, CancellationToken::new())).await {
+        0 => Ok(String::from_utf8_lossy(&stdout).into_owned()),
+        _ => Err(String::from_utf8_lossy(&stderr).into_owned()),
+    }
+}
+
+/// Returns the lines of `output` with single spaces between columns, and with [`VARIABLE_PARTS`] replaced.
+fn normalise(output: &str) -> Vec<String> {
+    let mut lines: Vec<String> =
+        output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    for (pattern, replacement) in VARIABLE_PARTS {
+        let pattern = Regex::new(pattern).expect("the pattern is valid");
+        for line in &mut lines {
+            *line = pattern.replace(line, replacement).into_owned();
+        }
+    }
+    lines
+}
+
+/// The reader's shell.
+struct Terminal {
+    /// The working and temporary directory. `cluster` also records the most recent cluster here.
+    home: PathBuf,
+    /// The variables that the walk has exported.
+    env: BTreeMap<String, String>,
+    /// Pairs of a documented and an actual address, as they appear in URLs and in instance ids.
+    addresses: Vec<(String, String)>,
+}
+
+impl Terminal {
+    fn new(name: &str) -> Terminal {
+        Terminal { home: fresh_dir(name), env: BTreeMap::new(), addresses: Vec::new() }
+    }
+
+    /// Runs `up` until it has printed its summary. The returned task yields whether it exited successfully.
+    async fn start_cluster(&mut self, up: &str) -> (Cluster, JoinHandle<bool>) {
+        let summary = self.home.join("up.txt");
+        let mut up = self
+            .shell(&format!("{up} --host {} --free-ports", own_address()))
+            .stdout(File::create(&summary).expect("the directory is writable"))
+            .stderr(File::create(self.home.join("up.log")).expect("the directory is writable"))
+            .spawn()
+            .expect("sh runs");
+        let dir = eventually("`up` prints the cluster's directory", COMMAND_TIMEOUT, async || {
+            assert_eq!(up.try_wait().expect("`up` is our child"), None, "`up` exited early; see up.log");
+            let text = std::fs::read_to_string(&summary).expect("the file exists");
+            let (dir, _) =
+                text[text.find(self.home.to_str().expect("the path is UTF-8"))?..].split_once('\n')?;
+            Some(PathBuf::from(dir))
+        })
+        .await;
+        let cluster = Cluster::open(&dir).expect("the cluster is running");
+        self.map_addresses(&cluster);
+        (cluster, tokio::spawn(async move { up.wait().await.is_ok_and(|status| status.success()) }))
+    }
+
+    fn map_addresses(&mut self, cluster: &Cluster) {
+        for (name, ports) in DOCUMENTED_PORTS {
+            let urls = match cluster.spec(name).expect("the process exists").kind {
+                Kind::Node { rest, grpc, .. } => [rest, grpc],
+                Kind::Balancer { http, admin } => [http, admin],
+                Kind::Backend { url, metrics, .. } => [url, metrics],
+            };
+            for (port, url) in ports.into_iter().zip(urls) {
+                let actual = url.trim_start_matches("http://");
+                self.addresses.push((format!("127.0.0.1:{port}"), actual.to_owned()));
+                self.addresses.push((format!("127.0.0.1-{port}"), actual.replace(':', "-")));
+            }
+        }
+    }
+
+    /// Runs one documented command, which must succeed. Returns its output with the documented addresses.
+    async fn execute(&mut self, documented: &str) -> String {
+        let line = self.to_actual(documented);
+        assert!(!line.contains("127.0.0.1"), "`{documented}` uses an address outside of the cluster");
+        let output = if let Some(assignment) = line.strip_prefix("export ") {
+            let (name, value) = assignment.split_once('=').expect("the line assigns a value");
+            self.env.insert(name.to_owned(), value.to_owned());
+            String::new()
+        } else if let Some(args) = line.strip_prefix("cargo registryctl ") {
+            // The shell splits the arguments, one to a line.
+            let args = self.stdout(&format!("printf '%s\\n' {args}")).await;
+            let default = self.to_actual("http://127.0.0.1:8081");
+            let endpoints = self.env.get("REGISTRY_ENDPOINTS").unwrap_or(&default);
+            let result = registryctl(endpoints, &args.lines().collect::<Vec<_>>()).await;
+            result.unwrap_or_else(|error| panic!("`{documented}` failed: {error}"))
+        } else {
+            self.stdout(&line).await
+        };
+        self.addresses.iter().fold(output, |text, (documented, actual)| text.replace(actual, documented))
+    }
+
+    fn to_actual(&self, text: &str) -> String {
+        self.addresses
+            .iter()
+            .fold(text.to_owned(), |text, (documented, actual)| text.replace(documented, actual))
+    }
+
+    async fn stdout(&self, line: &str) -> String {
+        let output = tokio::time::timeout(COMMAND_TIMEOUT, self.shell(line).output()).await;
+        let output = output.unwrap_or_else(|_| panic!("`{line}` timed out")).expect("sh runs");
+        assert!(output.status.success(), "`{line}` failed: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("the output is UTF-8")
+    }
+
+    /// Prepares `line` for `sh`, with the binary under test in place of `cargo cluster`.
+    fn shell(&self, line: &str) -> Command {
+        // With `exec`, dropping the child kills the command itself.
+        let line = format!("exec {}", line.replace("cargo cluster", "\"$CLUSTER\""));
+        let mut command = Command::new("sh");
+        command.args(["-c", &line]).current_dir(&self.home).stdin(Stdio::null()).kill_on_drop(true);
+        command.envs(&self.env).env("CLUSTER", EXE).env("no_proxy", "*");
+        command.env("XDG_RUNTIME_DIR", &self.home).env("TMPDIR", &self.home);
+        command
+    }
+}
