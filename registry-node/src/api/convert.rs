@@ -1,10 +1,7 @@
 //! Between the domain and the wire: messages both ways, and the one table of errors.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
+use std::{collections::HashMap, sync::Arc};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
