@@ -1,11 +1,11 @@
-//! What a pick costs: `cargo bench -p balancer --bench pick`.
+//! Measures the cost of a pick: `cargo bench -p balancer --bench pick`.
 //!
-//! For every strategy at 10, 100 and 1 000 endpoints: nanoseconds of one pick, the median of many rounds. Endpoints have
-//! requests in flight and latencies, as they would under load; turns, draws and keys are different for every pick.
-//! With `--bound` (as CI may run it on a quiet machine) it fails if a median at 1 000 endpoints is over its bound.
-//! `cargo test` sees that it runs, by a few picks of each.
+//! Prints the median nanoseconds per pick for every strategy at 10, 100 and 1,000 endpoints. Endpoints have requests in
+//! flight and latencies, as under load, and every pick has a different turn, draw and key. With `--bound`, meant for a
+//! quiet machine, it fails if a median at 1,000 endpoints exceeds its limit. `cargo test` runs a few picks as a smoke
+//! test.
 
-#![allow(clippy::unwrap_used)] // A benchmark may be blunt.
+#![allow(clippy::unwrap_used)] // A panic is how a benchmark fails.
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -18,14 +18,14 @@ use balancer::pool::{Address, Endpoint, Entry, HealthStatus, InFlight, Pool, Rot
 const ROUNDS: usize = 41;
 const PICKS: u64 = 4_000;
 
-/// Enough to see that it runs, also where nothing is optimised.
+/// Picks per round in the smoke test, which may be unoptimised.
 const PICKS_IN_TESTS: u64 = 50;
 
 const SIZES: [usize; 3] = [10, 100, 1000];
 
-/// Nanoseconds a pick may cost at 1 000 endpoints; looking at all of them is allowed more.
+/// Maximum nanoseconds per pick at 1,000 endpoints. `least_connections` scans all endpoints and gets the higher limit.
 const BOUND: f64 = 100.0;
-const BOUND_OF_ALL: f64 = 2_000.0;
+const BOUND_FULL_SCAN: f64 = 2_000.0;
 
 fn pool(n: usize, rng: &mut fastrand::Rng) -> (Pool, Vec<InFlight>) {
     let now = Instant::now();
@@ -64,7 +64,7 @@ fn cases() -> Vec<(&'static str, Settings, Keys)> {
     ]
 }
 
-/// Nanoseconds of one pick.
+/// Returns the mean nanoseconds per pick over one round.
 fn round(settings: &Settings, keys: &Keys, pool: &Pool, picks: u64, rng: &mut fastrand::Rng) -> f64 {
     let ids: Vec<u64> = pool.entries().iter().map(|e| e.endpoint.id_hash).collect();
     let key = |rng: &mut fastrand::Rng| match keys {
@@ -91,7 +91,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let has = |flag: &str| arguments.iter().any(|a| a == flag);
-    // `cargo bench` says so. What else `cargo test` is given reaches every test program.
+    // Only `cargo bench` passes `--bench`. `cargo test` passes its filters and flags to every test binary.
     let is_test = !has("--bench");
     let is_other = arguments.first().is_some_and(|name| !name.starts_with('-') && name != "pick");
     if is_test && (is_other || has("--list")) {
@@ -101,20 +101,20 @@ fn main() -> ExitCode {
     let (rounds, picks) = if is_test { (1, PICKS_IN_TESTS) } else { (ROUNDS, PICKS) };
     let mut rng = fastrand::Rng::with_seed(7);
     let pools: Vec<(Pool, Vec<InFlight>)> = SIZES.iter().map(|&n| pool(n, &mut rng)).collect();
-    println!("ns of one pick, median of {rounds} rounds of {picks}\n");
+    println!("ns per pick, median of {rounds} rounds of {picks}\n");
     println!("{:<28}{:>8}{:>8}{:>8}", "endpoints", SIZES[0], SIZES[1], SIZES[2]);
     let mut over = false;
     for (name, settings, keys) in cases() {
         let figures: Vec<f64> = pools
             .iter()
             .map(|(pool, _held)| {
-                // The first builds what is built on demand.
+                // A warm-up round builds the lazily initialised tables.
                 round(&settings, &keys, pool, picks, &mut rng);
                 median((0..rounds).map(|_| round(&settings, &keys, pool, picks, &mut rng)).collect())
             })
             .collect();
         println!("{name:<28}{:>8.0}{:>8.0}{:>8.0}", figures[0], figures[1], figures[2]);
-        let bound = if settings.strategy == Strategy::LeastConnections { BOUND_OF_ALL } else { BOUND };
+        let bound = if settings.strategy == Strategy::LeastConnections { BOUND_FULL_SCAN } else { BOUND };
         over |= figures[2] > bound;
     }
     let began = Instant::now();
@@ -122,7 +122,7 @@ fn main() -> ExitCode {
     let build = began.elapsed();
     black_box(fresh.owner(1));
     let table = began.elapsed() - build;
-    println!("\na table for hashing over 1000 endpoints is built in {:.1} ms", table.as_secs_f64() * 1e3);
+    println!("\nMaglev table for 1000 endpoints: built in {:.1} ms", table.as_secs_f64() * 1e3);
     let (many, _held) = pool(10_000, &mut rng);
     let rebuilds = (0..rounds).map(|i| {
         let entries = many.entries().to_vec();
@@ -130,10 +130,10 @@ fn main() -> ExitCode {
         black_box(Pool::with_rules(&RotationRules::default(), i as u64, entries, Some(&many)));
         began.elapsed().as_secs_f64() * 1e3
     });
-    println!("a pool of 10000 endpoints is built anew in {:.2} ms", median(rebuilds.collect()));
+    println!("pool of 10000 endpoints: rebuilt in {:.2} ms", median(rebuilds.collect()));
     if over && checks {
         eprintln!(
-            "over the bound of {BOUND} ns, or {BOUND_OF_ALL} ns for least_connections, at 1000 endpoints"
+            "a pick at 1000 endpoints exceeds the limit of {BOUND} ns ({BOUND_FULL_SCAN} ns for least_connections)"
         );
         return ExitCode::FAILURE;
     }

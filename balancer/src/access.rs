@@ -1,9 +1,9 @@
-//! The access log: one line of JSON for each request that has ended, to standard output or a file.
+//! The access log: one JSON line per completed request, written to stdout or a file.
 //!
-//! Nobody waits for it. A worker collects lines in a [`LogBuffer`] of its own and hands them over in batches through a bounded
-//! queue; a thread of its own writes them. When that falls behind, whole batches are dropped and their lines counted
-//! (`balancer_access_log_dropped_total`). Batches go back to the worker they came from and are filled again, so a line costs
-//! no allocation.
+//! Logging never blocks a worker. Each worker collects lines in its own [`LogBuffer`] and sends them in batches through
+//! a bounded queue to a writer thread. If the writer falls behind, whole batches are dropped and their lines are
+//! counted in `balancer_access_log_dropped_total`. The writer returns empty batches to their worker, so a line needs no
+//! allocation.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -23,48 +23,49 @@ pub mod reason;
 #[cfg(test)]
 mod tests;
 
-/// A batch is handed over when it has as much: one write for a few dozen lines.
+/// The size at which a batch is sent to the writer. One write covers a few dozen lines.
 const BATCH_BYTES: usize = 32 * 1024;
 
-/// Batches that may wait: 8 MiB, about 20 000 lines.
+/// The capacity of the queue in batches: 8 MiB, or about 20,000 lines.
 const QUEUED_MAX: usize = 256;
 
-/// Empty batches that a worker keeps.
+/// Maximum empty batches that a worker keeps for reuse.
 const SPARES_MAX: usize = 8;
 
-/// How long lines wait in a worker at most, so that whoever follows the log sees what happens now.
+/// Maximum time that a line stays in a worker's buffer, so that `tail -f` shows current traffic.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Where lines go.
+/// The destination of the access log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sink {
     /// Standard output.
     Stdout,
-    /// The end of this file, which is made if it is not there.
+    /// A file, which is created if necessary and appended to.
     File(PathBuf),
 }
 
-/// Lines on their way.
+/// Log lines in transit to the writer thread.
 struct Batch {
     bytes: Vec<u8>,
     lines: u64,
-    home: SyncSender<Vec<u8>>,
+    recycle: SyncSender<Vec<u8>>,
 }
 
 enum Message {
     Lines(Batch),
-    /// Look whether the file is to be opened again.
-    Look,
+    /// Wakes the writer so that it checks the reopen flag.
+    Wake,
 }
 
-/// The log. Its thread ends when it, all its pens and what makes them are gone, and everything is written.
+/// Owns the writer thread. The thread exits once this value and all handles and buffers are dropped and the queue is
+/// empty.
 pub struct AccessLog {
     handle: LogHandle,
     reopen: Arc<AtomicBool>,
-    ended: tokio::sync::oneshot::Receiver<()>,
+    exited: tokio::sync::oneshot::Receiver<()>,
 }
 
-/// Makes pens.
+/// A cloneable handle from which each worker creates its [`LogBuffer`].
 #[derive(Clone)]
 pub struct LogHandle {
     sender: SyncSender<Message>,
@@ -72,11 +73,11 @@ pub struct LogHandle {
 }
 
 impl LogHandle {
-    /// What a worker writes with.
+    /// Creates a buffer for one worker.
     pub fn buffer(&self) -> LogBuffer {
-        let (home, spares) = sync_channel(SPARES_MAX);
+        let (recycle, spares) = sync_channel(SPARES_MAX);
         let (to, dropped) = (self.sender.clone(), self.dropped.clone());
-        LogBuffer { batch: Vec::new(), lines: 0, to, home, spares, dropped }
+        LogBuffer { batch: Vec::new(), lines: 0, to, recycle, spares, dropped }
     }
 }
 
@@ -84,7 +85,7 @@ impl AccessLog {
     /// Opens `sink` and starts the thread. `dropped` counts lines that could not be written.
     pub fn start(sink: &Sink, dropped: IntCounter) -> io::Result<AccessLog> {
         let (sender, messages) = sync_channel(QUEUED_MAX);
-        let (end, ended) = tokio::sync::oneshot::channel();
+        let (end, exited) = tokio::sync::oneshot::channel();
         let reopen = Arc::new(AtomicBool::new(false));
         let mut writer = Writer {
             to: Target::open(sink)?,
@@ -96,40 +97,40 @@ impl AccessLog {
             writer.run(&messages);
             let _ = end.send(());
         })?;
-        Ok(AccessLog { handle: LogHandle { sender, dropped }, reopen, ended })
+        Ok(AccessLog { handle: LogHandle { sender, dropped }, reopen, exited })
     }
 
-    /// What makes pens for it.
+    /// Returns a handle for the workers.
     pub fn handle(&self) -> LogHandle {
         self.handle.clone()
     }
 
-    /// What makes the log open its file again, under the same name: after somebody has moved it away.
+    /// Returns a callback that makes the writer reopen the log file, for use after log rotation.
     pub fn reopener(&self) -> impl Fn() + Send + use<> {
         let (reopen, sender) = (self.reopen.clone(), self.handle.sender.clone());
         move || {
             reopen.store(true, Ordering::Release);
-            // If the queue is full the thread has enough to do, and looks after each.
-            let _ = sender.try_send(Message::Look);
+            // If the queue is full, the writer is busy and checks the flag before its next batch.
+            let _ = sender.try_send(Message::Wake);
         }
     }
 
-    /// Waits until everything is written, for `patience` at most: a pipe that nobody reads takes nothing. Pens and reopeners
-    /// have to be gone.
-    pub async fn close(self, patience: Duration) {
+    /// Waits until all lines are written, for at most `timeout`, because an unread pipe blocks the writer forever. Drop
+    /// all handles, buffers and reopen callbacks first.
+    pub async fn close(self, timeout: Duration) {
         drop(self.handle);
-        if tokio::time::timeout(patience, self.ended).await.is_err() {
-            warn!("the access log takes no more; what waited for it is lost");
+        if tokio::time::timeout(timeout, self.exited).await.is_err() {
+            warn!("timed out writing the access log at shutdown; the queued lines are lost");
         }
     }
 }
 
-/// One worker's end of the log.
+/// One worker's buffer of log lines.
 pub struct LogBuffer {
     batch: Vec<u8>,
     lines: u64,
     to: SyncSender<Message>,
-    home: SyncSender<Vec<u8>>,
+    recycle: SyncSender<Vec<u8>>,
     spares: Receiver<Vec<u8>>,
     dropped: IntCounter,
 }
@@ -144,14 +145,14 @@ impl LogBuffer {
         }
     }
 
-    /// Hands over what there is. Never blocks.
+    /// Sends the buffered lines to the writer, or drops them if the queue is full. Never blocks.
     pub fn flush(&mut self) {
         if self.batch.is_empty() {
             return;
         }
         let spare = self.spares.try_recv().unwrap_or_default();
         let (bytes, lines) = (std::mem::replace(&mut self.batch, spare), std::mem::take(&mut self.lines));
-        let batch = Batch { bytes, lines, home: self.home.clone() };
+        let batch = Batch { bytes, lines, recycle: self.recycle.clone() };
         if let Err(TrySendError::Full(message) | TrySendError::Disconnected(message)) =
             self.to.try_send(Message::Lines(batch))
         {
@@ -172,25 +173,25 @@ impl Drop for LogBuffer {
 
 struct Target {
     file: File,
-    /// What it is called; standard output has no name.
+    /// The path of the file, or `None` for stdout.
     path: Option<PathBuf>,
-    /// Whether it ends within a line: a disk may have had room for a part of it.
-    is_cut: bool,
+    /// Whether the last write ended in the middle of a line, for example because the disk was full.
+    has_partial_line: bool,
 }
 
 impl Target {
     fn open(sink: &Sink) -> io::Result<Target> {
         let (file, path) = match sink {
-            // By itself: the standard library's buffer before it does not say how much has been written.
+            // Bypass the buffered `Stdout`, which hides how many bytes were really written.
             Sink::Stdout => (File::from(io::stdout().as_fd().try_clone_to_owned()?), None),
             Sink::File(path) => (append(path)?, Some(path.clone())),
         };
-        Ok(Target { file, path, is_cut: false })
+        Ok(Target { file, path, has_partial_line: false })
     }
 
-    /// Writes whole lines, and before them the end of one that has none.
+    /// Writes complete lines, first terminating a partly written line.
     fn write_lines(&mut self, lines: &[u8]) -> io::Result<()> {
-        if self.is_cut {
+        if self.has_partial_line {
             self.write_all(b"\n")?;
         }
         self.write_all(lines)
@@ -201,7 +202,7 @@ impl Write for Target {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         if let Some(last) = bytes[..written].last() {
-            self.is_cut = *last != b'\n';
+            self.has_partial_line = *last != b'\n';
         }
         Ok(written)
     }
@@ -226,7 +227,7 @@ impl Writer {
     fn run(&mut self, messages: &Receiver<Message>) {
         while let Ok(message) = messages.recv() {
             if self.reopen.swap(false, Ordering::AcqRel) {
-                self.open_again();
+                self.reopen_file();
             }
             if let Message::Lines(batch) = message {
                 self.write(batch);
@@ -245,20 +246,20 @@ impl Writer {
             }
         }
         batch.bytes.clear();
-        let _ = batch.home.try_send(batch.bytes);
+        let _ = batch.recycle.try_send(batch.bytes);
     }
 
-    fn open_again(&mut self) {
+    fn reopen_file(&mut self) {
         let Some(path) = &self.to.path else { return };
         match append(path) {
             Ok(fresh) => {
-                // It may be the same, or an empty one in its place.
-                self.to.is_cut &= fresh.metadata().is_ok_and(|file| file.len() > 0);
+                // A partial line needs terminating only if the path still refers to a non-empty file.
+                self.to.has_partial_line &= fresh.metadata().is_ok_and(|file| file.len() > 0);
                 self.to.file = fresh;
-                info!(path = %path.display(), "access log opened again");
+                info!(path = %path.display(), "access log reopened");
             }
             Err(error) => {
-                warn!(path = %path.display(), %error, "cannot open the access log again, going on with the old one")
+                warn!(path = %path.display(), %error, "cannot reopen the access log; continuing with the old file")
             }
         }
     }

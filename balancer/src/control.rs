@@ -1,8 +1,8 @@
-//! Follows the registry, probes endpoints, judges them, and publishes one immutable [`Table`].
+//! The control task: watches the registry, checks the health of endpoints and publishes an immutable [`Table`].
 //!
-//! A single task owns everything. It takes an `Input`, lets [`state`] decide, and publishes; what is slow
-//! (probes, the disk) runs beside it and comes back as an input. Runs on the control thread, so that a busy
-//! data path never delays a health decision, nor the other way round.
+//! One task owns all state. It receives an input, applies it to [`state`] and publishes the result. Probes and disk
+//! writes run in the background, and their results come back as inputs. The task runs on the control thread, so that
+//! health decisions and the data path cannot delay each other.
 
 pub mod discovery;
 mod endpoint_set;
@@ -12,15 +12,18 @@ mod pools;
 pub mod probe;
 pub mod record;
 pub mod state;
+mod status;
 pub mod store;
 
+pub use status::DiscoveryStatus;
+
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
-use tokio::sync::{SetOnce, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -38,85 +41,40 @@ use store::{Saved, Store};
 #[cfg(test)]
 mod tests;
 
-/// Probes under way at once; of the others none is late by more than these take.
+/// Maximum concurrent probes. Further probes wait until one of these finishes.
 const PROBES_MAX: usize = 512;
 
-/// Before saving is tried again after it failed: a disk that is full stays so for a while.
-const SAVING_AGAIN: Duration = Duration::from_secs(10);
+/// The delay after a failed save. A full disk usually stays full for a while.
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Time that is not spent saving, for each time that it took: a large catalog that changes all the time would keep the
-/// disk busy for nothing.
-const SAVING_REST: u32 = 100;
+/// The pause after a save, as a multiple of its duration. It keeps a large, busy catalog from saturating the disk.
+const SAVE_PAUSE_FACTOR: u32 = 100;
 
-/// The same for building tables; what changes meanwhile comes with the next one.
-const BUILDING_REST: u32 = 10;
+/// The pause after building a table, as a multiple of the build time. Changes made meanwhile go into the next table.
+const BUILD_PAUSE_FACTOR: u32 = 10;
 
-/// The longest such rest: meanwhile requests still go to whoever has just failed.
-const BUILDING_REST_MAX: Duration = Duration::from_millis(30);
+/// The maximum of that pause, during which requests still reach an endpoint that has just failed.
+const BUILD_PAUSE_MAX: Duration = Duration::from_millis(30);
 
-/// Reports taken at once before publishing, so that a burst of them makes one pool.
+/// Maximum reports handled before publishing, so that a burst of reports produces one table.
 const REPORTS_PER_STEP: usize = 256;
 
-/// What others may know of the catalog behind the pool.
-#[derive(Clone)]
-pub struct DiscoveryStatus {
-    /// Set once what the registry said is published.
-    heard: Arc<SetOnce<()>>,
-    restored: Arc<OnceLock<(Instant, Duration)>>,
-    /// Set once everybody in it has been probed.
-    probed: Arc<SetOnce<()>>,
-    status: watch::Receiver<flux::WatchStatus>,
-}
-
-impl DiscoveryStatus {
-    /// Whether there is one at all, from the registry or from disk. Before that a pool says nothing.
-    pub fn is_known(&self) -> bool {
-        self.heard.initialized() || self.restored.get().is_some()
-    }
-
-    /// Returns once there is one.
-    pub async fn known(&self) {
-        if !self.is_known() {
-            self.heard.wait().await;
-        }
-    }
-
-    /// Returns once everybody in it has been probed, whoever came or went meanwhile.
-    pub async fn probed(&self) {
-        self.probed.wait().await;
-    }
-
-    /// How old it may be: the time since the registry was last heard of, or since what was found on disk was
-    /// saved.
-    pub fn age(&self) -> Option<Duration> {
-        if self.heard.initialized() {
-            return Some(self.status.borrow().last_heard.elapsed());
-        }
-        self.restored.get().map(|(loaded, age)| *age + loaded.elapsed())
-    }
-
-    /// How the registry is being followed.
-    pub fn status(&self) -> flux::WatchStatus {
-        self.status.borrow().clone()
-    }
-}
-
-/// The control side, ready to run.
+/// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
     watch: flux::Watch,
-    catalog: DiscoveryStatus,
+    discovery: DiscoveryStatus,
     reports: mpsc::Receiver<Report>,
     prober: Arc<Prober>,
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
     store: Option<Store>,
-    /// Each returns how long it took, if it did not fail.
+    /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
     unsaved: bool,
-    /// No further save before.
-    save_floor: Instant,
-    /// No further table before.
-    table_floor: Instant,
+    /// The earliest time for the next save.
+    next_save: Instant,
+    /// The earliest time for the next table.
+    next_table: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
     metrics: Arc<Metrics>,
@@ -124,25 +82,25 @@ pub struct Control {
     pending_queue: Arc<PendingQueue>,
 }
 
-/// What a control side is made of.
+/// The dependencies of [`Control`].
 pub struct Parts {
-    /// Knobs.
+    /// The health check settings.
     pub policy: Policy,
-    /// The registry's changes.
+    /// The watch on the registry.
     pub watch: flux::Watch,
-    /// What the workers saw.
+    /// Failure reports from the workers.
     pub reports: mpsc::Receiver<Report>,
-    /// How to probe.
+    /// Sends the probes.
     pub prober: Prober,
-    /// Where records outlive the process.
+    /// The on-disk cache of the catalog, if configured.
     pub store: Option<Store>,
-    /// Where tables are published.
+    /// The slot in which tables are published.
     pub table: Arc<ArcSwap<Table>>,
-    /// The routes in force, and those that replace them.
+    /// The current routes, updated on each reload.
     pub routes: watch::Receiver<Arc<Routes>>,
-    /// Where requests wait for a slot.
+    /// The queue of waiting requests, which is notified of each new table.
     pub pending_queue: Arc<PendingQueue>,
-    /// Counts.
+    /// The metrics of the process.
     pub metrics: Arc<Metrics>,
 }
 
@@ -156,11 +114,11 @@ enum Input {
 }
 
 impl Control {
-    /// Restores what the store holds and publishes it.
+    /// Creates the task, and publishes the cached catalog if there is one.
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
-        let catalog = DiscoveryStatus {
-            heard: Arc::default(),
+        let discovery = DiscoveryStatus {
+            received: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
             status: parts.watch.status(),
@@ -169,15 +127,15 @@ impl Control {
             state: State::new(parts.policy).with_queue(parts.pending_queue.clone()),
             pending_queue: parts.pending_queue,
             watch: parts.watch,
-            catalog,
+            discovery,
             reports: parts.reports,
             prober: Arc::new(parts.prober),
             probes: JoinSet::new(),
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
-            save_floor: now,
-            table_floor: now,
+            next_save: now,
+            next_table: now,
             table: parts.table,
             routes: parts.routes,
             metrics: parts.metrics,
@@ -189,34 +147,34 @@ impl Control {
         control
     }
 
-    /// A handle to what is known of the catalog.
-    pub fn catalog(&self) -> DiscoveryStatus {
-        self.catalog.clone()
+    /// Returns a view of the discovery state.
+    pub fn discovery_status(&self) -> DiscoveryStatus {
+        self.discovery.clone()
     }
 
-    /// Runs until `stop`, and then saves what has changed since the last time.
+    /// Runs until `stop` is cancelled, then saves any unsaved changes.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
-            self.act();
+            self.step();
             let input = tokio::select! {
                 () = stop.cancelled() => break,
                 input = self.next() => input,
             };
-            self.take(input);
+            self.handle(input);
         }
         if let Some(took) = self.saving.join_next().await {
             self.saved(took.ok().flatten(), Instant::now());
         }
-        self.save_floor = Instant::now();
+        self.next_save = Instant::now();
         self.save();
         self.saving.join_next().await;
     }
 
     async fn next(&mut self) -> Input {
-        let news = self.state.has_news().then_some(self.table_floor);
-        // While as many probes run as may, whatever is due waits for the end of one.
+        let publish_at = self.state.has_changes().then_some(self.next_table);
+        // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = self.state.next_deadline().filter(|_| self.probes.len() < PROBES_MAX);
-        let until = news.into_iter().chain(due).min();
+        let until = publish_at.into_iter().chain(due).min();
         tokio::select! {
             update = self.watch.next() => Input::Update(update),
             Some(report) = self.reports.recv() => Input::Report(report),
@@ -227,10 +185,10 @@ impl Control {
         }
     }
 
-    fn take(&mut self, input: Input) {
+    fn handle(&mut self, input: Input) {
         let now = Instant::now();
         match input {
-            Input::Update(update) => self.learn(update, now),
+            Input::Update(update) => self.apply_update(update, now),
             Input::Report(report) => {
                 self.state.report(report, now);
                 for _ in 1..REPORTS_PER_STEP {
@@ -245,7 +203,7 @@ impl Control {
         }
     }
 
-    fn learn(&mut self, update: flux::Update, now: Instant) {
+    fn apply_update(&mut self, update: flux::Update, now: Instant) {
         let change = discovery::change(update);
         match &change {
             Change::Reset { revision, records } => {
@@ -256,59 +214,59 @@ impl Control {
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
         self.state.apply(change, now);
-        if !self.catalog.heard.initialized() {
+        if !self.discovery.received.initialized() {
             self.publish();
-            let _ = self.catalog.heard.set(());
+            let _ = self.discovery.received.set(());
         }
     }
 
-    /// Carries out what the state wants: tells, publishes, probes, saves.
-    fn act(&mut self) {
+    /// Performs the work that is due: logs health changes, publishes a table, starts probes and saves the catalog.
+    fn step(&mut self) {
         let now = Instant::now();
         self.state.tick(now);
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));
-        for notice in self.state.take_notices() {
-            let (instance, upstream, why) = (&notice.id, &notice.authority, &notice.why);
-            match notice.health {
+        for health_change in self.state.take_health_changes() {
+            let (instance, upstream, why) = (&health_change.id, &health_change.authority, &health_change.why);
+            match health_change.health {
                 HealthStatus::Up => info!(instance, %upstream, why, "in rotation"),
                 health => warn!(instance, %upstream, why, standing = health.name(), "out of rotation"),
             }
         }
         self.metrics.ejections.inc_by(self.state.ejections().saturating_sub(self.metrics.ejections.get()));
-        if self.table_floor <= now {
+        if self.next_table <= now {
             self.publish();
         }
-        self.note_probed();
+        self.update_probed();
         for order in orders {
             let prober = self.prober.clone();
             self.probes.spawn(async move {
-                let result = survived(prober.probe(&order)).await;
+                let result = catch_panic(prober.probe(&order)).await;
                 (order.ticket, result)
             });
         }
         self.save();
     }
 
-    /// Notes, once, that what is published has nobody any more who was not probed.
-    fn note_probed(&self) {
-        let is_first = self.catalog.is_known() && !self.catalog.probed.initialized();
+    /// Sets the `probed` flag once the published table has no unproven endpoint.
+    fn update_probed(&self) {
+        let is_first = self.discovery.is_known() && !self.discovery.probed.initialized();
         if is_first && self.table.load().entries().all(|e| e.health != HealthStatus::Unproven) {
-            let _ = self.catalog.probed.set(());
+            let _ = self.discovery.probed.set(());
         }
     }
 
     fn publish(&mut self) {
         let begun = Instant::now();
         let Some(table) = self.state.take_table() else { return };
-        // In this order: a worker that sees a new endpoint finds its series.
+        // Update the metrics first, so that a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
         self.table.store(Arc::new(table));
         self.pending_queue.changed();
-        self.table_floor = Instant::now() + (begun.elapsed() * BUILDING_REST).min(BUILDING_REST_MAX);
+        self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
     }
 
     fn save(&mut self) {
-        let may = self.unsaved && self.saving.is_empty() && self.save_floor <= Instant::now();
+        let may = self.unsaved && self.saving.is_empty() && self.next_save <= Instant::now();
         let Some(store) = self.store.as_ref().filter(|_| may) else { return };
         self.unsaved = false;
         let saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
@@ -316,17 +274,17 @@ impl Control {
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
             if let Err(error) = store.save(&saved) {
-                warn!(%error, "cannot save the endpoints; a restart without a registry will know none");
+                warn!(%error, "cannot save the endpoints; they will be missing after a restart without a registry");
                 return None;
             }
             Some(begun.elapsed())
         });
     }
 
-    /// A save has ended; nothing says how long it `took` if it failed.
+    /// Schedules the next save after one has finished. `took` is `None` if it failed.
     fn saved(&mut self, took: Option<Duration>, now: Instant) {
         self.unsaved |= took.is_none();
-        self.save_floor = now + took.map_or(SAVING_AGAIN, |took| took * SAVING_REST);
+        self.next_save = now + took.map_or(SAVE_RETRY_DELAY, |took| took * SAVE_PAUSE_FACTOR);
     }
 
     fn restore(&mut self) {
@@ -342,21 +300,21 @@ impl Control {
                 let reset = Change::Reset { revision: saved.revision, records: saved.records };
                 self.state.apply(reset, Instant::now());
                 self.publish();
-                let _ = self.catalog.restored.set((Instant::now(), age));
+                let _ = self.discovery.restored.set((Instant::now(), age));
             }
-            Some(Err(error)) => warn!(%error, "cannot read the saved endpoints, going on without"),
+            Some(Err(error)) => warn!(%error, "cannot read the saved endpoints; starting without them"),
             Some(Ok(_)) | None => {}
         }
     }
 }
 
-/// What `probe` finds. One that panics is a mistake of ours, but has to end: its endpoint would never be probed again.
-async fn survived(probe: impl Future<Output = ProbeResult>) -> ProbeResult {
+/// Turns a panic in `probe` into a failed probe. Without a result, the endpoint would never be probed again.
+async fn catch_panic(probe: impl Future<Output = ProbeResult>) -> ProbeResult {
     let result = AssertUnwindSafe(probe).catch_unwind().await;
     result.unwrap_or_else(|_| ProbeResult::Unhealthy("the probe panicked".into()))
 }
 
-/// For ever if there is no such time.
+/// Sleeps until `time`, or forever if it is `None`.
 async fn sleep_until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time.into()).await,

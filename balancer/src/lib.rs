@@ -36,6 +36,7 @@ pub mod net;
 pub mod picker;
 #[doc(hidden)]
 pub mod pool;
+mod reload;
 #[doc(hidden)]
 pub mod report;
 #[doc(hidden)]
@@ -44,6 +45,7 @@ mod run;
 mod server;
 #[doc(hidden)]
 pub mod table;
+mod tasks;
 #[doc(hidden)]
 pub mod telemetry;
 #[cfg(test)]

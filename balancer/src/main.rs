@@ -1,4 +1,4 @@
-//! The balancer as a program of its own.
+//! The `balancer` binary.
 
 #[cfg(feature = "jemalloc")]
 #[global_allocator]

@@ -1,8 +1,7 @@
-//! Which endpoint gets a request: pure functions over a [`Pool`].
+//! The load-balancing strategies, as pure functions that pick an endpoint from a [`Pool`].
 //!
-//! Relies on the pool's rotation being what may take requests at all. Why plain functions: a few strategies
-//! with one caller need no trait, and all randomness, all counters and the time are arguments, so a pick can be
-//! replayed.
+//! The pool decides which endpoints may get requests. Randomness, counters and the time are arguments, so a pick can be
+//! replayed. A few strategies with one caller need no trait.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,23 +18,22 @@ pub use session::{COOKIE_AGE, SecretTooShort, Session, Signer};
 #[cfg(test)]
 mod tests;
 
-/// How endpoints are picked. The names are those of the `strategy` key; of the original are round robin, least
-/// connections and sticky sessions.
+/// A value of the `strategy` key. The legacy balancer had round robin, least connections and sticky sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
 pub enum Strategy {
-    /// One after the other, by weight.
+    /// Each endpoint in turn, by weight.
     RoundRobin,
-    /// The fewest requests in flight for its weight.
+    /// The endpoint with the fewest requests in flight per weight.
     LeastConnections,
-    /// Of two endpoints drawn by weight the one with fewer requests in flight for its weight.
+    /// The less loaded of two random endpoints, by weight.
     LeastRequest,
-    /// Of two endpoints drawn by weight the one that is likely to answer sooner.
+    /// The one of two random endpoints with the lower expected response time.
     PeakEwma,
     /// The same endpoint for the same header, cookie or client address.
     ConsistentHash,
-    /// By chance, by weight.
+    /// A random endpoint, by weight.
     Random,
     /// The same endpoint for the same session cookie.
     StickySessions,
@@ -56,21 +54,21 @@ impl Strategy {
     }
 }
 
-/// A strategy and what it needs to know. One value for each route.
+/// The load-balancing settings of one route.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The strategy.
     pub strategy: Strategy,
-    /// What [`Strategy::ConsistentHash`] goes by.
+    /// The source of the key for [`Strategy::ConsistentHash`].
     pub hash_on: HashOn,
-    /// A key's own endpoint is passed over while it has more than this share of what the endpoints have on average in
-    /// flight, in percent; 0 for never. If it is not said, as the strategy has it: see [`Settings::balance_percent`].
+    /// `hashBalanceFactor`: a key's endpoint is skipped while its load exceeds this percentage of the average. 0
+    /// disables the limit. For the default, see [`Settings::balance_percent`].
     pub balance: Option<u32>,
-    /// Requests an endpoint has in flight at most; `u32::MAX` for any number.
+    /// Maximum requests in flight per endpoint. `u32::MAX` means unlimited.
     pub requests_max: u32,
-    /// Where requests wait while every endpoint has as many.
+    /// The queue for requests that find every endpoint at that limit.
     pub queue: Queue,
-    /// Signs the cookies of [`Strategy::StickySessions`]; without one the cookie is only hashed.
+    /// Signs the cookies of [`Strategy::StickySessions`]. Without a signer, the cookie value is only hashed.
     pub signer: Option<Arc<Signer>>,
 }
 
@@ -87,12 +85,11 @@ impl From<Strategy> for Settings {
     }
 }
 
-/// What an endpoint may have in flight, over the average, before keys of consistent hashing pass it over. HAProxy and
-/// Envoy suggest from 125 to 200.
+/// The default load limit of consistent hashing, in percent of the average. HAProxy and Envoy suggest 125 to 200.
 const BALANCE_PERCENT: u32 = 150;
 
 impl Settings {
-    /// How much more than the average an endpoint may have in flight, in percent of it; 0 for any number.
+    /// Returns the load limit of hashing in percent of the average, or 0 for no limit.
     pub fn balance_percent(&self) -> u32 {
         self.balance.unwrap_or(match self.strategy {
             Strategy::ConsistentHash => BALANCE_PERCENT,
@@ -101,71 +98,71 @@ impl Settings {
     }
 }
 
-/// Draws in place of an endpoint that cannot take its turn; after that whoever can is as good as any other.
+/// Maximum weighted random draws to replace an unavailable endpoint. After that, weights are ignored.
 const DRAWS_MAX: usize = 16;
 
-/// Where a key for hashing comes from.
+/// The source of the key for consistent hashing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HashOn {
     /// The address of the client, without its port.
     ClientIp,
-    /// The first value of this header, in lower case.
+    /// The first value of this header. The name is in lower case.
     Header(String),
     /// The value of this cookie.
     Cookie(String),
 }
 
-/// A bounded wait.
+/// The limits of the pending queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// Requests that may wait for the endpoints of one pool.
+    /// Maximum waiting requests per pool.
     pub size: usize,
-    /// How long each may.
+    /// Maximum waiting time per request.
     pub timeout: Duration,
 }
 
-/// One pick, besides the pool.
+/// The inputs of one pick.
 #[derive(Clone, Copy, Debug)]
 pub struct PickRequest<'a> {
-    /// Counts the pool's picks: see [`Pool::take_turn`].
+    /// The pool's round-robin counter. See [`Pool::take_turn`].
     pub turn: usize,
     /// A random number.
     pub draw: u64,
-    /// Now; only [`Strategy::PeakEwma`] looks at it.
+    /// The current time. Only [`Strategy::PeakEwma`] uses it.
     pub now: Instant,
-    /// What the request belongs to, where that decides. Without one, sticky sessions and consistent hashing pick like
+    /// The request's affinity key. Without one, sticky sessions and consistent hashing behave like
     /// [`Strategy::LeastRequest`].
     pub key: Option<Key>,
-    /// The keys of endpoints that are out of the question.
+    /// The keys of endpoints to exclude, because the request has already tried them.
     pub tried: &'a [u64],
 }
 
-/// What a request belongs to.
+/// The affinity key of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
-    /// To whoever a good hash leads to.
+    /// A well-mixed hash, which the Maglev table maps to an endpoint.
     Hash(u64),
-    /// To an endpoint that a signed session names.
+    /// A signed session, which names its endpoint.
     Sticky(Session),
 }
 
 impl Key {
-    /// What leads everything that comes with the same `bytes` to the same endpoint.
+    /// Hashes `bytes` into a key.
     pub fn of(bytes: &[u8]) -> Key {
         Key::Hash(mix(hash(bytes)))
     }
 }
 
-/// Why nobody was picked.
+/// The reason that no endpoint was picked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PickError {
-    /// There is nobody who takes requests and was not tried.
+    /// No untried endpoint is in rotation.
     NoEndpoint,
-    /// There is, but each has as many requests as it may have.
+    /// All untried endpoints are at their request limit.
     Full,
 }
 
-/// Who is out of the question.
+/// Excludes endpoints that were already tried or are at their request limit.
 #[derive(Clone, Copy)]
 struct Filter<'a> {
     tried: &'a [u64],
@@ -174,13 +171,13 @@ struct Filter<'a> {
 
 impl Filter<'_> {
     fn admits(&self, endpoint: &Endpoint) -> bool {
-        // Nearly always nobody was, and the key would be one more cache line.
+        // `tried` is almost always empty, and reading the key would touch another cache line.
         (self.tried.is_empty() || !self.tried.contains(&endpoint.key))
             && (self.requests_max == u32::MAX || endpoint.in_flight() < self.requests_max)
     }
 }
 
-/// Picks from `pool` an endpoint that takes requests, whose key is not among those tried.
+/// Picks an eligible endpoint that the request has not tried and that is below its request limit.
 pub fn pick<'a>(
     settings: &Settings,
     pool: &'a Pool,
@@ -204,7 +201,7 @@ pub fn pick<'a>(
     picked.or_else(|| pick_standby(pool, request.turn, &filter)).ok_or_else(|| pick_error(pool, &filter))
 }
 
-/// An endpoint as good as those of the rotation, but of another zone: asked when the own zone has no slot left.
+/// Picks an eligible endpoint in another zone, for use when the local zone has no free slot.
 fn pick_standby<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
     if filter.requests_max == u32::MAX {
         return None;
@@ -220,8 +217,8 @@ fn pick_error(pool: &Pool, filter: &Filter<'_>) -> PickError {
     if untried { PickError::Full } else { PickError::NoEndpoint }
 }
 
-/// For a request that failed at all of the rotation: an untried endpoint outside of it, of the best tier left, which
-/// has a slot. `turn` spreads such requests over its endpoints.
+/// Picks an endpoint outside the rotation for a request that has failed at the whole rotation. It is untried, has a
+/// free slot and is in the best remaining tier. `turn` spreads such requests over that tier.
 pub fn pick_fallback<'a>(
     settings: &Settings,
     pool: &'a Pool,
@@ -239,8 +236,8 @@ fn round_robin<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&
     let slots = pool.slots();
     let admitted = |slot: &&Slot| filter.admits(&slot.endpoint);
     let own = Some(&slots[pool.scheduled(turn)?]).filter(admitted);
-    // By weight, as it was its turn: the next in order would get all turns of one that is full. Not of `turn` itself, since
-    // 0 mixes to 0.
+    // Draw a replacement by weight, because the next endpoint in order would get all turns of a full one. Invert
+    // `turn`, because 0 mixes to 0.
     let mut draw = !(turn as u64);
     let mut others = (0..DRAWS_MAX).filter_map(|_| {
         draw = mix(draw);

@@ -1,143 +1,91 @@
-//! What the balancer knows about its upstreams, as one immutable value.
+//! An immutable set of endpoints, with the data structures that picking needs.
 //!
-//! Owns [`Pool`], [`Entry`] and [`Endpoint`]. The control side builds a pool and publishes it with one atomic
-//! swap; the proxy side only reads it. Nothing here does I/O or draws a random number, and time is an argument.
+//! The control task builds a [`Pool`] and publishes it; workers only read it. This module does no I/O and draws no
+//! random numbers, and time is an argument.
 //!
-//! What changes in place is whose turn it is, and an endpoint's load and latency: they are counted on the worker threads, in atomics that
-//! survive from one pool to the next. What only some strategies need (the table of consistent hashing, the index
-//! of sessions) is made when it is first asked for.
+//! The round-robin counter and each endpoint's load and latency are atomics that workers update and that carry over to
+//! the next pool. The Maglev table and the session index are built on first use, because only some strategies need
+//! them.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+mod address;
 mod endpoint;
+mod hashing;
+mod health;
 mod latency;
 mod maglev;
 mod pending_queue;
+mod protocol;
 mod schedule;
 mod zones;
 
-pub use endpoint::{Address, AddressError, Endpoint, InFlight, Protocol, hash, mix};
+pub use address::{Address, AddressError};
+pub use endpoint::{Endpoint, InFlight};
+pub use hashing::{hash, mix};
+pub use health::HealthStatus;
 pub use maglev::{Maglev, SLOTS};
 pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
+pub use protocol::Protocol;
 pub use zones::Zones;
 
 #[cfg(test)]
 mod tests;
 
-/// The ramp of an endpoint that takes its whole share.
+/// The slow-start ramp of an endpoint at its full weight.
 pub const RAMP_FULL: u8 = 10;
 
-/// How an endpoint stands. The order is the order of preference: see [`Pool::new`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum HealthStatus {
-    /// Probed and healthy.
-    Up,
-    /// Known, not probed yet.
-    Unproven,
-    /// Taken out for failing requests; comes back on its own.
-    Ejected,
-    /// Accepts connections, but its probe fails.
-    Failing,
-    /// Refuses connections.
-    Down,
-    /// Finishes what it has, takes nothing new.
-    Draining,
-    /// Out of rotation by an operator's wish.
-    Maintenance,
-    /// Its record cannot be used, such as a URL with an unknown scheme.
-    Unusable,
-}
-
-impl HealthStatus {
-    /// Every standing, for metrics that name them all.
-    pub const ALL: [HealthStatus; 8] = [
-        HealthStatus::Up,
-        HealthStatus::Unproven,
-        HealthStatus::Ejected,
-        HealthStatus::Failing,
-        HealthStatus::Down,
-        HealthStatus::Draining,
-        HealthStatus::Maintenance,
-        HealthStatus::Unusable,
-    ];
-
-    /// The name used in metrics, logs and the admin API.
-    pub fn name(self) -> &'static str {
-        match self {
-            HealthStatus::Up => "up",
-            HealthStatus::Unproven => "unproven",
-            HealthStatus::Ejected => "ejected",
-            HealthStatus::Failing => "failing",
-            HealthStatus::Down => "down",
-            HealthStatus::Draining => "draining",
-            HealthStatus::Maintenance => "maintenance",
-            HealthStatus::Unusable => "unusable",
-        }
-    }
-
-    /// Which fallback an endpoint belongs to; `None` if it takes requests under no circumstances.
-    pub fn tier(self) -> Option<u8> {
-        match self {
-            HealthStatus::Up => Some(0),
-            HealthStatus::Unproven => Some(1),
-            HealthStatus::Ejected | HealthStatus::Failing => Some(2),
-            HealthStatus::Down => Some(3),
-            HealthStatus::Draining | HealthStatus::Maintenance | HealthStatus::Unusable => None,
-        }
-    }
-}
-
-/// An endpoint as of one pool.
+/// An endpoint with its weight and health in one pool.
 #[derive(Clone, Debug)]
 pub struct Entry {
     /// The endpoint.
     pub endpoint: Arc<Endpoint>,
-    /// Share of traffic relative to the others, at least 1.
+    /// The relative share of traffic, at least 1.
     pub weight: u32,
-    /// How much of it is in effect while the endpoint starts slowly, in tenths: 1 to [`RAMP_FULL`].
+    /// The effective fraction of the weight during slow start, in tenths: 1 to [`RAMP_FULL`].
     pub ramp: u8,
-    /// Where it runs; empty if it does not say.
+    /// The zone, or empty.
     pub zone: Arc<str>,
-    /// How it stands.
+    /// The health status.
     pub health: HealthStatus,
-    /// Why it stands so, for people.
+    /// A human-readable reason for the status.
     pub why: String,
 }
 
 impl Entry {
-    /// An endpoint that takes its whole share, in no zone.
+    /// Creates an entry with its full weight and no zone.
     pub fn new(endpoint: Arc<Endpoint>, weight: u32, health: HealthStatus, why: String) -> Entry {
         Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), health, why }
     }
 
-    /// Its weight times its ramp.
+    /// Returns the weight multiplied by the slow-start ramp.
     fn ramped(&self) -> u32 {
         self.weight.max(1).saturating_mul(u32::from(self.ramp.clamp(1, RAMP_FULL)))
     }
 }
 
-/// Who is in rotation, beyond how endpoints stand.
+/// The rules, besides health, that decide which endpoints are in rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RotationRules {
-    /// If less than this share of those that may serve is up, in percent, all of them take requests: probes that fail
-    /// everywhere say more about the probes. 0 for never.
+    /// The panic threshold. If fewer than this percentage of the usable endpoints are up, all of them get requests,
+    /// because the probes are more likely to be at fault. 0 disables it.
     pub panic_percent: u32,
-    /// Which zone is preferred, if any.
+    /// The zone preference, if any.
     pub zones: Option<Zones>,
 }
 
-/// One endpoint in rotation, with what a pick looks at close together.
+/// An endpoint in rotation. Holds only the fields that picking reads, to keep them close together in memory.
 #[derive(Clone, Debug)]
 pub struct Slot {
     /// The endpoint.
     pub endpoint: Arc<Endpoint>,
-    /// Its weight in effect, relative to the others of the rotation; at least 1.
+    /// The effective weight, relative to the rest of the rotation. At least 1.
     pub weight: u32,
     index: u32,
 }
 
-/// Every endpoint the balancer knows, and those that take new requests.
+/// The endpoints that a selector matches, and the rotation: the subset that gets new requests.
 #[derive(Debug, Default)]
 pub struct Pool {
     /// The catalog's revision this pool reflects.
@@ -146,39 +94,39 @@ pub struct Pool {
     rotation: Vec<Slot>,
     fallbacks: Vec<usize>,
     schedule: Vec<u16>,
-    /// Picks so far, over all workers and the pools before this one. One count for several pools would leave endpoints out: of
-    /// two that are asked by turns, each would only get to every other number.
+    /// The round-robin counter, shared by all workers and inherited from the previous pool. Each pool needs its own:
+    /// two pools used alternately would each see only every second number and skip endpoints.
     turns: Arc<AtomicUsize>,
-    /// The fallback that takes requests; `None` if nobody does.
+    /// The best tier that has an endpoint, or `None` if no endpoint is usable.
     best_tier: Option<u8>,
-    /// Whether all that may serve do, however they stand.
+    /// Whether all usable endpoints get requests regardless of health.
     panic_mode: bool,
-    /// The weights of those that [`Pool::is_eligible`] names, together.
+    /// The total weight of the eligible endpoints. See [`Pool::is_eligible`].
     eligible_weight: u64,
     weight_max: u32,
     maglev: Arc<OnceLock<Maglev>>,
-    /// Entries by the hash of their ids.
+    /// Entry indexes, sorted by the hash of the instance id.
     id_index: Arc<OnceLock<Vec<(u64, u32)>>>,
-    /// Upper half: requests in flight at those that [`Pool::is_eligible`] names, counted now and then. Lower half, signed: picks until
-    /// they are counted anew.
+    /// Upper half: the estimated requests in flight at the eligible endpoints. Lower half, signed: picks until the next
+    /// recount.
     load: AtomicU64,
 }
 
-/// Added to a pool's load: one request more, one pick fewer.
+/// Adding this to `Pool::load` increments its upper half and decrements its lower half.
 const ONE_PICK: u64 = (1 << 32) - 1;
 
 impl Pool {
-    /// Builds a pool. `entries` are ordered by id, so the order of the rotation never depends on chance.
+    /// Builds a pool. `entries` must be ordered by id, so that the order of the rotation is deterministic.
     ///
-    /// New requests go to the endpoints that are up. If none is, to those not yet probed; else to those that
-    /// answer but fail; else to those that refuse, since a refusal costs little and one may just have come back.
-    /// So probes alone never empty a rotation.
+    /// New requests go to the endpoints that are up. If there are none, they go to unproven endpoints, then to failing
+    /// or ejected ones, and finally to those that refuse connections, because a refusal is cheap and the endpoint may
+    /// have just recovered. Health checks alone therefore never empty the rotation.
     pub fn new(revision: u64, entries: Vec<Entry>) -> Pool {
         Pool::with_rules(&RotationRules::default(), revision, entries, None)
     }
 
-    /// The same under `rules`, and after a pool of which what is still true is kept: a table for hashing is built
-    /// anew only if who shares in it has changed, and then here, not by the request that first needs it.
+    /// Builds a pool under `rules`, reusing what is still valid of `before`. If `before` had a Maglev table and the set
+    /// of endpoints has changed, the table is rebuilt here, so that no request has to wait for it.
     pub fn with_rules(
         rules: &RotationRules,
         revision: u64,
@@ -224,64 +172,64 @@ impl Pool {
         }
     }
 
-    /// Every endpoint, in the order given to [`Pool::new`].
+    /// Returns all endpoints, in the order given to [`Pool::new`].
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// How many endpoints take new requests.
+    /// Returns the number of endpoints in rotation.
     pub fn rotation_len(&self) -> usize {
         self.rotation.len()
     }
 
-    /// The endpoints that take new requests.
+    /// Iterates over the endpoints in rotation.
     pub fn rotation(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.rotation.iter().map(|slot| self.entry(slot))
     }
 
-    /// The same, for a quick look at all of them.
+    /// Returns the rotation in its compact form.
     pub fn slots(&self) -> &[Slot] {
         &self.rotation
     }
 
-    /// The greatest weight among them.
+    /// Returns the largest effective weight in the rotation.
     pub fn weight_max(&self) -> u32 {
         self.weight_max
     }
 
-    /// The endpoint of a slot of this pool.
+    /// Returns the entry for one of this pool's slots.
     pub fn entry(&self, slot: &Slot) -> &Entry {
         &self.entries[slot.index as usize]
     }
 
-    /// The endpoints outside the rotation that could take a request if all of the rotation failed it, the
-    /// likeliest to answer first.
+    /// Iterates over the usable endpoints outside the rotation, best tier first. They get requests that failed at the
+    /// whole rotation.
     pub fn fallbacks(&self) -> impl Iterator<Item = &Entry> {
         self.fallbacks.iter().map(|&i| &self.entries[i])
     }
 
-    /// Of these the ones that stand as well as the rotation, and are not needed there.
+    /// Iterates over the eligible endpoints that the zone preference keeps out of the rotation.
     pub fn standbys(&self) -> impl Iterator<Item = &Entry> {
         self.fallbacks.iter().filter(|&&i| self.is_eligible(i)).map(|&i| &self.entries[i])
     }
 
-    /// The `n`th endpoint of the rotation. Panics if `n` is not below [`Pool::rotation_len`].
+    /// Returns the `n`th endpoint of the rotation. Panics if `n` is not below [`Pool::rotation_len`].
     pub fn rotation_entry(&self, n: usize) -> &Entry {
         self.entry(&self.rotation[n])
     }
 
-    /// The number of the next turn.
+    /// Returns the round-robin counter without advancing it.
     pub fn turn(&self) -> usize {
         self.turns.load(Ordering::Relaxed)
     }
 
-    /// The same, which nobody else is given.
+    /// Returns the round-robin counter and advances it atomically.
     pub fn take_turn(&self) -> usize {
         self.turns.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Who has the `turn`th turn, as a position in the rotation: weights are respected, and turns of one
-    /// endpoint are spread out. `None` if nobody takes requests.
+    /// Returns the position in the rotation that gets turn number `turn`, or `None` if the rotation is empty. Turns
+    /// follow the weights, and each endpoint's turns are spread out.
     pub fn scheduled(&self, turn: usize) -> Option<usize> {
         match self.schedule.len() {
             0 => None,
@@ -289,21 +237,21 @@ impl Pool {
         }
     }
 
-    /// As [`Pool::scheduled`], for a random number, and without a division (Lemire 2019, "Fast random integer generation in an
-    /// interval").
+    /// Like [`Pool::scheduled`], but for a random number, and without a division (Lemire 2019, "Fast random integer
+    /// generation in an interval").
     pub fn drawn(&self, draw: u32) -> Option<usize> {
         let turn = (u64::from(draw) * self.schedule.len() as u64) >> 32;
         self.schedule.get(turn as usize).map(|&position| usize::from(position))
     }
 
-    /// The share of turns that each of the rotation has, in its order; they sum up to 1.
+    /// Iterates over the rotation with each endpoint's share of the traffic. The shares add up to 1.
     pub fn shares(&self) -> impl Iterator<Item = (&Entry, f64)> {
         let total: f64 = self.rotation.iter().map(|slot| f64::from(slot.weight)).sum();
         self.rotation.iter().map(move |slot| (self.entry(slot), f64::from(slot.weight) / total))
     }
 
-    /// Whether new requests may go to the entry numbered `index`, of whatever zone: hashing has to come to the same
-    /// endpoint in every zone.
+    /// Whether the entry at `index` may get new requests. This ignores zones, because hashing must reach the same
+    /// endpoint from every zone.
     pub fn is_eligible(&self, index: usize) -> bool {
         match self.entries[index].health.tier() {
             None => false,
@@ -311,12 +259,12 @@ impl Pool {
         }
     }
 
-    /// The number of the entry that `key`, a good hash, belongs to, whether or not it takes requests.
+    /// Returns the index of the entry that owns the well-mixed hash `key`, whether or not that entry is eligible.
     pub fn owner(&self, key: u64) -> Option<usize> {
         self.table().owner(key)
     }
 
-    /// Endpoints that are to take no more requests have no share in it, so that their keys move only once.
+    /// Returns the Maglev table. It omits draining and other unusable endpoints, so that their keys move only once.
     fn table(&self) -> &Maglev {
         self.maglev.get_or_init(|| {
             let usable = self.entries.iter().enumerate().filter(|(_, e)| e.health.tier().is_some());
@@ -324,7 +272,7 @@ impl Pool {
         })
     }
 
-    /// The number of the entry whose id has this hash.
+    /// Returns the index of the entry whose instance id has this hash.
     pub fn index_of(&self, id_hash: u64) -> Option<usize> {
         let id_index = self.id_index.get_or_init(|| {
             let hashes = self.entries.iter().zip(0u32..).map(|(e, i)| (e.endpoint.id_hash, i));
@@ -336,13 +284,13 @@ impl Pool {
         id_index.get(at).filter(|(hash, _)| *hash == id_hash).map(|&(_, index)| index as usize)
     }
 
-    /// How many requests the endpoint of weight `weight` may have in flight, the one to come included, so that none has
-    /// more than `percent` of its share of all: `ceil(c * m * w / W)`, after Mirrokni, Thorup and Zadimoghaddam
-    /// ("Consistent hashing with bounded loads", SODA 2018).
+    /// Returns the load limit for one pick. It allows each endpoint `percent` of its weighted share of all requests in
+    /// flight, including the new one: `ceil(c * m * w / W)`, from Mirrokni, Thorup and Zadimoghaddam ("Consistent
+    /// hashing with bounded loads", SODA 2018).
     ///
-    /// All are counted anew after as many picks as there are eighths of them, and each pick between is taken to last:
-    /// so the bound may be too high by an eighth of a request for each endpoint, and never too low for what this pool
-    /// sent.
+    /// With n endpoints, the total is recounted every n/8 picks, and each pick in between is assumed to be still in
+    /// flight. The limit can therefore be too high by an eighth of a request per endpoint, but never too low for the
+    /// requests that this pool sent.
     pub fn bound(&self, percent: u32) -> LoadBound {
         let before = self.load.fetch_add(ONE_PICK, Ordering::Relaxed);
         let total = match before as i32 {
@@ -362,17 +310,17 @@ impl Pool {
     }
 }
 
-/// See [`Pool::bound`].
+/// The load limit of consistent hashing with bounded loads. See [`Pool::bound`].
 #[derive(Clone, Copy, Debug)]
 pub struct LoadBound {
-    /// All requests, times the percentage.
+    /// The total requests in flight, multiplied by the percentage.
     loads: u64,
     /// The sum of all weights.
     weights: u64,
 }
 
 impl LoadBound {
-    /// Whether an endpoint of this weight may have no more than the `load` that it has.
+    /// Whether an endpoint with `weight` and `load` requests in flight is at the limit.
     pub fn is_reached(&self, load: u32, weight: u32) -> bool {
         u128::from(load) * u128::from(self.weights * 100)
             >= u128::from(self.loads) * u128::from(weight.max(1))

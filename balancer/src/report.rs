@@ -1,7 +1,7 @@
-//! What the proxy tells the control side: one bounded, lossy channel of reports going up.
+//! The bounded, lossy channel over which workers report failed attempts to the control task.
 //!
-//! Lossy, because a worker must never wait for the control side; a lost report costs one more failed attempt
-//! somewhere, which is retried. Successes are not reported: the endpoints' own counters tell of them.
+//! A worker must never wait for the control task, so reports are dropped when the channel is full. A lost report costs
+//! at most one more failed attempt, which is retried. Successes are not reported; the endpoints' counters record them.
 
 use std::time::Instant;
 
@@ -9,51 +9,51 @@ use tokio::sync::mpsc;
 
 use crate::pool::Endpoint;
 
-/// Reports that may wait. A control thread that falls this far behind needs no more evidence.
+/// The capacity of the channel. With this many reports pending, the control task has enough evidence.
 const QUEUED_MAX: usize = 1024;
 
-/// How an endpoint failed a request. What a client did wrong is never a report.
+/// The way in which an endpoint failed a request. Client errors are never reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Nothing listens there.
+    /// The connection was refused.
     Refused,
-    /// It could not be connected to in time, or not be reached.
+    /// The connection timed out, or the host was unreachable.
     Unreachable,
-    /// It broke off before or within its response, or answered what is not HTTP.
+    /// The endpoint closed the connection before or during its response, or sent invalid HTTP.
     Aborted,
-    /// It took the request and did not answer in time.
+    /// The endpoint accepted the request but did not respond in time.
     Timeout,
-    /// It answered that it, or what stands behind it, cannot serve: 502, 503 or 504. Only told of where that counts.
+    /// The endpoint responded with 502, 503 or 504. Reported only if `outlierDetection.gatewayErrors` is set.
     Gateway,
-    /// A connection was reset, as one kept from an earlier request may be at any time: a reason to look, and held against
-    /// it if the next one is, too.
+    /// The connection was reset, which can happen to any reused connection. One reset triggers a probe; a second in a
+    /// row marks the endpoint as down.
     Reset,
 }
 
-/// One failure at one endpoint.
+/// One failed attempt at one endpoint.
 #[derive(Clone, Copy, Debug)]
 pub struct Report {
     /// The endpoint's key.
     pub endpoint: u64,
-    /// What happened.
+    /// The kind of failure.
     pub failure: Failure,
-    /// When the attempt began: what has been learned since then outweighs it.
+    /// The start of the attempt. The report is ignored if the endpoint's health has changed since then.
     pub began: Instant,
-    /// [`Endpoint::contact_count`] as of the failure: there may be more of them once anybody reads this.
+    /// [`Endpoint::contact_count`] at the time of the failure. The live counter may be higher when the report is read.
     pub reached: u64,
-    /// [`Endpoint::response_count`], likewise.
+    /// [`Endpoint::response_count`] at the time of the failure.
     pub answered: u64,
 }
 
 impl Report {
-    /// `endpoint` has just failed an attempt that began at `began`.
+    /// Describes an attempt at `endpoint` that started at `began` and has just failed.
     pub fn new(endpoint: &Endpoint, failure: Failure, began: Instant) -> Report {
         let (reached, answered) = (endpoint.contact_count(), endpoint.response_count());
         Report { endpoint: endpoint.key, failure, began, reached, answered }
     }
 }
 
-/// The sending half, cheap to clone.
+/// The sending half of the channel. Cheap to clone.
 #[derive(Clone)]
 pub struct Reporter {
     sender: mpsc::Sender<Report>,
@@ -61,7 +61,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Sends `report` unless the queue is full, and counts it if it is.
+    /// Sends `report`, or counts it as dropped if the channel is full.
     pub fn report(&self, report: Report) {
         if self.sender.try_send(report).is_err() {
             self.dropped.inc();
@@ -69,7 +69,7 @@ impl Reporter {
     }
 }
 
-/// The channel. `dropped` counts reports that found it full.
+/// Creates the channel. `dropped` counts the reports that did not fit.
 pub fn channel(dropped: prometheus::IntCounter) -> (Reporter, mpsc::Receiver<Report>) {
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
     (Reporter { sender, dropped }, receiver)

@@ -1,13 +1,13 @@
-//! Where a request belongs and how it is treated on the way: routes, compiled once, immutable. Pure but for the counts of
-//! rate limits.
+//! Compiled, immutable routes: which requests each one matches, and how it handles them. Only the rate limiters hold
+//! state.
 //!
 //! ```text
-//! path (one form for all spellings) ─┐
-//! rules (one rule by itself) ────────┴─▶ matcher (which route) ─▶ Route ─▶ rewrite, limit
+//! path (normalisation) ─────┐
+//! rules (match conditions) ─┴─▶ matcher (route lookup) ─▶ Route ─▶ rewrite, limit
 //! ```
 //!
-//! Without configured routes everything is one route over one pool of all instances, as in the original, and nothing is
-//! compared.
+//! Without configured routes there is no matching: one route sends all requests to a pool of all instances, as the
+//! legacy balancer did.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,114 +35,114 @@ use rules::{PathRule, Rules};
 #[cfg(test)]
 mod tests;
 
-/// The pattern of the route that takes everything; metrics call it by this name.
+/// The name of the default catch-all route in metrics and logs.
 pub const ALL: &str = "/";
 
-/// The service that stands for all of them in the configuration.
+/// The service name that means all services in the configuration.
 pub const ALL_SERVICES: &str = "*";
 
-/// The name of what no route takes, in metrics and logs.
+/// The route name of unmatched requests in metrics and logs.
 pub const NONE: &str = "none";
 
-/// The cookie of signed sessions where all instances of all services are meant. Not `SESSIONID`, which an application may
-/// well have for itself.
+/// The name of the signed session cookie for routes to all services. It is not `SESSIONID`, which applications may use
+/// themselves.
 const SESSION: &str = "LBSESSION";
 
-/// What a client may switch to where a route does not say.
+/// The upgrade protocol that routes allow by default.
 const UPGRADE: &str = "websocket";
 
-/// All routes, and which instances they need.
+/// All routes, and the selectors of the instances that they use.
 #[derive(Debug)]
 pub struct Routes {
-    /// The last one answers what belongs to none of the others, unless all belongs to one.
+    /// If there is a matcher, the last route handles unmatched requests.
     routes: Vec<Route>,
     selectors: Vec<Selector>,
-    /// Nothing is compared without one.
+    /// `None` if there is only the catch-all route.
     matcher: Option<Matcher>,
-    /// What services are spoken to in; [`ALL_SERVICES`] are those that are not named.
+    /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
     protocols: BTreeMap<String, Protocol>,
 }
 
-/// What becomes of the requests that it matches.
+/// The handling of the requests that match one set of rules.
 #[derive(Debug)]
 pub struct Route {
-    /// Unique among all routes this process ever made.
+    /// A number that is unique within this process.
     pub key: u64,
-    /// Its name in metrics and logs.
+    /// The name in metrics and logs.
     pub name: Arc<str>,
-    /// How endpoints are picked.
+    /// The load-balancing settings.
     pub load_balancing: Settings,
-    /// What becomes of a request.
+    /// Whether requests are forwarded, redirected or answered directly.
     pub action: Action,
-    /// Who gets copies of requests.
+    /// The instances that receive copies of requests.
     pub mirror: Option<Mirror>,
-    /// How long a request may take.
+    /// The timeouts.
     pub limits: Limits,
-    /// When it is tried again.
+    /// The retry policy.
     pub retry: Retry,
-    /// How its target changes.
+    /// Changes to the path and host.
     pub rewrite: Rewrite,
-    /// How its fields change.
+    /// Changes to the request headers.
     pub request: HeaderEdits,
-    /// How its response's fields change.
+    /// Changes to the response headers.
     pub response: HeaderEdits,
-    /// How many there may be.
+    /// The rate limiter.
     pub rate: Option<Arc<Limiter>>,
-    /// The protocols that its clients may switch to.
+    /// The protocols that clients may upgrade to.
     pub upgrades: Vec<String>,
-    /// The name of its cookie for signed sessions, the same in every balancer: routes that lead to the same instances share
-    /// their sessions, and others leave them alone.
+    /// The name of the signed session cookie, which is the same on every balancer. Routes to the same services share a
+    /// cookie, and other routes do not overwrite it.
     pub session: Arc<str>,
 }
 
-/// What becomes of a request.
+/// The action that a route takes for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It goes to an endpoint of one of these. Not all weights are 0.
+    /// Forward it to one of these targets. At least one weight is positive.
     Forward(Vec<Target>),
-    /// The client is sent elsewhere.
+    /// Redirect the client.
     Redirect(Redirect),
-    /// It is answered here.
+    /// Send a fixed response.
     Respond(DirectResponse),
-    /// There is no route for it.
+    /// Reject it, because no route matches.
     NoRoute,
 }
 
-/// One of the places that a route's requests are divided among.
+/// One of the weighted destinations of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Which of [`Routes::selectors`].
+    /// An index into [`Routes::selectors`].
     pub selector: usize,
-    /// Its share, relative to the others.
+    /// The share of requests, relative to the other targets.
     pub weight: u32,
 }
 
-/// Instances that get copies of a route's requests, and whose answers nobody gets.
+/// Instances that receive copies of a route's requests. Their responses are discarded.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mirror {
-    /// Which of [`Routes::selectors`].
+    /// An index into [`Routes::selectors`].
     pub selector: usize,
-    /// How many of the requests, from 0 to 100.
+    /// The percentage of requests to copy, from 0 to 100.
     pub percent: f64,
 }
 
 impl Mirror {
-    /// Whether a request is copied, as `draw`, a random number, has it.
+    /// Decides from the random number `draw` whether a request is copied.
     pub fn samples(&self, draw: u64) -> bool {
         f64::from(draw as u32) < self.percent / 100.0 * (f64::from(u32::MAX) + 1.0)
     }
 }
 
-/// How long a request may take, in its parts and as a whole.
+/// The timeouts of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// From the end of a request to the head of its response.
+    /// Maximum time from the end of the request to the response head.
     pub response_timeout: Duration,
-    /// Between two pieces of a body, in either direction.
+    /// Maximum time between two pieces of a body, in either direction.
     pub body_idle: Duration,
-    /// Without a byte in either direction on an upgraded connection, or without an event in a stream of them.
+    /// Maximum idle time of an upgraded connection or an event stream.
     pub tunnel_idle: Duration,
-    /// From the end of a request's head to the end of its response, all attempts included.
+    /// Maximum time from the end of the request head to the end of the response, over all attempts.
     pub total: Option<Duration>,
 }
 
@@ -157,49 +157,49 @@ impl Default for Limits {
     }
 }
 
-/// When a request is tried again. What must not happen twice is not sent twice, whatever this says.
+/// The retry policy. It never causes a request to be repeated when that would be unsafe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
-    /// Attempts at most, the first included.
+    /// Maximum attempts, including the first.
     pub attempts: u8,
-    /// After no connection could be made.
+    /// Retry after a failed connection attempt.
     pub connect: bool,
-    /// After a connection kept from an earlier request turned out closed.
+    /// Retry after a reused connection turns out to be closed.
     pub stale: bool,
-    /// After a connection broke off before a response.
+    /// Retry after the connection is lost before the response.
     pub broke: bool,
 }
 
 impl Default for Retry {
-    /// Refused connections cost little and a stale connection is nobody's fault, but a request must end.
+    /// Allows several attempts, because refused and stale connections fail quickly.
     fn default() -> Retry {
         Retry { attempts: 4, connect: true, stale: true, broke: true }
     }
 }
 
-/// Which instances.
+/// Selects instances by service and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector {
-    /// Those of this service; of all, if there is none.
+    /// The service, or `None` for all.
     pub service: Option<Arc<str>>,
-    /// Those of this version; of all, if there is none.
+    /// The version, or `None` for all.
     pub version: Option<Arc<str>>,
 }
 
 impl Selector {
-    /// Whether an instance of `service` in `version` is meant.
+    /// Whether an instance with this service and version matches.
     pub fn matches(&self, service: &str, version: &str) -> bool {
         self.service.as_deref().is_none_or(|s| s == service)
             && self.version.as_deref().is_none_or(|v| v == version)
     }
 
-    /// Whether an instance can be meant by both.
+    /// Whether an instance could match both selectors.
     pub fn overlaps(&self, other: &Selector) -> bool {
         let agree = |a: &Option<Arc<str>>, b: &Option<Arc<str>>| a.is_none() || b.is_none() || a == b;
         agree(&self.service, &other.service) && agree(&self.version, &other.version)
     }
 
-    /// Names it, in every process and every release.
+    /// Returns a hash of the selector that is stable across processes and releases.
     pub fn key(&self) -> u64 {
         let text = |part: &Option<Arc<str>>| part.as_deref().unwrap_or_default().to_owned();
         mix(hash(format!("{}\0{}", text(&self.service), text(&self.version)).as_bytes()))
@@ -207,7 +207,7 @@ impl Selector {
 }
 
 impl Route {
-    /// Treats requests as the defaults have it.
+    /// Creates a route with default retry, rewrite and upgrade settings.
     pub fn new(name: &str, load_balancing: impl Into<Settings>, action: Action, limits: Limits) -> Route {
         static KEYS: AtomicU64 = AtomicU64::new(0);
         Route {
@@ -227,11 +227,11 @@ impl Route {
         }
     }
 
-    /// Where a request goes, in the order in which it is asked: one by its share, as `draw` has it, and should nobody be
-    /// there the others that have a share.
+    /// Iterates over the targets in the order to try them. `draw` selects the first by weight. The others with a
+    /// positive weight follow as fallbacks.
     pub fn targets(&self, draw: u64) -> impl Iterator<Item = Target> {
         let targets = self.all_targets();
-        let first = if targets.len() > 1 { shared_out(targets, draw) } else { 0 };
+        let first = if targets.len() > 1 { weighted_index(targets, draw) } else { 0 };
         let (others, rest) = targets.split_at(first);
         rest.iter().chain(others).copied().filter(|t| t.weight > 0)
     }
@@ -243,8 +243,8 @@ impl Route {
         }
     }
 
-    /// The cookie for sessions at the services that `selectors` mean, whatever the shares, and whatever the versions: a
-    /// session outlasts that a new one gets its share.
+    /// Derives the session cookie's name from the target services. It ignores weights and versions, so that sessions
+    /// survive a rollout.
     fn session(&self, selectors: &[Selector]) -> Arc<str> {
         let service = |t: &Target| Selector { version: None, ..selectors[t.selector].clone() }.key();
         let mut keys: Vec<u64> = self.all_targets().iter().map(service).collect();
@@ -257,24 +257,24 @@ impl Route {
         format!("{SESSION}_{:08x}", all as u32).into()
     }
 
-    /// Whether its clients may switch to `protocol`.
+    /// Whether clients may upgrade to `protocol`.
     pub fn allows_upgrade(&self, protocol: &[u8]) -> bool {
         self.upgrades.iter().any(|allowed| allowed.as_bytes().eq_ignore_ascii_case(protocol))
     }
 
-    /// Whether requests are divided.
+    /// Whether the route has more than one target.
     pub fn is_split(&self) -> bool {
         matches!(&self.action, Action::Forward(targets) if targets.len() > 1)
     }
 
-    /// The draw of what belongs to `key`: every balancer divides sessions alike, and each split by itself.
+    /// Returns the draw for an affinity key. It is the same on every balancer and independent between routes.
     pub fn draw(&self, key: u64) -> u64 {
         mix(hash(&(hash(self.name.as_bytes()) ^ key).to_be_bytes()))
     }
 }
 
-/// The number of the target whose part of the weights `draw` falls into.
-fn shared_out(targets: &[Target], draw: u64) -> usize {
+/// Returns the index of the target whose weight range contains `draw`.
+fn weighted_index(targets: &[Target], draw: u64) -> usize {
     let total: u64 = targets.iter().map(|t| u64::from(t.weight)).sum();
     let mut left = ((u128::from(draw) * u128::from(total)) >> 64) as u64;
     let mut takes = |t: &Target| {
@@ -286,7 +286,7 @@ fn shared_out(targets: &[Target], draw: u64) -> usize {
 }
 
 impl Routes {
-    /// One route, over all instances.
+    /// Returns a single route to all instances.
     pub fn catch_all(load_balancing: impl Into<Settings>, limits: Limits) -> Routes {
         let all = Action::Forward(vec![Target { selector: 0, weight: 1 }]);
         Routes {
@@ -297,8 +297,7 @@ impl Routes {
         }
     }
 
-    /// Each of `routes` for the requests that its rules are for; their targets are places in `selectors`. What belongs to none
-    /// of them has `limits`.
+    /// Compiles `routes`, whose targets are indexes into `selectors`. Unmatched requests use `limits`.
     pub fn new(routes: Vec<(Rules, Route)>, selectors: Vec<Selector>, limits: Limits) -> Routes {
         let (rules, mut routes): (Vec<Rules>, Vec<Route>) = routes.into_iter().unzip();
         routes.push(Route::new(NONE, Strategy::RoundRobin, Action::NoRoute, limits));
@@ -306,80 +305,80 @@ impl Routes {
         Routes { routes, selectors, matcher: Some(Matcher::new(rules)), protocols: BTreeMap::new() }
     }
 
-    /// One route, over the first of `selectors`.
+    /// Returns a single route to the first of `selectors`.
     #[cfg(test)]
     pub fn over(selectors: Vec<Selector>) -> Routes {
         Routes { selectors, ..Routes::catch_all(Strategy::RoundRobin, Limits::default()) }
     }
 
-    /// The same, with services spoken to in `protocols`, by their names; [`ALL_SERVICES`] are those that have none there.
+    /// Sets the upstream protocol by service name. [`ALL_SERVICES`] sets the default.
     pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
         Routes { protocols, ..self }
     }
 
-    /// What is configured of that.
+    /// Returns the configured upstream protocols.
     pub fn protocols(&self) -> &BTreeMap<String, Protocol> {
         &self.protocols
     }
 
-    /// What instances of `service` are spoken to in, unless they say otherwise.
+    /// Returns the upstream protocol of `service`, for instances that specify none.
     pub fn protocol(&self, service: &str) -> Protocol {
         let configured = self.protocols.get(service).or_else(|| self.protocols.get(ALL_SERVICES));
         configured.copied().unwrap_or_default()
     }
 
-    /// The instances that routes need.
+    /// Returns the selectors that targets and mirrors refer to.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// All routes, in the order of their numbers.
+    /// Returns all routes in index order.
     pub fn all(&self) -> &[Route] {
         &self.routes
     }
 
-    /// The route numbered `index`. Panics if neither [`Routes::find`] nor [`Routes::no_route_index`] named it.
+    /// Returns the route at `index`, which must come from [`Routes::find`] or [`Routes::no_route_index`].
     pub fn get(&self, index: usize) -> &Route {
         &self.routes[index]
     }
 
-    /// Whether there is more than one route to choose from. If not, all belongs to the first.
+    /// Whether routes are configured. If not, every request uses the first route.
     pub fn has_matcher(&self) -> bool {
         self.matcher.is_some()
     }
 
-    /// The number of the route that takes a request for `path`, which comes without its query.
+    /// Returns the index of the route for a request. `path` has no query.
     pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         match &self.matcher {
             Some(matcher) => matcher.find(path, input),
-            // What leads above the root would lead out of an instance's own path.
+            // Validate the path anyway: one that climbs above the root would escape the instance's base path.
             None => Ok(path::read(path).map(|_| 0)?),
         }
     }
 
-    /// Whether any route names this very `path`, as its own or as its prefix.
+    /// Whether any route has exactly `path` as its exact path or prefix.
     pub fn has_path(&self, path: &str) -> bool {
         let mut paths = self.matcher.iter().flat_map(Matcher::rules).flat_map(|rules| &rules.paths);
         paths.any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
     }
 
-    /// The number of the route for requests that have none.
+    /// Returns the index of the route for unmatched requests.
     pub fn no_route_index(&self) -> usize {
         self.routes.len() - 1
     }
 
-    /// How long things may take where no route says anything else.
+    /// Returns the default timeouts.
     pub fn limits(&self) -> &Limits {
         &self.get(self.no_route_index()).limits
     }
 
-    /// Routes that no request can belong to, each with the one that takes them all.
+    /// Returns the unreachable routes, each with a route that shadows it.
     pub fn shadowed(&self) -> Vec<(&Route, &Route)> {
         let dead = self.matcher.iter().flat_map(Matcher::shadowed);
         dead.map(|(dead, by)| (self.get(dead), self.get(by))).collect()
     }
 
-    /// Goes on with the counts of `before`, where a route of the same name allows the same.
+    /// Takes over the rate limiter state of `before` for routes with the same name and limit.
     pub fn inherit(&mut self, before: &Routes) {
         for route in &mut self.routes {
             let old =

@@ -1,7 +1,7 @@
-//! What the control side publishes with one atomic swap: the routes, and for each the endpoints it may use.
+//! The routing table: the routes and their endpoint pools, which the control task publishes with one atomic swap.
 //!
-//! Routes and pools change together, so that no request sees a route whose pool is not there yet. A pool is shared
-//! from table to table until one of its endpoints changes: with a thousand services a change costs what one costs.
+//! Routes and pools change together, so a request never sees a route without its pool. Consecutive tables share a pool
+//! until one of its endpoints changes, so the cost of an update does not grow with the number of services.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,37 +16,38 @@ pub(crate) mod local;
 #[cfg(test)]
 mod tests;
 
-/// The pool of a service that has gone.
-static NOBODY: LazyLock<Arc<Pool>> = LazyLock::new(Arc::default);
+/// The pool of a service without instances.
+static EMPTY_POOL: LazyLock<Arc<Pool>> = LazyLock::new(Arc::default);
 
-/// Pools by the names of their services. A copy shares all that has not changed.
+/// Pools by service name. A persistent map: a modified clone shares the unchanged entries.
 pub type Services = RedBlackTreeMapSync<Arc<str>, Arc<Pool>>;
 
-/// See the file's head. A copy shares all pools.
+/// An immutable snapshot of the routes and pools. Clones share all pools.
 #[derive(Clone, Debug)]
 pub struct Table {
     /// The catalog's revision that this table reflects.
     pub revision: u64,
-    /// Where requests go.
+    /// The compiled routes.
     pub routes: Arc<Routes>,
-    /// The endpoints of each selector of `routes`, in their order.
+    /// One pool for each of [`Routes::selectors`], in the same order.
     pub pools: Vec<Arc<Pool>>,
-    /// The same for selectors that only the routes before had: requests that began with those may still have to be sent.
+    /// The pools of selectors that only the previous routes had. Requests that matched those routes may still need
+    /// them.
     pub former: Vec<(Selector, Arc<Pool>)>,
-    /// The endpoints of every service that has any, whether a route leads there or not.
+    /// The pool of every service with instances, whether or not a route uses it.
     pub services: Services,
-    /// Names of those that are new, gone or different since the table before.
+    /// The services that were added, removed or changed since the previous table.
     pub changed: Vec<Arc<str>>,
 }
 
 impl Table {
-    /// Before the catalog is known: `routes` lead nowhere.
+    /// Returns a table with empty pools, for use before the first catalog arrives.
     pub fn empty(routes: Arc<Routes>) -> Table {
         let pools = routes.selectors().iter().map(|_| Arc::default()).collect();
         Table { pools, ..Table::without_pools(routes) }
     }
 
-    /// The routes alone, for those who pick nobody.
+    /// Returns a table without any pools, for code that only needs the routes.
     pub fn without_pools(routes: Arc<Routes>) -> Table {
         Table {
             revision: 0,
@@ -58,28 +59,31 @@ impl Table {
         }
     }
 
-    /// The pool that one of the selectors here means, as of `now`, which may have other routes. As of this table, if it is no
-    /// whole service and its routes were replaced long ago, or others since.
+    /// Returns the latest pool for this table's `selector`. `now` is the current table, which may have different
+    /// routes.
+    ///
+    /// Falls back to this table's own pool if `now` no longer tracks the selector. That happens only for a selector
+    /// that is not a whole service, once its routes have expired or been replaced again.
     pub fn pool<'t>(&'t self, selector: usize, now: &'t Table) -> &'t Arc<Pool> {
         if Arc::ptr_eq(&self.routes, &now.routes) {
             return &now.pools[selector];
         }
-        let matching = &self.routes.selectors()[selector];
-        let known = now.routes.selectors().iter().position(|other| other == matching);
-        match (known, matching) {
+        let wanted = &self.routes.selectors()[selector];
+        let known = now.routes.selectors().iter().position(|other| other == wanted);
+        match (known, wanted) {
             (Some(known), _) => &now.pools[known],
-            // Whoever was there when this table was made may have gone since.
+            // Use the current instances, because those in this table may be gone.
             (None, Selector { service: Some(service), version: None }) => {
-                now.services.get(&**service).unwrap_or(&NOBODY)
+                now.services.get(&**service).unwrap_or(&EMPTY_POOL)
             }
             (None, _) => {
-                let former = now.former.iter().find(|(other, _)| other == matching);
+                let former = now.former.iter().find(|(other, _)| other == wanted);
                 former.map_or(&self.pools[selector], |(_, pool)| pool)
             }
         }
     }
 
-    /// Every endpoint, by service.
+    /// Iterates over all endpoints, grouped by service.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.services.values().flat_map(|pool| pool.entries())
     }

@@ -19,14 +19,11 @@ fn control_plane_and_data_path_do_not_import_each_other() {
 }
 
 #[test]
-fn data_path_modules_form_no_import_cycle() {
+fn sibling_modules_form_no_import_cycle() {
     let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
     for (from, to) in
         imports().into_iter().filter(|(from, _)| !from.iter().any(|name| name.ends_with("tests")))
     {
-        if !DATA_PATH.contains(&&*from[0]) && from[0] != "telemetry" {
-            continue;
-        }
         // An import joins the two siblings at which the paths diverge.
         if let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) {
             edges.entry(from[..=depth].to_vec()).or_default().insert(to[..=depth].to_vec());

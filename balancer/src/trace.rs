@@ -1,12 +1,12 @@
-//! Traces: a request's place in one (W3C Trace Context), and what the balancer did in it (OpenTelemetry).
+//! Distributed tracing: W3C Trace Context propagation and OpenTelemetry spans.
 //!
-//! Nobody waits for it. A worker notes the spans of requests that are sampled and puts them into a bounded queue;
-//! a task on the control thread fetches them now and then and sends them to a collector. What finds the queue full, or
-//! no collector, is dropped and counted (`balancer_spans_dropped_total`).
+//! Tracing never blocks a worker. Workers put the spans of sampled requests into a bounded queue, and a task on the
+//! control thread periodically sends them to a collector. Spans that do not fit the queue or cannot be delivered are
+//! dropped and counted in `balancer_spans_dropped_total`.
 //!
 //! # Why not the OpenTelemetry crates
-//! They bring a dozen more, a model of spans that allocates and locks for requests that are not sampled, and threads of
-//! their own. What is sent is eight small messages whose numbers never change: see [`otlp`].
+//! The SDK adds a dozen dependencies and its own threads, and it allocates and locks even for unsampled requests.
+//! `opentelemetry-proto` depends on the SDK, so [`otlp`] declares the few messages that are needed.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,62 +19,62 @@ pub mod otlp;
 
 use context::{SpanId, TraceId};
 
-/// Spans that may wait. At 40 000 sampled requests a second the queue is full when it is looked at next.
+/// The capacity of the span queue. At 40,000 sampled requests per second it fills between two exports.
 const QUEUED_MAX: usize = 8192;
 
-/// What is to be traced.
+/// The tracing configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// The collector's address, for OTLP over HTTP: spans go to `/v1/traces` behind it.
+    /// The collector's OTLP/HTTP URL, ending in `/v1/traces`.
     pub endpoint: http::Uri,
-    /// The share of the traces begun here that are recorded, from 0 to 1. Callers' decisions are kept.
+    /// The fraction of new traces that are sampled, from 0 to 1. An incoming trace keeps its caller's decision.
     pub sample_ratio: f64,
 }
 
 /// The value of an attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A text.
+    /// A string.
     Text(String),
-    /// A number.
+    /// An integer.
     Number(i64),
 }
 
-/// What a span stands for.
+/// The OpenTelemetry span kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A request that was served.
+    /// A client request that the balancer served.
     Server,
     /// An attempt at an endpoint.
     Client,
 }
 
-/// One step of a trace that is over.
+/// A finished span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
-    /// The trace.
+    /// The trace id.
     pub trace: TraceId,
-    /// The step.
+    /// The span id.
     pub id: SpanId,
-    /// The step that it is a part of.
+    /// The id of the parent span.
     pub parent: Option<SpanId>,
     /// The trace's `tracestate`.
     pub state: String,
-    /// What is done, such as `GET /`.
+    /// The operation, such as `GET /`.
     pub name: String,
-    /// What it stands for.
+    /// The span kind.
     pub kind: Kind,
-    /// When it began.
+    /// The start time.
     pub began: SystemTime,
-    /// How long it took.
+    /// The duration.
     pub took: Duration,
-    /// Facts, by the names of OpenTelemetry's semantic conventions where they have one.
+    /// The attributes, named after OpenTelemetry's semantic conventions where possible.
     pub attributes: Vec<(&'static str, Value)>,
-    /// Why it failed, if it did.
+    /// The error message of a failed span.
     pub error: Option<String>,
 }
 
-/// A worker's end of the queue, cheap to clone.
+/// The sending end of the span queue. Cheap to clone.
 #[derive(Clone)]
 pub struct Tracer {
     spans: mpsc::Sender<Span>,
@@ -83,12 +83,12 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// Whether a trace that begins here is recorded.
+    /// Decides at random whether a new trace is sampled.
     pub fn should_sample(&self) -> bool {
         fastrand::f64() < self.sample_ratio
     }
 
-    /// A step is over. Dropped and counted if the queue is full.
+    /// Queues a span for export, or counts it as dropped if the queue is full.
     pub fn submit(&self, span: Span) {
         if self.spans.try_send(span).is_err() {
             self.dropped.inc();
@@ -96,7 +96,7 @@ impl Tracer {
     }
 }
 
-/// The queue.
+/// Creates the span queue. `dropped` counts the spans that did not fit.
 pub fn channel(settings: &Settings, dropped: IntCounter) -> (Tracer, mpsc::Receiver<Span>) {
     let (spans, receiver) = mpsc::channel(QUEUED_MAX);
     (Tracer { spans, dropped, sample_ratio: settings.sample_ratio }, receiver)

@@ -1,14 +1,16 @@
-//! One line of the access log: a JSON object, written by hand into memory that is used again. Pure.
+//! Encodes an access log line as a JSON object into a reused buffer.
 //!
-//! Whatever a client sends stays inside its string: quotes, backslashes and all control characters are escaped (those from
-//! U+0080 on too, which terminals obey), and bytes that are not UTF-8 become U+FFFD. So every line is one line, parses, and
-//! gives back what went in.
+//! Client input cannot break out of its string or affect a terminal. Quotes, backslashes, U+2028, U+2029 and all
+//! control characters, including the C1 range from U+0080, are escaped. Invalid UTF-8 becomes U+FFFD.
+//!
+//! # Why not serde_json
+//! It leaves DEL, the C1 controls, U+2028 and U+2029 unescaped, and does not write durations with three fixed decimals. It also takes about twice as long per line.
 
 use std::fmt::Display;
 use std::io::Write;
 use std::time::{Duration, SystemTime};
 
-/// Fields of an object, added one after the other.
+/// Appends the fields of a JSON object to a buffer.
 pub struct JsonObject<'a> {
     out: &'a mut Vec<u8>,
     first: bool,
@@ -21,12 +23,12 @@ impl<'a> JsonObject<'a> {
         JsonObject { out, first: true }
     }
 
-    /// Goes on with an object that has a field already.
+    /// Continues an unfinished object that already has a field.
     pub fn resume(out: &'a mut Vec<u8>) -> JsonObject<'a> {
         JsonObject { out, first: false }
     }
 
-    /// A text that came from outside, cut to `bytes_max` at the end of a character.
+    /// Adds an untrusted string, escaped and truncated to `bytes_max` at a character boundary.
     pub fn text(&mut self, name: &str, text: &[u8], bytes_max: usize) -> &mut Self {
         self.name(name);
         self.out.push(b'"');
@@ -35,7 +37,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// A text, or null.
+    /// Adds a string like [`JsonObject::text`], or null.
     pub fn optional_text(&mut self, name: &str, text: Option<&[u8]>, bytes_max: usize) -> &mut Self {
         match text {
             Some(text) => self.text(name, text, bytes_max),
@@ -43,24 +45,24 @@ impl<'a> JsonObject<'a> {
         }
     }
 
-    /// A number.
+    /// Adds an integer.
     pub fn number(&mut self, name: &str, number: impl Into<u64>) -> &mut Self {
         self.json(name, itoa::Buffer::new().format(number.into()))
     }
 
-    /// Null.
+    /// Adds null.
     pub fn null(&mut self, name: &str) -> &mut Self {
         self.json(name, "null")
     }
 
-    /// What is JSON already.
+    /// Adds a value that is already encoded as JSON.
     pub fn json(&mut self, name: &str, json: &str) -> &mut Self {
         self.name(name);
         self.out.extend_from_slice(json.as_bytes());
         self
     }
 
-    /// Milliseconds with three decimals, or null.
+    /// Adds a duration in milliseconds with three decimals, or null.
     pub fn millis(&mut self, name: &str, duration: Option<Duration>) -> &mut Self {
         let Some(duration) = duration else { return self.null(name) };
         self.number(name, duration.as_millis() as u64);
@@ -69,7 +71,7 @@ impl<'a> JsonObject<'a> {
         self
     }
 
-    /// An array of `members`, which are JSON already, with commas between them.
+    /// Adds an array. `members` holds its JSON-encoded, comma-separated elements.
     pub fn array(&mut self, name: &str, members: &[u8]) -> &mut Self {
         self.name(name);
         self.out.push(b'[');
@@ -93,7 +95,7 @@ impl<'a> JsonObject<'a> {
     }
 }
 
-/// The time of lines, written anew only when it reads differently: under load dozens of them share a millisecond.
+/// Caches the formatted timestamp, because under load dozens of lines share a millisecond.
 #[derive(Default)]
 pub struct TimestampCache {
     unix_ms: Option<u128>,
@@ -101,7 +103,7 @@ pub struct TimestampCache {
 }
 
 impl TimestampCache {
-    /// `now` to the millisecond (RFC 3339), in quotes. A clock that is before 1970 reads as its beginning.
+    /// Returns `now` as a quoted RFC 3339 timestamp with milliseconds. Times before 1970 are clamped to the epoch.
     pub fn at(&mut self, now: SystemTime) -> &str {
         let unix = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         if self.unix_ms.replace(unix.as_millis()) != Some(unix.as_millis()) {
@@ -113,21 +115,21 @@ impl TimestampCache {
 
 /// Writes `value` at the end of `out`.
 pub fn write(out: &mut Vec<u8>, value: impl Display) {
-    write!(out, "{value}").expect("memory takes everything");
+    write!(out, "{value}").expect("writing to a Vec cannot fail");
 }
 
-/// At most `max` bytes of `text`, and no half of a character that was whole.
+/// Truncates `text` to at most `max` bytes without splitting a UTF-8 character.
 pub fn truncate(text: &[u8], max: usize) -> &[u8] {
     if text.len() <= max {
         return text;
     }
-    // A character has four bytes at most, and all but its first begin with the bits 10.
-    let is_inner = |at: usize| text[at] & 0b1100_0000 == 0b1000_0000;
-    let end = (max.saturating_sub(3)..=max).rev().find(|&at| !is_inner(at)).unwrap_or(max);
+    // A character has at most four bytes, and continuation bytes begin with the bits 10.
+    let is_continuation = |at: usize| text[at] & 0b1100_0000 == 0b1000_0000;
+    let end = (max.saturating_sub(3)..=max).rev().find(|&at| !is_continuation(at)).unwrap_or(max);
     &text[..end]
 }
 
-/// Appends `text` as the inside of a JSON string.
+/// Appends `text` as the escaped contents of a JSON string.
 fn escape(text: &[u8], out: &mut Vec<u8>) {
     if text.iter().all(|&b| is_plain(b)) {
         return out.extend_from_slice(text);
@@ -148,81 +150,10 @@ fn escape(text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Whether a byte stands for itself in a JSON string.
+/// Whether a byte needs no escaping.
 fn is_plain(byte: u8) -> bool {
     matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\'
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use serde_json::Value;
-
-    use super::*;
-
-    /// Bytes as clients with bad intentions choose them, more often than chance would.
-    fn texts() -> impl Strategy<Value = Vec<u8>> {
-        let piece = prop_oneof![
-            any::<Vec<u8>>(),
-            any::<String>().prop_map(String::into_bytes),
-            prop::sample::select(vec![
-                "\n{\"status\":200}",
-                "\"",
-                "\\",
-                "\\\"",
-                "\r\n",
-                "\0",
-                "\u{1b}[2J",
-                "\u{9b}2J",
-                "\u{7f}",
-                "\u{2028}",
-                "\u{fffd}",
-                "\\u000a",
-                "é",
-                "日本",
-                "🦀",
-            ])
-            .prop_map(|s| s.as_bytes().to_vec()),
-        ];
-        prop::collection::vec(piece, 0..6).prop_map(|pieces| pieces.concat())
-    }
-
-    #[test]
-    fn a_stamp_follows_the_clock_both_ways() {
-        let mut stamp = TimestampCache::default();
-        for (micros, seconds) in
-            [(0, "00.000"), (999, "00.000"), (1_000, "00.001"), (7_001_000, "07.001"), (5, "00.000")]
-        {
-            let now = SystemTime::UNIX_EPOCH + Duration::from_micros(micros);
-            assert_eq!(stamp.at(now), format!("\"1970-01-01T00:00:{seconds}Z\""));
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn every_line_is_one_and_parses_back_to_what_went_in(a in texts(), b in texts(), ms in any::<u32>()) {
-            let mut out = Vec::new();
-            let took = Duration::from_micros(u64::from(ms));
-            JsonObject::begin(&mut out).text("a", &a, usize::MAX).optional_text("b", Some(&b), usize::MAX).number("n", 7_u8).end();
-            let printable = |c: char| !c.is_control();
-            prop_assert!(std::str::from_utf8(&out).expect("UTF-8").chars().all(printable));
-            let value: Value = serde_json::from_slice(&out).expect("JSON");
-            prop_assert_eq!(value["a"].as_str().unwrap(), String::from_utf8_lossy(&a));
-            prop_assert_eq!(value["b"].as_str().unwrap(), String::from_utf8_lossy(&b));
-            prop_assert_eq!(value.as_object().unwrap().len(), 3);
-            let mut out = Vec::new();
-            JsonObject::begin(&mut out).millis("t", Some(took)).millis("none", None).end();
-            let value: Value = serde_json::from_slice(&out).expect("JSON");
-            prop_assert!((value["t"].as_f64().unwrap() - took.as_secs_f64() * 1e3).abs() < 1e-6);
-            prop_assert!(value["none"].is_null());
-        }
-
-        #[test]
-        fn what_is_cut_is_a_beginning_and_breaks_no_character(text in any::<String>(), max in 0usize..64) {
-            let cut = truncate(text.as_bytes(), max);
-            prop_assert!(cut.len() <= max && text.as_bytes().starts_with(cut));
-            prop_assert!(std::str::from_utf8(cut).is_ok());
-            prop_assert!(text.len() <= max || cut.len() + 4 > max);
-        }
-    }
-}
+mod tests;

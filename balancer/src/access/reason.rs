@@ -1,45 +1,45 @@
-//! Why a request did not end as it should: one word, the same in the access log, in metrics and in traces.
+//! The reason codes for failed requests, shared by the access log, metrics and traces.
 
-/// See the file's head.
+/// The reason that a request failed or was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It is not HTTP, or could be read in two ways.
+    /// The request is invalid or ambiguous HTTP.
     Malformed,
-    /// Its method is not served here.
+    /// The method is not supported.
     Method,
-    /// No route takes it.
+    /// No route matches the request.
     NoRoute,
-    /// Its path could belong to several routes.
+    /// The path is ambiguous.
     Path,
-    /// Its route took as many as it may.
+    /// The route's rate limit was exceeded.
     RateLimit,
-    /// Nobody is registered to serve it.
+    /// No endpoint is available.
     NoEndpoint,
-    /// Every endpoint has as many as it may have, and so has the queue.
+    /// Queue overflow: all endpoints are at their request limit, and the queue is full.
     Full,
-    /// It waited for a slot for as long as it may.
+    /// Queue timeout: no endpoint had a free slot in time.
     Waited,
-    /// A connection that did not get as far as a request.
+    /// The connection failed before its first request.
     Handshake,
-    /// No connection to an endpoint could be made.
+    /// The connection to the endpoint could not be established.
     Connect,
-    /// A connection to an endpoint closed before anything was written, or the endpoint says that it did nothing.
+    /// The upstream connection closed before the request was sent, or the endpoint refused it unprocessed.
     Unsent,
-    /// One kept from an earlier request closed after something was written.
+    /// A reused upstream connection closed after the request was at least partly sent.
     Stale,
-    /// An endpoint broke off before a response, or what it sent was not HTTP.
+    /// The endpoint closed the connection before responding, or sent invalid HTTP.
     Broke,
-    /// An endpoint did not answer in time.
+    /// The endpoint did not respond in time.
     Timeout,
-    /// The client left.
+    /// The client closed the connection (nginx's 499).
     ClientLeft,
-    /// The client's body stopped coming.
+    /// The request body was idle for too long.
     ClientSilent,
-    /// The endpoint broke off within its response.
+    /// The endpoint aborted its response.
     UpstreamBroke,
-    /// The endpoint's body stopped coming.
+    /// The response body was idle for too long.
     UpstreamSilent,
-    /// Nothing moved for too long, by whose doing ever.
+    /// No data moved in either direction for too long.
     Idle,
 }
 
@@ -67,7 +67,7 @@ impl Reason {
         Reason::Idle,
     ];
 
-    /// Its word.
+    /// Returns the reason code.
     pub fn name(self) -> &'static str {
         match self {
             Reason::Malformed => "malformed",
@@ -94,21 +94,4 @@ impl Reason {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::metrics::{REFUSAL_REASONS, RETRY_REASONS};
-
-    #[test]
-    fn reference_lists_every_reason() {
-        const PAGE: &str = include_str!("../../../docs/balancer.md");
-        let table = PAGE.split("\n| Reason |").nth(1).expect("the page has a table of reason codes");
-        let rows = table.lines().skip(2).map_while(|line| line.strip_prefix("| `"));
-        let documented: BTreeSet<&str> = rows.filter_map(|row| row.split('`').next()).collect();
-        let all: BTreeSet<&str> = Reason::ALL.iter().map(|reason| reason.name()).collect();
-        assert_eq!(documented, all);
-        assert_eq!(all.len(), Reason::ALL.len());
-        assert!(REFUSAL_REASONS.iter().chain(&RETRY_REASONS).all(|name| all.contains(name)));
-    }
-}
+mod tests;

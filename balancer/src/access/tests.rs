@@ -7,14 +7,14 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use super::*;
 
 fn counter() -> IntCounter {
-    IntCounter::new("dropped", "Lines dropped").expect("a name")
+    IntCounter::new("dropped", "Lines dropped").expect("the metric name is valid")
 }
 
 fn content(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-/// Waits for what another thread does.
+/// Polls until the writer thread has made `holds` true.
 fn eventually(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(15);
     while !holds() {
@@ -24,7 +24,7 @@ fn eventually(what: &str, holds: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn lines_of_all_pens_are_in_the_file_when_it_is_closed_and_a_moved_file_is_left_alone() {
+async fn all_lines_are_written_across_rotation_and_close() {
     let dir = tempfile::tempdir().unwrap();
     let (path, moved) = (dir.path().join("access.log"), dir.path().join("access.log.1"));
     let dropped = counter();
@@ -34,11 +34,11 @@ async fn lines_of_all_pens_are_in_the_file_when_it_is_closed_and_a_moved_file_is
         handle[i % 2].write(format!("{{\"n\":{i}}}\n").as_bytes());
     }
     handle.iter_mut().for_each(LogBuffer::flush);
-    eventually("the first are there", || content(&path).lines().count() == 1000);
+    eventually("the first lines are written", || content(&path).lines().count() == 1000);
     std::fs::rename(&path, &moved).unwrap();
     let reopen = log.reopener();
     reopen();
-    eventually("the file is there again", || path.exists());
+    eventually("the file is recreated", || path.exists());
     handle[0].write(b"{\"n\":1000}\n");
     drop((handle, reopen));
     log.close(Duration::from_secs(15)).await;
@@ -47,13 +47,13 @@ async fn lines_of_all_pens_are_in_the_file_when_it_is_closed_and_a_moved_file_is
     assert_eq!(dropped.get(), 0);
 }
 
-/// A pipe that nobody reads: lines are dropped and counted, and nobody waits.
+/// Logs to a pipe that is not read.
 #[tokio::test]
-async fn a_log_that_takes_nothing_costs_lines_and_no_time() {
+async fn blocked_sink_drops_lines_without_blocking() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("pipe");
     nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
-    // Opening a pipe waits for both of its ends.
+    // Opening a FIFO blocks until both ends are open.
     let other_end = std::thread::spawn({
         let path = path.clone();
         move || File::open(path).expect("the pipe opens")
@@ -65,33 +65,33 @@ async fn a_log_that_takes_nothing_costs_lines_and_no_time() {
     let line = [b"x".repeat(1023), b"\n".to_vec()].concat();
     let mut written = 0u64;
     while dropped.get() == 0 {
-        assert!(written < 100_000, "the queue has no end");
+        assert!(written < 100_000, "the queue is unbounded");
         buffer.write(&line);
         written += 1;
     }
     drop(buffer);
     log.close(Duration::from_millis(1)).await;
-    // What was queued is written as soon as it is taken; with what was dropped that is everything.
+    // Reading the pipe lets the queued lines through. Together with the dropped ones, they account for every line.
     let mut taken = Vec::new();
     other_end.read_to_end(&mut taken).unwrap();
     assert_eq!(taken.len() as u64 / 1024 + dropped.get(), written);
     assert!(dropped.get() < written / 2, "{} of {written}", dropped.get());
 }
 
-/// As where a disk becomes full and has room again: here a pipe, which takes what it can hold.
+/// A full pipe stands in for a disk that fills up and later has free space again.
 #[test]
-fn a_line_that_was_cut_ends_before_the_next_one() {
+fn partial_line_is_terminated_before_the_next() {
     let (mut reader, pipe) = io::pipe().unwrap();
     for end in [reader.as_fd(), pipe.as_fd()] {
         fcntl(end, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).unwrap();
     }
-    let to = Target { file: File::from(OwnedFd::from(pipe)), path: None, is_cut: false };
+    let to = Target { file: File::from(OwnedFd::from(pipe)), path: None, has_partial_line: false };
     let mut writer = Writer { to, reopen: Arc::default(), dropped: counter(), is_failing: false };
-    let batch = |text: &str| Batch { bytes: text.into(), lines: 1, home: sync_channel(1).0 };
+    let batch = |text: &str| Batch { bytes: text.into(), lines: 1, recycle: sync_channel(1).0 };
     let mut taken = Vec::new();
-    // Far more than it holds, and no page ends with a line.
+    // Write far more than the pipe holds, with no line ending at a page boundary.
     writer.write(batch(&format!("{}\n", "x".repeat(999)).repeat(1100)));
-    reader.read_to_end(&mut taken).expect_err("it is not closed");
+    reader.read_to_end(&mut taken).expect_err("the pipe is empty but still open");
     writer.write(batch("next\n"));
     writer.write(batch("last\n"));
     drop(writer);
@@ -100,6 +100,6 @@ fn a_line_that_was_cut_ends_before_the_next_one() {
 }
 
 #[test]
-fn a_file_that_cannot_be_opened_is_told_at_once() {
+fn start_fails_if_file_cannot_be_opened() {
     assert!(AccessLog::start(&Sink::File("/nowhere/at/all.log".into()), counter()).is_err());
 }

@@ -1,41 +1,58 @@
-//! Whether a request that changes something may be a foreign web page's doing.
+//! Rejects state-changing requests that another site's web page may have sent (CSRF).
 //!
-//! The admin server has no passwords: who reaches its port may use it. A browser of an operator reaches it, and whatever
-//! page it has open can make it send a POST. Browsers say whose page that is: `Origin` comes with every POST, and
-//! `Sec-Fetch-Site` with most. What is not a browser sends neither.
+//! The admin server has no authentication. An operator's browser can reach it, and any open page can make the browser
+//! send a POST. Browsers identify that page: they send `Origin` with every POST and `Sec-Fetch-Site` with most. Other
+//! clients send neither.
 //!
-//! A page whose own name was made to point at this server (DNS rebinding) is of the same origin to the browser. Such a name
-//! has to be a name, though: so pages may act only where the server is addressed by its IP address or as localhost.
+//! With DNS rebinding, a foreign page has the same origin as this server. Rebinding needs a host name, so browser
+//! requests are accepted only if they address the server by IP address or as `localhost`.
 
 use std::net::IpAddr;
 
+use axum::extract::FromRequestParts;
 use http::header::{HOST, HeaderMap, ORIGIN};
+use http::request::Parts;
 
-/// Fails with what is wrong, and what to do, if a page that is not this server's own may be asking.
+use super::problem::Problem;
+
+/// An extractor that rejects the request with 403 if [`check`] fails.
+pub struct SameOrigin;
+
+impl<S: Sync> FromRequestParts<S> for SameOrigin {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<SameOrigin, Problem> {
+        check(&parts.headers).map(|()| SameOrigin).map_err(Problem::foreign)
+    }
+}
+
+/// Fails with a message for the client if the request may come from another site's page.
 pub fn check(headers: &HeaderMap) -> Result<(), String> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     match text("sec-fetch-site") {
         None | Some("same-origin" | "none") => {}
         Some(site) => {
             return Err(format!(
-                "a browser sent this for a page elsewhere (Sec-Fetch-Site: {site}); use curl, or this server's page"
+                "cross-site browser request (Sec-Fetch-Site: {site}); use curl or this server's status page"
             ));
         }
     }
     let Some(origin) = text(ORIGIN.as_str()) else { return Ok(()) };
     let host = text(HOST.as_str()).unwrap_or_default();
     if origin != format!("http://{host}") {
-        return Err(format!("a browser sent this for a page of {origin}; use curl, or this server's page"));
+        return Err(format!(
+            "cross-origin browser request from {origin}; use curl or this server's status page"
+        ));
     }
     match is_rebindable(host) {
         true => Err(format!(
-            "a browser may be led to believe that {host:?} is here; address this server by its IP address, or use curl"
+            "browser request to host name {host:?} is open to DNS rebinding; use the server's IP address or curl"
         )),
         false => Ok(()),
     }
 }
 
-/// Whether somebody else may say what the host of `authority` stands for.
+/// Whether the host of `authority` is a name that DNS could point at this server.
 fn is_rebindable(authority: &str) -> bool {
     let Ok(authority) = authority.parse::<http::uri::Authority>() else { return true };
     let host = authority.host().trim_matches(['[', ']']);

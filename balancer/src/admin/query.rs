@@ -1,11 +1,13 @@
-//! The query of a call: names and values, percent-encoded. Pure.
+//! Validates the query parameters of `/v1/explain`.
 
+use axum::extract::Query;
+use http::Uri;
 use percent_encoding::percent_decode_str;
 
 use crate::http::explain::Question;
 
-/// What `/v1/explain` is asked, with what is not said filled in. Fails with what is wrong, and what to do.
-pub fn question(query: &str) -> Result<Question, String> {
+/// Returns the request to explain, with defaults for omitted parameters. The error is a message for the client.
+pub fn question(uri: &Uri) -> Result<Question, String> {
     let mut question = Question {
         method: "GET".to_owned(),
         path: "/".to_owned(),
@@ -14,16 +16,11 @@ pub fn question(query: &str) -> Result<Question, String> {
         client: "127.0.0.1".to_owned(),
         tried: Vec::new(),
     };
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = percent_decode_str(value)
-            .decode_utf8()
-            .map_err(|_| format!("{name} is not UTF-8 when its percent signs are decoded"))?
-            .into_owned();
+    for (name, value) in parameters(uri)? {
         if value.contains(char::is_control) {
-            return Err(format!("{name} holds a control character, which no request can"));
+            return Err(format!("{name} contains a control character, which is not allowed in a request"));
         }
-        match name {
+        match name.as_str() {
             "method" => question.method = value,
             "path" => question.path = value,
             "host" => question.host = value,
@@ -34,8 +31,8 @@ pub fn question(query: &str) -> Result<Question, String> {
                 None => return Err(format!("header={value} has no colon; write header=name:value")),
             },
             _ => {
-                let known = "method, host, path, header (name:value, as often as you like), client, tried";
-                return Err(format!("{name} is not known; known are {known}"));
+                let valid = "method, host, path, header (name:value, repeatable), client, tried";
+                return Err(format!("unknown parameter {name}; valid parameters: {valid}"));
             }
         }
     }
@@ -43,4 +40,13 @@ pub fn question(query: &str) -> Result<Question, String> {
         true => Ok(question),
         false => Err(format!("path={} does not begin with a slash", question.path)),
     }
+}
+
+/// Decodes the query. It differs from form decoding in two ways: `+` is a literal plus sign, as in
+/// `header=accept:application/problem+json`, and invalid UTF-8 is an error.
+fn parameters(uri: &Uri) -> Result<Vec<(String, String)>, String> {
+    let query = uri.query().unwrap_or_default();
+    percent_decode_str(query).decode_utf8().map_err(|_| "the percent-decoded query is not valid UTF-8")?;
+    let escaped = Uri::try_from(format!("/?{}", query.replace('+', "%2B"))).map_err(|e| e.to_string())?;
+    Query::try_from_uri(&escaped).map(|Query(pairs)| pairs).map_err(|e| e.body_text())
 }

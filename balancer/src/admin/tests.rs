@@ -1,39 +1,52 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::get;
+use http::{StatusCode, Uri};
 use tokio::io::AsyncWriteExt;
+use tokio::sync::Semaphore;
 
-use http::StatusCode;
+use super::response::text;
+use super::{api, origin, query, server};
 
-use super::api::text;
-use super::*;
-
-/// The permit of its connection must come back.
+/// Otherwise the client would hold its connection slot forever.
 #[tokio::test]
-async fn a_peer_that_asks_and_never_reads_is_cut_off() {
-    let (mut peer, ours) = tokio::io::duplex(256);
-    let service = service_fn(|_| async { Ok::<_, Infallible>(text(StatusCode::OK, "x".repeat(4096))) });
-    let connection = http1::Builder::new().serve_connection(TokioIo::new(ours), service);
-    let asking = async { peer.write_all(&b"GET / HTTP/1.1\r\nhost: a\r\n\r\n".repeat(8)).await };
+async fn client_that_never_reads_is_disconnected() {
+    let (mut client, stream) = tokio::io::duplex(256);
+    let router = Router::new().route("/", get(async || text(StatusCode::OK, "x".repeat(4096))));
+    let sending = async { client.write_all(&b"GET / HTTP/1.1\r\nhost: a\r\n\r\n".repeat(8)).await };
     let brief = Duration::from_millis(50);
     let serving =
-        async { tokio::time::timeout(Duration::from_secs(10), bounded(connection, brief, brief)).await };
-    let (_, served) = tokio::join!(asking, serving);
-    assert!(served.expect("it ends").is_ok());
+        tokio::time::timeout(Duration::from_secs(10), server::serve_connection(stream, router, brief, brief));
+    let (_, served) = tokio::join!(sending, serving);
+    assert!(served.expect("the connection is closed in time").is_ok());
 }
 
-/// With ten thousand endpoints a scrape takes longer than one that fails may stay in rotation.
+/// With ten thousand endpoints, a scrape takes longer than a failed endpoint may stay in rotation.
 #[tokio::test]
-async fn a_long_answer_holds_up_nothing_else() {
-    let (go_on, waits) = std::sync::mpsc::channel();
-    let answer = beside(Arc::new(Semaphore::new(1)), move || {
-        waits.recv_timeout(Duration::from_secs(10)).expect("this thread goes on");
+async fn slow_response_does_not_block_the_runtime() {
+    let (release, released) = std::sync::mpsc::channel();
+    let response = api::run_blocking(Arc::new(Semaphore::new(1)), move || {
+        released.recv_timeout(Duration::from_secs(10)).expect("the runtime thread keeps running");
         text(StatusCode::OK, "done")
     });
-    let (reply, sent) = tokio::join!(answer, async { go_on.send(()) });
-    assert_eq!((reply.status(), sent), (StatusCode::OK, Ok(())));
+    let (response, sent) = tokio::join!(response, async { release.send(()) });
+    assert_eq!((response.status(), sent), (StatusCode::OK, Ok(())));
 }
 
-/// What is served and what the document tells of are the same.
 #[test]
-fn every_operation_is_documented_and_nothing_else() {
+fn explain_query_is_percent_decoded_but_not_form_decoded() {
+    let parse = |uri| query::question(&Uri::from_static(uri));
+    let question = parse("/?path=/a+b%3Fc%3D1&&header=accept:a+json&tried=x&tried=y").unwrap();
+    assert_eq!(question.path, "/a+b?c=1");
+    assert_eq!(question.fields, [("accept".to_owned(), "a+json".to_owned())]);
+    assert_eq!(question.tried, ["x", "y"]);
+    assert!(parse("/?path=/%ff").is_err_and(|error| error.contains("UTF-8")));
+}
+
+#[test]
+fn openapi_lists_exactly_the_served_operations() {
     let document: serde_json::Value = serde_json::from_str(include_str!("openapi.json")).expect("JSON");
     let paths = document["paths"].as_object().expect("paths");
     let mut documented: Vec<(String, String)> = paths
@@ -43,14 +56,14 @@ fn every_operation_is_documented_and_nothing_else() {
         })
         .collect();
     let mut served: Vec<(String, String)> =
-        api::OPERATIONS.iter().map(|o| (o.path.to_owned(), o.method.to_string())).collect();
+        api::operations().iter().map(|o| (o.path.to_owned(), o.method.to_string())).collect();
     documented.sort();
     served.sort();
     assert_eq!(documented, served);
 }
 
 #[test]
-fn a_page_of_another_origin_changes_nothing() {
+fn cross_origin_requests_are_rejected() {
     let check = |headers: &[(&'static str, &'static str)]| {
         let mut map = http::HeaderMap::new();
         headers.iter().for_each(|(name, value)| {
@@ -59,25 +72,25 @@ fn a_page_of_another_origin_changes_nothing() {
         origin::check(&map).is_ok()
     };
     let cases: &[(bool, &[(&str, &str)])] = &[
-        // No browser.
+        // Clients other than browsers.
         (true, &[("host", "10.0.0.1:8060")]),
         (true, &[("host", "lb-1.internal:8060")]),
         (true, &[]),
-        // Our own page.
+        // The status page.
         (true, &[("host", "127.0.0.1:8060"), ("origin", "http://127.0.0.1:8060")]),
         (true, &[("host", "[::1]:8060"), ("origin", "http://[::1]:8060"), ("sec-fetch-site", "same-origin")]),
         (
             true,
             &[("host", "localhost:8060"), ("origin", "http://localhost:8060"), ("sec-fetch-site", "none")],
         ),
-        // Somebody else's.
+        // Other sites.
         (false, &[("host", "127.0.0.1:8060"), ("origin", "http://evil.example")]),
         (false, &[("host", "127.0.0.1:8060"), ("origin", "http://127.0.0.1:9999")]),
         (false, &[("host", "127.0.0.1:8060"), ("origin", "https://127.0.0.1:8060")]),
         (false, &[("host", "127.0.0.1:8060"), ("origin", "null")]),
         (false, &[("host", "127.0.0.1:8060"), ("sec-fetch-site", "cross-site")]),
         (false, &[("host", "127.0.0.1:8060"), ("sec-fetch-site", "same-site")]),
-        // Somebody else's, under a name that was made to point here.
+        // DNS rebinding.
         (false, &[("host", "evil.example:8060"), ("origin", "http://evil.example:8060")]),
         (
             false,

@@ -1,4 +1,5 @@
-//! What the admin API's answers are made of. Shapes are API: `openapi.json` describes them, a test compares.
+//! The JSON bodies of the admin API. Their field names are public: `openapi.json` describes them, and a test compares
+//! both.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -7,17 +8,17 @@ use std::time::Instant;
 use prometheus::IntCounterVec;
 use serde::Serialize;
 
-use super::Admin;
+use super::state::Admin;
 use crate::http::explain::named;
 use crate::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
 use crate::route::{Action, Mirror};
 use crate::table::Table;
 
-/// Endpoints in one overview. A page is asked for every second; whoever wants all of more asks `/v1/endpoints`.
+/// Maximum endpoints in an overview, which the status page requests every second. `/v1/endpoints` lists all of them.
 pub const OVERVIEW_ENDPOINTS_MAX: usize = 500;
 
-/// Everybody the balancer knows.
+/// The body of `/v1/endpoints`.
 #[derive(Serialize)]
 pub struct Endpoints<'a> {
     name: &'a str,
@@ -29,7 +30,7 @@ pub struct Endpoints<'a> {
     endpoints: Vec<Endpoint>,
 }
 
-/// How the registry is followed.
+/// The state of the registry watch.
 #[derive(Serialize)]
 struct Registry {
     connected: bool,
@@ -37,7 +38,7 @@ struct Registry {
     transport: String,
 }
 
-/// One endpoint as of now.
+/// The current state of one endpoint.
 #[derive(Serialize)]
 struct Endpoint {
     id: Arc<str>,
@@ -56,19 +57,19 @@ struct Endpoint {
     latency_ms: Option<f32>,
 }
 
-/// Where requests go.
+/// The body of `/v1/routes`.
 #[derive(Serialize)]
 pub struct Routes {
     revision: u64,
     routes: Vec<Route>,
 }
 
-/// One route as of now.
+/// The current state of one route.
 #[derive(Serialize)]
 struct Route {
     name: Arc<str>,
     strategy: &'static str,
-    /// Which instances it takes, for people.
+    /// A human-readable description of the route's target.
     takes: String,
     endpoints: usize,
     in_rotation: usize,
@@ -76,7 +77,7 @@ struct Route {
     errors: u64,
 }
 
-/// Everything that the page shows.
+/// The body of `/v1/overview`, which the status page displays.
 #[derive(Serialize)]
 pub struct Overview<'a> {
     name: &'a str,
@@ -103,7 +104,6 @@ pub struct Overview<'a> {
 }
 
 impl<'a> Endpoints<'a> {
-    /// As of now.
     pub fn of(admin: &'a Admin) -> Endpoints<'a> {
         let table = admin.table.load();
         let endpoints = endpoints(&table);
@@ -120,7 +120,6 @@ impl<'a> Endpoints<'a> {
 }
 
 impl<'a> Overview<'a> {
-    /// As of now.
     pub fn of(admin: &'a Admin) -> Overview<'a> {
         let table = admin.table.load();
         let mut endpoints = endpoints(&table);
@@ -130,13 +129,13 @@ impl<'a> Overview<'a> {
         let in_rotation = endpoints.iter().filter(|e| e.in_rotation).count();
         let left_out = endpoints.len().saturating_sub(OVERVIEW_ENDPOINTS_MAX);
         if left_out > 0 {
-            // Whoever has trouble first.
+            // Keep the endpoints that are not up.
             endpoints.sort_by_key(|e| e.state == HealthStatus::Up.name());
             endpoints.truncate(OVERVIEW_ENDPOINTS_MAX);
         }
         let metrics: &Metrics = &admin.metrics;
         let mut traffic = metrics.traffic();
-        // Also those that nobody has asked yet, as a canary's.
+        // Include routes without traffic so far, such as a new canary.
         for route in table.routes.all().iter().filter(|route| route.action != Action::NoRoute) {
             traffic.by_route.entry(route.name.to_string()).or_default();
         }
@@ -145,7 +144,7 @@ impl<'a> Overview<'a> {
             version: env!("CARGO_PKG_VERSION"),
             strategy: admin.reloader.strategy().name(),
             uptime_ms: admin.started.elapsed().as_millis() as u64,
-            ready: admin.unready().is_none(),
+            ready: admin.not_ready_reason().is_none(),
             draining: admin.is_draining(),
             revision: table.revision,
             age_ms: admin.age_ms(),
@@ -167,7 +166,6 @@ impl<'a> Overview<'a> {
 }
 
 impl Routes {
-    /// As of now.
     pub fn of(admin: &Admin) -> Routes {
         let (table, traffic) = (admin.table.load(), admin.metrics.traffic());
         let route = |route: &crate::route::Route| {
@@ -184,9 +182,9 @@ impl Routes {
                     })
                     .collect::<Vec<_>>()
                     .join(", "),
-                Action::Redirect(redirect) => format!("nobody: it redirects with {}", redirect.status),
-                Action::Respond(own) => format!("nobody: it answers {}", own.status),
-                Action::NoRoute => "nobody: it answers what no route takes".to_owned(),
+                Action::Redirect(redirect) => format!("no backend: redirects with {}", redirect.status),
+                Action::Respond(own) => format!("no backend: responds with {}", own.status),
+                Action::NoRoute => "no backend: handles requests that match no route".to_owned(),
             };
             if let Some(Mirror { selector, percent }) = route.mirror {
                 takes += &format!("; {percent} % copied to {}", named(&table.routes.selectors()[selector]));
@@ -208,7 +206,7 @@ impl Routes {
 
 impl Registry {
     fn of(admin: &Admin) -> Registry {
-        let status = admin.catalog.status();
+        let status = admin.discovery.status();
         Registry {
             connected: status.connected,
             endpoint: status.endpoint,
@@ -227,7 +225,7 @@ impl Endpoint {
             base_path: endpoint.address.base_path.clone(),
             state: entry.health.name(),
             why: match stands_by {
-                true => format!("{}; stands by, its zone is not needed", entry.why),
+                true => format!("{}; on standby while the local zone has capacity", entry.why),
                 false => entry.why.clone(),
             },
             zone: entry.zone.clone(),
@@ -242,7 +240,7 @@ impl Endpoint {
     }
 }
 
-/// Every endpoint, by id. In rotation is who is in that of any pool that a route uses.
+/// Returns all endpoints, sorted by id. An endpoint is in rotation if any pool that a route uses has it in rotation.
 fn endpoints(table: &Table) -> Vec<Endpoint> {
     let mut shares: HashMap<u64, f64> = HashMap::new();
     for (entry, share) in table.pools.iter().flat_map(|pool| pool.shares()) {

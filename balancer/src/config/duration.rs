@@ -1,29 +1,30 @@
-//! Durations as Go writes them, since that is what existing configuration files hold: `300ms`, `1.5h`,
-//! `1m30s`. Grammar of Go's `time.ParseDuration`, without signs: a time-out below zero means nothing.
+//! Parses durations in Go syntax, which existing configuration files use: `300ms`, `1.5h`, `1m30s`.
+//!
+//! The grammar is that of Go's `time.ParseDuration` without signs, because a timeout cannot be negative.
 
 use std::time::Duration;
 
-/// Why a text is not a duration.
+/// A duration that cannot be parsed.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum Error {
-    /// Nothing there.
-    #[error("an empty duration; write it like 5s, 300ms or 1m30s")]
+    /// The string is empty.
+    #[error("the duration is empty; write it like 5s, 300ms or 1m30s")]
     Empty,
     /// A number without a unit.
     #[error("duration {0:?} has no unit; write it like {0}s or {0}ms")]
     NoUnit(String),
-    /// A unit that is none.
+    /// The unit is not recognised.
     #[error("duration {text:?} has an unknown unit {unit:?}; units are ns, us, ms, s, m, h")]
     UnknownUnit {
-        /// The whole text.
+        /// The whole input.
         text: String,
-        /// The unit.
+        /// The unrecognised unit.
         unit: String,
     },
-    /// Anything else.
+    /// Any other syntax error.
     #[error("{0:?} is not a duration; write it like 5s, 300ms or 1m30s")]
     Malformed(String),
-    /// More than about 292 years, Go's own limit.
+    /// The duration exceeds Go's limit of about 292 years.
     #[error("duration {0:?} is too long")]
     TooLong(String),
 }
@@ -60,7 +61,7 @@ pub fn parse(text: &str) -> Result<Duration, Error> {
     Ok(Duration::from_nanos(nanos as u64))
 }
 
-/// Takes the longest prefix of `rest` whose characters satisfy `wanted`.
+/// Removes and returns the longest prefix of `rest` whose characters satisfy `wanted`.
 fn split<'a>(rest: &mut &'a str, wanted: impl Fn(char) -> bool) -> &'a str {
     let end = rest.find(|c| !wanted(c)).unwrap_or(rest.len());
     let (head, tail) = rest.split_at(end);
@@ -68,7 +69,7 @@ fn split<'a>(rest: &mut &'a str, wanted: impl Fn(char) -> bool) -> &'a str {
     head
 }
 
-/// `number`, which may have a fraction, times `scale`, cut off below one. Digits that cannot matter are dropped.
+/// Multiplies the decimal `number` by `scale`, rounding down. Digits too small to affect the result are ignored.
 fn scaled(number: &str, scale: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {

@@ -1,25 +1,25 @@
-//! Where requests arrive: addresses, and what a connection has to do before it may speak HTTP.
+//! The `listeners` key: client addresses with their TLS and PROXY protocol settings.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use super::Error;
+use super::error::Error;
 
-/// One address that requests arrive at.
+/// An address that accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Where; port 0 picks one.
+    /// The address to bind. Port 0 selects a free port.
     pub address: SocketAddr,
-    /// Speaks TLS.
+    /// The TLS settings, or `None` for plain HTTP.
     pub tls: Option<Tls>,
-    /// Expects a PROXY protocol header, from whom.
+    /// If set, connections must start with a PROXY protocol header and come from these peers.
     pub proxy_protocol: Option<TrustedPeers>,
 }
 
 impl Listener {
-    /// Plain HTTP.
+    /// Returns a plain HTTP listener.
     pub fn plain(address: SocketAddr) -> Listener {
         Listener { address, tls: None, proxy_protocol: None }
     }
@@ -30,40 +30,40 @@ impl Listener {
     }
 }
 
-/// How a listener speaks TLS.
+/// The TLS settings of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// Certificates; the first serves clients that name no host, or one that none is for.
+    /// The certificates. The first is the default for clients that send no SNI name or an unknown one.
     pub certificates: Vec<Certificate>,
-    /// Whether TLS 1.2 is spoken besides 1.3.
+    /// Whether TLS 1.2 is accepted in addition to 1.3.
     pub allow_tls12: bool,
 }
 
-/// A certificate with those that vouch for it, and its key, both PEM.
+/// The PEM files of a certificate chain and its private key.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Certificate {
-    /// The chain, its own certificate first.
+    /// The chain, with the leaf certificate first.
     pub cert: PathBuf,
     /// The private key: PKCS#8, PKCS#1 or SEC1.
     pub key: PathBuf,
 }
 
-/// Whose PROXY protocol headers count.
+/// The peers that may send PROXY protocol headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedPeers {
-    /// Everybody's: nobody else can reach the address.
+    /// Any peer. Safe only if untrusted peers cannot reach the address.
     All,
-    /// Of these; connections from elsewhere are closed.
+    /// Only these peers. Connections from other addresses are closed.
     Only(Vec<IpAddr>),
 }
 
 /// An entry of `listeners`.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub struct Keys {
+pub struct ListenerFile {
     address: SocketAddr,
-    tls: Option<TlsKeys>,
+    tls: Option<TlsFile>,
     #[serde(default)]
     proxy_protocol: bool,
     proxy_protocol_from: Option<Vec<IpAddr>>,
@@ -71,7 +71,7 @@ pub struct Keys {
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct TlsKeys {
+struct TlsFile {
     certificates: Vec<Certificate>,
     #[serde(default)]
     min_version: Version,
@@ -86,33 +86,31 @@ enum Version {
     V1_3,
 }
 
-/// What `keys` come to.
-pub fn resolve(keys: Vec<Keys>) -> Result<Vec<Listener>, Error> {
+/// Validates the entries of `listeners`.
+pub fn resolve(keys: Vec<ListenerFile>) -> Result<Vec<Listener>, Error> {
     if keys.is_empty() {
-        return Err(Error::Value(
-            "listeners is empty: no request could arrive; leave it out for `port`".into(),
-        ));
+        return Err(Error::Value("listeners is empty; add an entry, or remove the key to use `port`".into()));
     }
     let mut listeners: Vec<Listener> = Vec::new();
     for key in keys {
         let listener = listener(key)?;
         let address = listener.address;
         if address.port() != 0 && listeners.iter().any(|l| l.address == address) {
-            return Err(Error::Value(format!("listeners: {address} is there twice; leave one out")));
+            return Err(Error::Value(format!("listeners: {address} is listed twice; remove one entry")));
         }
         listeners.push(listener);
     }
     Ok(listeners)
 }
 
-fn listener(keys: Keys) -> Result<Listener, Error> {
+fn listener(keys: ListenerFile) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {
         (true, None) => Some(TrustedPeers::All),
         (true, Some(from)) => Some(TrustedPeers::Only(from)),
         (false, None) => None,
         (false, Some(_)) => {
-            let what = "proxyProtocolFrom says whose headers count, but proxyProtocol is not true";
+            let what = "proxyProtocolFrom requires proxyProtocol: true";
             return Err(Error::Value(format!("listeners: {address}: {what}")));
         }
     };
@@ -121,7 +119,7 @@ fn listener(keys: Keys) -> Result<Listener, Error> {
         .map(|tls| Tls { certificates: tls.certificates, allow_tls12: tls.min_version == Version::V1_2 });
     if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty()) {
         return Err(Error::Value(format!(
-            "listeners: {address}: tls needs one of certificates, with cert and key"
+            "listeners: {address}: tls needs at least one entry in certificates, with cert and key"
         )));
     }
     Ok(Listener { address, tls, proxy_protocol: trust })

@@ -1,89 +1,33 @@
-//! The keys about who gets a request: what strategies need to know, zones, slow start, outliers, limits and queues.
+//! Validates the load-balancing keys: strategy, hashing, zones, outlier detection, request limits and the queue.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
-
-use super::{Error, File, Flags, OneOrMany, Span, positive, within};
+use super::args::Flags;
+use super::error::{Error, positive, within};
+use super::file::File;
+use super::values::OneOrMany;
 use crate::control::outlier;
-use crate::control::record::Probe;
 use crate::picker::{HashOn, Queue, Settings, Signer, Strategy};
 use crate::pool::{RotationRules, Zones};
 
-/// Share of a zone that has to be fit for it to keep all of its traffic: about Envoy's 1/1.4.
-const ZONE_FIT_PERCENT: u32 = 70;
+/// Default percentage of a zone that must be healthy for it to keep all its traffic. Close to Envoy's 1/1.4.
+const ZONE_HEALTHY_PERCENT: u32 = 70;
 
-/// How long a request waits for a slot, where `queue` does not say.
+/// Default for `queue.timeout`.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// More would hold more memory than what waits is worth.
+/// Maximum for `queue.size`. It bounds the memory that waiting requests hold.
 const QUEUE_SIZE_MAX: usize = 100_000;
 
-/// `queue`.
-#[derive(Deserialize, Debug, Default)]
-#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
-pub struct QueueFile {
-    size: Option<usize>,
-    timeout: Option<Span>,
-}
-
-/// `outlierDetection`.
-#[derive(Deserialize, Debug, Default)]
-#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
-pub struct OutlierFile {
-    enabled: Option<bool>,
-    window: Option<Span>,
-    failures: Option<u32>,
-    failure_share: Option<u32>,
-    consecutive_failures: Option<u32>,
-    gateway_errors: Option<bool>,
-    base_ejection: Option<Span>,
-    max_ejection: Option<Span>,
-    max_ejected: Option<u32>,
-    panic_threshold: Option<u32>,
-}
-
-/// `hashOn`: `clientIp`, `header:NAME` or `cookie:NAME`.
-#[derive(Debug, Clone)]
-pub struct HashKey(pub HashOn);
-
-impl<'de> Deserialize<'de> for HashKey {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let named = |name: &str| Some(name.trim().to_owned()).filter(|name| !name.is_empty());
-        let on = match text.split_once(':') {
-            None if text == "clientIp" => Some(HashOn::ClientIp),
-            Some(("header", name)) => named(name).map(|name| HashOn::Header(name.to_ascii_lowercase())),
-            Some(("cookie", name)) => named(name).map(HashOn::Cookie),
-            _ => None,
-        };
-        on.map(HashKey).ok_or_else(|| {
-            serde::de::Error::custom(format!("hashOn is clientIp, header:NAME or cookie:NAME, not {text:?}"))
-        })
-    }
-}
-
-/// `healthCheckType`: `http`, `tcp` or `grpc`, in any case.
-#[derive(Debug, Clone, Copy)]
-pub struct ProbeKind(pub Probe);
-
-impl<'de> Deserialize<'de> for ProbeKind {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        Probe::named(&text).map(ProbeKind).ok_or_else(|| {
-            serde::de::Error::custom(format!("healthCheckType is http, tcp or grpc, not {text:?}"))
-        })
-    }
-}
-
-/// How endpoints are picked.
+/// Returns the default load-balancing settings.
 pub fn settings(flags: &Flags, file: &File) -> Result<Settings, Error> {
     let strategy = flags.strategy.or(file.strategy).unwrap_or(Strategy::RoundRobin);
     let queue = file.queue.as_ref();
     let size = queue.map_or(0, |q| q.size.unwrap_or(100));
     if queue.is_some() && file.max_requests_per_endpoint.is_none() {
-        let why = "queue needs maxRequestsPerEndpoint: without a limit nothing ever waits";
+        let why =
+            "queue needs maxRequestsPerEndpoint, because requests only wait when endpoints are at that limit";
         return Err(Error::Value(why.into()));
     }
     let timeout = queue.and_then(|q| q.timeout).map_or(QUEUE_TIMEOUT, |s| s.0);
@@ -103,7 +47,7 @@ pub fn settings(flags: &Flags, file: &File) -> Result<Settings, Error> {
     })
 }
 
-/// `hashBalanceFactor`.
+/// Validates `hashBalanceFactor`.
 pub fn balance(percent: u32) -> Result<u32, Error> {
     match percent {
         0 => Ok(0),
@@ -122,18 +66,19 @@ fn signer(flags: &Flags, file: &File) -> Result<Option<Arc<Signer>>, Error> {
     Ok(Some(Arc::new(signer)))
 }
 
-/// Who is in rotation.
+/// Returns the zone preference and the panic threshold.
 pub fn rules(flags: &Flags, file: &File) -> Result<RotationRules, Error> {
     let own = flags.zone.clone().or(file.zone.clone()).filter(|zone| !zone.is_empty());
-    let fit = within("zoneHealthyMin", file.zone_healthy_min.unwrap_or(ZONE_FIT_PERCENT), 1, 100)?;
+    let healthy_min =
+        within("zoneHealthyMin", file.zone_healthy_min.unwrap_or(ZONE_HEALTHY_PERCENT), 1, 100)?;
     let panic = file.outlier_detection.as_ref().and_then(|o| o.panic_threshold).unwrap_or(0);
     Ok(RotationRules {
         panic_percent: within("outlierDetection.panicThreshold", panic, 0, 100)?,
-        zones: own.map(|own| Zones { own, healthy_min_percent: fit }),
+        zones: own.map(|own| Zones { own, healthy_min_percent: healthy_min }),
     })
 }
 
-/// When endpoints are ejected.
+/// Returns the outlier detection policy.
 pub fn outliers(file: &File) -> Result<outlier::Policy, Error> {
     let default = outlier::Policy::default();
     let Some(block) = &file.outlier_detection else { return Ok(default) };
@@ -158,7 +103,7 @@ pub fn outliers(file: &File) -> Result<outlier::Policy, Error> {
         window,
         failures_min: number(block.failures, 5),
         share_min_percent: percent("failureShare", block.failure_share, default.share_min_percent)?,
-        in_a_row_max: number(block.consecutive_failures, 0),
+        consecutive_max: number(block.consecutive_failures, 0),
         base,
         max,
         ejected_max_percent: percent("maxEjected", block.max_ejected, default.ejected_max_percent)?,

@@ -1,6 +1,6 @@
-//! The keys of a route in the configuration file, as they stand there. What they come to is [`super::routes`]' business.
+//! The keys of a route in the configuration file. [`super::routes`] validates and compiles them.
 //!
-//! Values that are checked later keep their place, so that an error can name line and column.
+//! Values that are validated later keep their position, so that errors can report the line and column.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,11 +11,10 @@ use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
-use super::Span;
-use super::load_balancing::HashKey;
+use super::values::{GoDuration, HashKey};
 use crate::picker::Strategy;
 
-/// One of `routes`.
+/// An entry of `routes`.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct RouteFile {
@@ -51,7 +50,7 @@ pub struct MatchFile {
     pub query: Option<Spanned<BTreeMap<String, ValueFile>>>,
 }
 
-/// `path`: a text is a prefix.
+/// A value of `path`. A plain string is a prefix.
 #[derive(Debug)]
 pub enum PathFile {
     Exact(String),
@@ -59,7 +58,7 @@ pub enum PathFile {
     Regex(String),
 }
 
-/// A value of `headers` or `query`: a text is exact.
+/// A value of `headers` or `query`. A plain string is an exact match.
 #[derive(Debug)]
 pub enum ValueFile {
     Exact(String),
@@ -67,7 +66,7 @@ pub enum ValueFile {
     Present,
 }
 
-/// One of `split`.
+/// An entry of `split`.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ShareFile {
@@ -128,9 +127,9 @@ pub struct EditsFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct TimeoutsFile {
-    pub response: Option<Spanned<Span>>,
-    pub body_idle: Option<Spanned<Span>>,
-    pub total: Option<Spanned<Span>>,
+    pub response: Option<Spanned<GoDuration>>,
+    pub body_idle: Option<Spanned<GoDuration>>,
+    pub total: Option<Spanned<GoDuration>>,
 }
 
 /// `retry`.
@@ -141,7 +140,7 @@ pub struct RetryFile {
     pub on: Option<Many<RetryOn>>,
 }
 
-/// What may be tried again.
+/// A failure that `retry.on` can name.
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryOn {
@@ -155,13 +154,13 @@ pub enum RetryOn {
 #[serde(deny_unknown_fields)]
 pub struct RateLimitFile {
     pub requests: Spanned<u32>,
-    pub per: Option<Spanned<Span>>,
+    pub per: Option<Spanned<GoDuration>>,
     pub burst: Option<Spanned<u32>>,
     pub by: Option<Spanned<ByFile>>,
     pub header: Option<Spanned<String>>,
 }
 
-/// What a rate limit counts together.
+/// A value of `rateLimit.by`.
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub enum ByFile {
@@ -174,7 +173,7 @@ pub enum ByFile {
 #[derive(Debug)]
 pub struct Many<T>(pub Vec<T>);
 
-/// A scalar as text: `1` and `true` are texts where a text is wanted.
+/// A scalar read as a string, so that `1` and `true` need no quotes.
 #[derive(Debug)]
 pub struct Text(pub String);
 
@@ -211,7 +210,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Many<T> {
     }
 }
 
-/// A text, or a block with one of a few keys.
+/// Reads a string, boolean or integer as a string. The first field describes the expected value in errors.
 struct TextOr<T>(&'static str, PhantomData<T>);
 
 impl<'de, T> Visitor<'de> for TextOr<T>
@@ -241,7 +240,7 @@ where
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<T, E> {
-        Err(E::custom(format!("{value} can be written in many ways; put it into quotes")))
+        Err(E::custom(format!("the number {value} has several spellings; put it in quotes")))
     }
 }
 
@@ -253,11 +252,11 @@ impl From<String> for Text {
 
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text, D::Error> {
-        deserializer.deserialize_any(TextOr("a text", PhantomData))
+        deserializer.deserialize_any(TextOr("a string", PhantomData))
     }
 }
 
-/// The keys of a path that is no text.
+/// The block form of a path.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PathKeys {
@@ -287,7 +286,7 @@ impl<'de> Deserialize<'de> for PathFile {
                     (Some(path), None, None) => Ok(PathFile::Exact(path)),
                     (None, Some(path), None) => Ok(PathFile::Prefix(path)),
                     (None, None, Some(pattern)) => Ok(PathFile::Regex(pattern)),
-                    _ => Err(A::Error::custom("a path has one of exact, prefix and regex")),
+                    _ => Err(A::Error::custom("a path needs exactly one of exact, prefix and regex")),
                 }
             }
         }
@@ -296,7 +295,7 @@ impl<'de> Deserialize<'de> for PathFile {
     }
 }
 
-/// The keys of a value that is no text.
+/// The block form of a header or query value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ValueKeys {
@@ -313,7 +312,7 @@ impl<'de> Deserialize<'de> for ValueFile {
             type Value = ValueFile;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text, or a block with exact, regex or present")
+                f.write_str("a string, or a block with exact, regex or present")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<ValueFile, E> {
@@ -333,7 +332,7 @@ impl<'de> Deserialize<'de> for ValueFile {
             }
 
             fn visit_f64<E: Error>(self, value: f64) -> Result<ValueFile, E> {
-                Err(E::custom(format!("{value} can be written in many ways; put it into quotes")))
+                Err(E::custom(format!("the number {value} has several spellings; put it in quotes")))
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ValueFile, A::Error> {
@@ -342,7 +341,7 @@ impl<'de> Deserialize<'de> for ValueFile {
                     (Some(Text(text)), None, None) => Ok(ValueFile::Exact(text)),
                     (None, Some(pattern), None) => Ok(ValueFile::Regex(pattern)),
                     (None, None, Some(true)) => Ok(ValueFile::Present),
-                    _ => Err(A::Error::custom("a value has one of exact, regex and present: true")),
+                    _ => Err(A::Error::custom("a value needs exactly one of exact, regex and present: true")),
                 }
             }
         }

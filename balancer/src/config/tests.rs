@@ -7,11 +7,11 @@ fn resolved(text: &str) -> Result<Config, Error> {
 }
 
 fn refused(text: &str, want: Expect) {
-    want.assert_eq(&resolved(text).expect_err("it must be refused").to_string());
+    want.assert_eq(&resolved(text).expect_err("the configuration is invalid").to_string());
 }
 
 #[test]
-fn the_original_file_is_understood() {
+fn legacy_file_is_accepted() {
     let config = resolved(
         "
 port: 8080
@@ -23,7 +23,7 @@ backendHealthPath: /actuator/health
 healthCheckTimeout: 300ms
 ",
     )
-    .expect("it is good");
+    .expect("the configuration is valid");
     assert_eq!(config.listeners[0].address.to_string(), "0.0.0.0:8080");
     assert_eq!(config.load_balancing.strategy, Strategy::LeastConnections);
     assert_eq!(config.registry, ["http://localhost:8081"]);
@@ -33,10 +33,10 @@ healthCheckTimeout: 300ms
 }
 
 #[test]
-fn nothing_at_all_is_a_configuration() {
+fn empty_file_gives_defaults() {
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     for text in ["", "\n# only a comment\n", "port: 8080"] {
-        let config = resolved(text).expect("it is good");
+        let config = resolved(text).expect("the configuration is valid");
         assert_eq!(
             (config.listeners[0].address.port(), config.load_balancing.strategy),
             (8080, Strategy::RoundRobin)
@@ -47,8 +47,8 @@ fn nothing_at_all_is_a_configuration() {
 }
 
 #[test]
-fn one_url_a_list_and_a_comma_list_name_registries() {
-    let urls = |text: &str| resolved(text).expect("it is good").registry;
+fn registry_url_accepts_string_list_and_commas() {
+    let urls = |text: &str| resolved(text).expect("the configuration is valid").registry;
     assert_eq!(
         urls("serviceRegistryURL: localhost:9091\nserviceRegistryType: grpc"),
         ["http://localhost:9091"]
@@ -61,9 +61,10 @@ fn one_url_a_list_and_a_comma_list_name_registries() {
 
 #[test]
 fn flags_override_the_file() {
-    let file = parse("f", "port: 1\nstrategy: sticky_sessions\nname: file").expect("it is good");
+    let file =
+        parse("f", "port: 1\nstrategy: sticky_sessions\nname: file").expect("the configuration is valid");
     let flags = Flags { port: Some(2), registry: Some(vec!["x:1".into()]), ..Flags::default() };
-    let config = resolve(flags, file).expect("it is good");
+    let config = resolve(flags, file).expect("the configuration is valid");
     assert_eq!(
         (config.listeners[0].address.port(), config.load_balancing.strategy),
         (2, Strategy::StickySessions)
@@ -72,7 +73,7 @@ fn flags_override_the_file() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_place() {
+fn errors_name_problem_and_position() {
     refused(
         "port: 8080\nstratgy: round_robin\n",
         expect![[r#"config.yaml:2:1: unknown key "stratgy", did you mean "strategy"?"#]],
@@ -80,14 +81,14 @@ fn mistakes_are_named_with_their_place() {
     refused(
         "port: 8080\nbanana: 1\n",
         expect![[
-            r#"config.yaml:2:1: unknown key "banana"; known are port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, debugHeaders, serverTiming, protocols, routes"#
+            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, debugHeaders, serverTiming, protocols, routes"#
         ]],
     );
     refused(
         "strategy: roundrobin\n",
         expect![[r#"config.yaml:1:11: unknown value "roundrobin", did you mean "round_robin"?"#]],
     );
-    refused("port: 99999\n", expect!["config.yaml:1:7: this is no whole number from 0 to 65535"]);
+    refused("port: 99999\n", expect!["config.yaml:1:7: expected an integer from 0 to 65535"]);
     refused(
         "healthCheckInterval: 5\n",
         expect![[r#"config.yaml:1:22: duration "5" has no unit; write it like 5s or 5ms"#]],
@@ -95,19 +96,16 @@ fn mistakes_are_named_with_their_place() {
     refused("healthCheckInterval: 0s\n", expect!["healthCheckInterval must be longer than 0"]);
     refused(
         "serviceRegistryType: soap\n",
-        expect![[r#"config.yaml:1:22: serviceRegistryType is http or grpc, not "soap""#]],
+        expect![[r#"config.yaml:1:22: serviceRegistryType must be http or grpc, not "soap""#]],
     );
     refused(
         "serviceRegistryURL: ftp://x\n",
         expect![[r#""ftp://x" is not a registry URL; write http://host:port"#]],
     );
-    refused(
-        "serviceRegistryURL: []\n",
-        expect!["serviceRegistryURL names no registry; write http://host:port"],
-    );
+    refused("serviceRegistryURL: []\n", expect!["serviceRegistryURL is empty; write http://host:port"]);
     refused(
         "listeners: [{address: 127.0.0.1, tls: {certificates: []}}]\n",
-        expect!["config.yaml:1:23: this is no IP address with a port, such as 127.0.0.1:8060"],
+        expect!["config.yaml:1:23: expected an IP address with a port, such as 127.0.0.1:8060"],
     );
     refused(
         "listeners:\n- address: 127.0.0.1:1\n  tls: {certificate: a}\n",
@@ -115,28 +113,26 @@ fn mistakes_are_named_with_their_place() {
     );
     refused(
         "listeners: [{address: '127.0.0.1:1', tls: {certificates: []}}]\n",
-        expect!["listeners: 127.0.0.1:1: tls needs one of certificates, with cert and key"],
+        expect!["listeners: 127.0.0.1:1: tls needs at least one entry in certificates, with cert and key"],
     );
     refused(
         "listeners: [{address: '127.0.0.1:1'}, {address: '127.0.0.1:1'}]\n",
-        expect!["listeners: 127.0.0.1:1 is there twice; leave one out"],
+        expect!["listeners: 127.0.0.1:1 is listed twice; remove one entry"],
     );
     refused(
         "port: 1\nlisteners: [{address: '127.0.0.1:1'}]\n",
-        expect!["listeners says where requests arrive, and so does port or host: leave one out"],
+        expect!["listeners cannot be combined with port or host; remove one of them"],
     );
     refused(
         "listeners: [{address: '127.0.0.1:1', proxyProtocolFrom: [10.0.0.1]}]\n",
-        expect![
-            "listeners: 127.0.0.1:1: proxyProtocolFrom says whose headers count, but proxyProtocol is not true"
-        ],
+        expect!["listeners: 127.0.0.1:1: proxyProtocolFrom requires proxyProtocol: true"],
     );
     refused("healthyStatuses: [700]\n", expect!["healthyStatuses must be from 100 to 599, not 700"]);
     refused("port: [\n", expect!["config.yaml:1:7: expected string scalar"]);
 }
 
 #[test]
-fn who_gets_a_request_can_be_told() {
+fn load_balancing_keys_are_applied() {
     let config = resolved(
         "
 healthCheckType: GRPC
@@ -164,7 +160,7 @@ outlierDetection:
   panicThreshold: 40
 ",
     )
-    .expect("it is good");
+    .expect("the configuration is valid");
     assert_eq!(config.probe_method, Probe::Grpc);
     assert_eq!(config.probe_statuses, [204, 503]);
     let load_balancing = &config.load_balancing;
@@ -177,7 +173,7 @@ outlierDetection:
     let (health, outlier) = (&config.health, &config.health.outlier);
     assert_eq!((health.rise, health.fall), (4, 5));
     assert_eq!((health.slow_start, outlier.window), (Duration::from_secs(30), Duration::from_secs(30)));
-    assert_eq!((outlier.failures_min, outlier.in_a_row_max), (None, Some(7)));
+    assert_eq!((outlier.failures_min, outlier.consecutive_max), (None, Some(7)));
     assert_eq!(outlier.share_min_percent, 20);
     assert_eq!((outlier.base, outlier.max), (Duration::from_secs(10), Duration::from_secs(300)));
     assert_eq!((outlier.ejected_max_percent, health.rules.panic_percent), (30, 40));
@@ -185,36 +181,38 @@ outlierDetection:
 }
 
 #[test]
-fn what_services_are_spoken_to_in_can_be_told() {
-    let config = resolved("protocols: {cart: gRPC, old: http1, '*': h2c}\n").expect("it is good");
-    let spoken = ["cart", "old", "new"].map(|service| config.routes.protocol(service).name());
-    assert_eq!(spoken, ["grpc", "http1", "h2c"]);
-    let told = config.to_string();
-    assert!(told.ends_with("\nprotocol  *: h2c\nprotocol  cart: grpc\nprotocol  old: http1"), "{told}");
+fn protocols_are_set_per_service() {
+    let config =
+        resolved("protocols: {cart: gRPC, old: http1, '*': h2c}\n").expect("the configuration is valid");
+    let protocol = ["cart", "old", "new"].map(|service| config.routes.protocol(service).name());
+    assert_eq!(protocol, ["grpc", "http1", "h2c"]);
+    let summary = config.to_string();
+    assert!(summary.ends_with("\nprotocol  *: h2c\nprotocol  cart: grpc\nprotocol  old: http1"), "{summary}");
     refused(
         "protocols: {cart: http2}\n",
-        expect![[r#"config.yaml:1:19: a service is spoken to in http1, h2c or grpc, not "http2""#]],
+        expect![[r#"config.yaml:1:19: protocol must be http1, h2c or grpc, not "http2""#]],
     );
 }
 
 #[test]
-fn a_collector_is_named_with_the_path_for_traces_or_without() {
+fn tracing_endpoint_may_include_the_path() {
     for endpoint in ["http://c:4318", "http://c:4318/", "http://c:4318/v1/traces"] {
-        let config = resolved(&format!("tracing: {{endpoint: '{endpoint}'}}\n")).expect("it is good");
+        let config =
+            resolved(&format!("tracing: {{endpoint: '{endpoint}'}}\n")).expect("the configuration is valid");
         let to = config.tracing.map(|tracing| tracing.endpoint.to_string());
         assert_eq!(to.as_deref(), Some("http://c:4318/v1/traces"));
     }
 }
 
 #[test]
-fn what_cannot_be_about_picking_is_refused() {
+fn invalid_load_balancing_keys_are_rejected() {
     refused(
         "hashOn: x-cart\n",
-        expect![[r#"config.yaml:1:9: hashOn is clientIp, header:NAME or cookie:NAME, not "x-cart""#]],
+        expect![[r#"config.yaml:1:9: hashOn must be clientIp, header:NAME or cookie:NAME, not "x-cart""#]],
     );
     refused(
         "healthCheckType: icmp\n",
-        expect![[r#"config.yaml:1:18: healthCheckType is http, tcp or grpc, not "icmp""#]],
+        expect![[r#"config.yaml:1:18: healthCheckType must be http, tcp or grpc, not "icmp""#]],
     );
     refused(
         "hashBalanceFactor: 80\n",
@@ -222,16 +220,18 @@ fn what_cannot_be_about_picking_is_refused() {
     );
     refused(
         "stickySecret: short\n",
-        expect!["stickySecret: a secret has at least 16 bytes, not 5; try: openssl rand -hex 32"],
+        expect!["stickySecret: a secret needs at least 16 bytes, not 5; try: openssl rand -hex 32"],
     );
     refused(
         "queue: {size: 5}\n",
-        expect!["queue needs maxRequestsPerEndpoint: without a limit nothing ever waits"],
+        expect![
+            "queue needs maxRequestsPerEndpoint, because requests only wait when endpoints are at that limit"
+        ],
     );
     refused(
         "outlierDetection: {panic: 5}\n",
         expect![[
-            r#"config.yaml:1:20: unknown key "panic"; known are enabled, window, failures, failureShare, consecutiveFailures, gatewayErrors, baseEjection, maxEjection, maxEjected, panicThreshold"#
+            r#"config.yaml:1:20: unknown key "panic"; expected one of enabled, window, failures, failureShare, consecutiveFailures, gatewayErrors, baseEjection, maxEjection, maxEjected, panicThreshold"#
         ]],
     );
     refused(
@@ -251,7 +251,7 @@ fn flags_parse() {
         "--strategy",
         "least_connections",
     ])
-    .expect("they are good");
+    .expect("the flags are valid");
     assert_eq!(args.flags.registry.as_deref().map(<[String]>::len), Some(2));
     <Args as clap::CommandFactory>::command().debug_assert();
 }

@@ -1,19 +1,19 @@
-//! From flux's words to ours: the only file that knows what an update of the registry looks like.
+//! Converts the registry updates of `flux` into the balancer's own [`Change`] and [`Record`] types.
 
 use super::record::{Change, Event, InstanceStatus, Probe, Record};
 use crate::pool::Protocol;
 
-/// The key of an instance's metadata that says how it is probed: `http`, `tcp` or `grpc`.
+/// The metadata key for the probe type: `http`, `tcp` or `grpc`.
 const HEALTH_CHECK: &str = "health-check";
 
-/// The key that names the service a gRPC probe asks for.
+/// The metadata key for the service name of a gRPC probe.
 const HEALTH_CHECK_SERVICE: &str = "health-check-service";
 
-/// The key that says what it is spoken to in: `http1`, `h2c` or `grpc`. Anything else says nothing: others may use the key for
-/// their own ends.
+/// The metadata key for the upstream protocol: `http1`, `h2c` or `grpc`. Other values are ignored, because applications
+/// may use this key for their own purposes.
 const PROTOCOL: &str = "protocol";
 
-/// What `update` says, reduced to what a balancer uses.
+/// Reduces `update` to the information that the balancer uses.
 pub fn change(update: flux::Update) -> Change {
     match update {
         flux::Update::Reset { revision, instances } => {
@@ -34,8 +34,8 @@ fn event(event: &flux::Event) -> Event {
 }
 
 fn record(instance: &flux::Instance) -> Record {
-    let said = |key: &str| instance.metadata.get(key).map(String::as_str);
-    let protocol = said(PROTOCOL).and_then(Protocol::named);
+    let metadata = |key: &str| instance.metadata.get(key).map(String::as_str);
+    let protocol = metadata(PROTOCOL).and_then(Protocol::from_name);
     let is_grpc = protocol == Some(Protocol::Grpc);
     Record {
         id: instance.id.clone(),
@@ -45,8 +45,8 @@ fn record(instance: &flux::Instance) -> Record {
         weight: instance.weight.max(1),
         zone: instance.zone.clone(),
         version: instance.version.clone(),
-        probe: said(HEALTH_CHECK).and_then(Probe::named).or(is_grpc.then_some(Probe::Grpc)),
-        probe_service: said(HEALTH_CHECK_SERVICE).unwrap_or_default().to_owned(),
+        probe: metadata(HEALTH_CHECK).and_then(Probe::from_name).or(is_grpc.then_some(Probe::Grpc)),
+        probe_service: metadata(HEALTH_CHECK_SERVICE).unwrap_or_default().to_owned(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {
             flux::Status::Up => InstanceStatus::Serve,

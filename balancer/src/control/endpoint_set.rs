@@ -1,7 +1,7 @@
-//! All members, whom a selector means, and who is next. Pure.
+//! The states of all endpoints, indexed by id, service, key and next deadline.
 //!
-//! Whatever happens, only those are looked at that something is due for: with ten thousand, of which a hundred change each
-//! second, it would else be all that is ever done.
+//! The indexes let each event touch only the affected endpoints. With ten thousand endpoints and a hundred changes per
+//! second, full scans would use all of the control thread's time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,49 +10,49 @@ use std::time::{Duration, Instant};
 use super::endpoint_state::EndpointState;
 use crate::route::Selector;
 
-/// Members by id. They change through [`EndpointSet::change`] alone, so that it is always known what is due when.
+/// All endpoint states. Modifications go through [`EndpointSet::change`], which keeps the deadline indexes current.
 #[derive(Default)]
 pub struct EndpointSet {
     by_id: BTreeMap<String, EndpointState>,
-    /// Services, each with the ids of its members.
+    /// Pairs of service name and instance id.
     by_service: BTreeSet<(Arc<str>, String)>,
-    /// Ids by the keys of their endpoints.
+    /// Instance ids by endpoint key.
     ids: HashMap<u64, String>,
-    /// Keys of those that are probed next, and when.
+    /// Endpoint keys by the time of their next probe.
     probes: BTreeSet<(Instant, u64)>,
-    /// The same for whatever else comes with time alone: see [`EndpointState::due`].
-    turns: BTreeSet<(Instant, u64)>,
+    /// Endpoint keys by the time of their next timer. See [`EndpointState::due`].
+    timers: BTreeSet<(Instant, u64)>,
     slow_start: Duration,
 }
 
 impl EndpointSet {
-    /// Nobody yet.
+    /// Creates an empty set.
     pub fn new(slow_start: Duration) -> EndpointSet {
         EndpointSet { slow_start, ..EndpointSet::default() }
     }
 
-    /// To read.
     pub fn by_id(&self) -> &BTreeMap<String, EndpointState> {
         &self.by_id
     }
 
-    /// Whom `selector` means, by id. If it names a service, nobody else is looked at.
+    /// Iterates over the endpoints that match `selector`, ordered by id. If it names a service, only that service is
+    /// scanned.
     pub fn matching<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a EndpointState> {
-        let everybody = selector.service.is_none().then(|| self.by_id.values());
+        let unfiltered = selector.service.is_none().then(|| self.by_id.values());
         let of_service = selector.service.iter().flat_map(move |service| {
             let ids = self.by_service.range((service.clone(), String::new())..);
             ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.by_id.get(id))
         });
-        let all = everybody.into_iter().flatten().chain(of_service);
+        let all = unfiltered.into_iter().flatten().chain(of_service);
         all.filter(move |m| selector.matches(&m.record.service, &m.record.version))
     }
 
-    /// Whose endpoint has this key.
+    /// Returns the instance id of the endpoint with this key.
     pub fn id_of(&self, key: u64) -> Option<&String> {
         self.ids.get(&key)
     }
 
-    /// Adds one, in place of none.
+    /// Adds an endpoint whose id is not in the set.
     pub fn insert(&mut self, member: EndpointState) {
         let (id, key) = (member.record.id.clone(), member.endpoint.key);
         self.requeue(key, [None; 2], member.due(self.slow_start));
@@ -61,7 +61,6 @@ impl EndpointSet {
         self.by_id.insert(id, member);
     }
 
-    /// Takes one out.
     pub fn remove(&mut self, id: &str) -> Option<EndpointState> {
         let member = self.by_id.remove(id)?;
         let key = member.endpoint.key;
@@ -71,7 +70,8 @@ impl EndpointSet {
         Some(member)
     }
 
-    /// Changes one. Its endpoint stays the same.
+    /// Applies `change` to one endpoint state and updates its deadlines. `change` must not replace the `endpoint`
+    /// field.
     pub fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut EndpointState) -> T) -> Option<T> {
         let member = self.by_id.get_mut(id)?;
         let key = member.endpoint.key;
@@ -82,9 +82,9 @@ impl EndpointSet {
         Some(result)
     }
 
-    /// What was due for `key` is due at other times: see [`EndpointState::due`].
+    /// Moves `key` from its old to its new deadlines. See [`EndpointState::due`].
     fn requeue(&mut self, key: u64, before: [Option<Instant>; 2], after: [Option<Instant>; 2]) {
-        for (nth, queue) in [&mut self.probes, &mut self.turns].into_iter().enumerate() {
+        for (nth, queue) in [&mut self.probes, &mut self.timers].into_iter().enumerate() {
             if before[nth] != after[nth] {
                 before[nth].map(|at| queue.remove(&(at, key)));
                 queue.extend(after[nth].map(|at| (at, key)));
@@ -92,31 +92,31 @@ impl EndpointSet {
         }
     }
 
-    /// Changes all.
+    /// Applies `change` to every endpoint state.
     pub fn change_all(&mut self, mut change: impl FnMut(&mut EndpointState)) {
         for id in self.by_id.keys().cloned().collect::<Vec<_>>() {
             self.change(&id, &mut change);
         }
     }
 
-    /// Tells everybody's window of the requests since the last time.
+    /// Adds the requests since the last call to every endpoint's outlier window.
     pub fn count_requests(&mut self, now: Instant) {
-        // Nothing is due because of a count, so this may go past `change`.
+        // Counting does not affect deadlines, so it can bypass `change`.
         self.by_id.values_mut().for_each(|member| member.count_requests(now));
     }
 
-    /// Ids of those that are to be probed by `now`, who has been due for longest first.
-    pub fn to_probe(&self, now: Instant) -> impl Iterator<Item = &String> {
+    /// Iterates over the ids whose probe is due by `now`, most overdue first.
+    pub fn due_probes(&self, now: Instant) -> impl Iterator<Item = &String> {
         self.probes.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
-    /// Ids of those whose turn has come by `now`: see [`EndpointState::due`].
-    pub fn to_turn(&self, now: Instant) -> impl Iterator<Item = &String> {
-        self.turns.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
+    /// Iterates over the ids whose timer is due by `now`. See [`EndpointState::due`].
+    pub fn due_timers(&self, now: Instant) -> impl Iterator<Item = &String> {
+        self.timers.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
-    /// When the next of all these is due.
+    /// Returns the earliest deadline of any probe or timer.
     pub fn next(&self) -> Option<Instant> {
-        [&self.probes, &self.turns].into_iter().filter_map(BTreeSet::first).map(|(at, _)| *at).min()
+        [&self.probes, &self.timers].into_iter().filter_map(BTreeSet::first).map(|(at, _)| *at).min()
     }
 }

@@ -1,4 +1,4 @@
-//! What is believed about one instance, and how probes and failed requests change it. Pure.
+//! The health state of one endpoint, and its transitions on probe results and failed requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,28 +8,28 @@ use super::record::{InstanceStatus, Probe, Record};
 use crate::pool::{Address, Endpoint, Entry, HealthStatus, PendingQueue, Protocol, RAMP_FULL, RotationRules};
 use crate::report::{Failure, Report};
 
-/// Knobs of probing and of passive judgement.
+/// Settings for active and passive health checks.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// Between probes of a healthy endpoint.
+    /// The probe interval for a healthy endpoint.
     pub interval: Duration,
-    /// Between probes of one that failed its last, if that is shorter.
+    /// The probe interval after a failed probe, if shorter than `interval`.
     pub fast_interval: Duration,
-    /// Probed where a record has no health path.
+    /// The probe path for instances without their own.
     pub health_path: String,
-    /// Passed probes in a row that bring an endpoint back.
+    /// Consecutive passed probes that mark an endpoint as up.
     pub rise: u32,
-    /// Failed probes in a row that take one out. A refused connection is proof and needs no second.
+    /// Consecutive failed probes that take an endpoint out of rotation. One refused connection is enough.
     pub fall: u32,
-    /// Requests that failed to connect in a row that take one out; refused ones need no second.
+    /// Consecutive connect failures of requests that mark an endpoint as down. One refused connection is enough.
     pub connect_failures_max: u32,
-    /// How long records outlive a reset that has none.
+    /// How long endpoints are kept after the catalog suddenly becomes empty.
     pub hold: Duration,
-    /// Passive ejection.
+    /// The outlier detection settings.
     pub outlier: outlier::Policy,
-    /// An endpoint that has become up takes its whole share only after so long; zero for at once.
+    /// The time over which a newly healthy endpoint ramps up to its full weight. Zero disables slow start.
     pub slow_start: Duration,
-    /// Who is in rotation, beyond how endpoints stand.
+    /// The zone preference and the panic threshold.
     pub rules: RotationRules,
 }
 
@@ -50,18 +50,18 @@ impl Default for Policy {
     }
 }
 
-/// What a probe found.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
-    /// It answered as it should.
+    /// The endpoint passed.
     Healthy,
-    /// It answered otherwise, or not in time; the text says how.
+    /// The response was wrong or late. The string describes the failure.
     Unhealthy(String),
-    /// Nothing listens there.
+    /// The connection was refused.
     Refused,
 }
 
-/// Health as probes and connects have it; ejection and the owner's intent are separate.
+/// Health according to probes and connection attempts. Ejection and the instance's status are tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Unproven,
@@ -70,45 +70,45 @@ pub enum Verdict {
     Down,
 }
 
-/// What is believed about one instance.
+/// The record, health and probe schedule of one endpoint.
 pub struct EndpointState {
     pub record: Record,
     pub endpoint: Arc<Endpoint>,
     pub zone: Arc<str>,
-    /// Why the record cannot be used; such a member is never probed.
+    /// The reason that the record is invalid, if it is. Such an endpoint is never probed.
     pub unusable: Option<String>,
     pub verdict: Verdict,
     pub why: String,
-    /// When `verdict` last became what it is.
+    /// When `verdict` last changed.
     pub since: Instant,
-    /// Probes in a row that contradict `verdict`.
-    pub contrary: u32,
-    /// Connects in vain since the endpoint was last reached.
+    /// Consecutive probes that contradict `verdict`.
+    pub contrary_probes: u32,
+    /// Failed connection attempts since the endpoint was last reached.
     pub connect_failures: u32,
-    /// [`Endpoint::contact_count`] as of the last of them.
-    pub reached_seen: u64,
-    /// The first reset since it last answered a request, passed a probe or was believed to be something else: when that was
-    /// told of, and [`Endpoint::response_count`] as of the reset.
+    /// [`Endpoint::contact_count`] at the last failed connection attempt.
+    pub contacts_seen: u64,
+    /// The first connection reset since the last response, passed probe or change of verdict: the time of its report,
+    /// and [`Endpoint::response_count`] at the reset.
     pub first_reset: Option<(Instant, u64)>,
-    /// Failed requests since the endpoint last answered one.
-    pub failures_in_a_row: u32,
-    /// [`Endpoint::response_count`] as of the last of them.
-    pub answered_seen: u64,
-    /// How much of its weight is in effect, in tenths.
+    /// Failed requests since the endpoint's last response.
+    pub consecutive_failures: u32,
+    /// [`Endpoint::response_count`] at the last failed request.
+    pub responses_seen: u64,
+    /// The effective fraction of its weight during slow start, in tenths.
     pub ramp: u8,
     pub outlier: Outlier,
-    /// [`Endpoint::served`] as last fed to `outlier`.
+    /// The value of [`Endpoint::served`] that `outlier` has counted up to.
     pub served_seen: u64,
     pub probe_due: Instant,
-    /// No probe before this, whatever happens: failing requests must not turn into a storm of probes.
-    pub probe_floor: Instant,
+    /// The earliest time for the next probe, so that failing requests cannot cause a storm of probes.
+    pub probe_not_before: Instant,
     pub probe_running: Option<u64>,
-    /// Not in the last (empty) reset; gone at this time.
+    /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
     pub expires_at: Option<Instant>,
 }
 
 impl EndpointState {
-    /// An instance that nobody has looked at, and that is spoken to in `protocol`.
+    /// Creates the state of an instance that has not been probed yet.
     pub fn new(
         key: u64,
         record: Record,
@@ -132,56 +132,58 @@ impl EndpointState {
             verdict: Verdict::Unproven,
             why: "not probed yet".into(),
             since: now,
-            contrary: 0,
+            contrary_probes: 0,
             connect_failures: 0,
-            reached_seen: 0,
+            contacts_seen: 0,
             first_reset: None,
-            failures_in_a_row: 0,
-            answered_seen: 0,
+            consecutive_failures: 0,
+            responses_seen: 0,
             ramp: RAMP_FULL,
             outlier: Outlier::new(&policy.outlier, now),
             served_seen: 0,
             probe_due: now,
-            probe_floor: now,
+            probe_not_before: now,
             probe_running: None,
             expires_at: None,
         }
     }
 
-    /// Whether `record` is of the same place, spoken to in the same `protocol`, so that what is known of it stays true.
-    pub fn is_at(&self, record: &Record, protocol: Protocol) -> bool {
+    /// Whether `record` and `protocol` describe the same endpoint, so that its health state remains valid.
+    pub fn is_same_endpoint(&self, record: &Record, protocol: Protocol) -> bool {
         let known = &self.record;
         known.url == record.url && known.service == record.service && self.endpoint.protocol == protocol
     }
 
-    /// Takes a new record for the same place. A new incarnation is looked at right away: it may have come
-    /// back to life, and does not rest for what the one before did; and one that was not probed for a while is unproven again.
+    /// Applies a new record for the same endpoint.
+    ///
+    /// A new incarnation is probed immediately and does not inherit an ejection. An instance that returns from draining
+    /// or maintenance is unproven again.
     pub fn update(&mut self, record: Record, now: Instant) {
         let was_probed = self.is_probed();
-        let reborn = record.incarnation != self.record.incarnation;
-        let moved = (record.health_path != self.record.health_path)
+        let is_new_incarnation = record.incarnation != self.record.incarnation;
+        let probe_changed = (record.health_path != self.record.health_path)
             || (record.probe, &record.probe_service) != (self.record.probe, &self.record.probe_service);
         if *self.zone != *record.zone {
             self.zone = record.zone.as_str().into();
         }
         self.record = record;
         self.expires_at = None;
-        if reborn {
-            self.failures_in_a_row = 0;
+        if is_new_incarnation {
+            self.consecutive_failures = 0;
             if self.outlier.uneject() && self.verdict == Verdict::Up {
-                self.turn(Verdict::Unproven, "registered anew, not probed yet".into(), now);
+                self.set_verdict(Verdict::Unproven, "registered again, not probed yet".into(), now);
             }
         }
         if self.is_probed() && !was_probed {
-            self.turn(Verdict::Unproven, "back in service, not probed yet".into(), now);
+            self.set_verdict(Verdict::Unproven, "back in service, not probed yet".into(), now);
         }
-        if reborn || moved || !was_probed {
+        if is_new_incarnation || probe_changed || !was_probed {
             self.probe_due = now;
             self.probe_running = None;
         }
     }
 
-    /// What a pool says of it.
+    /// Returns the endpoint's pool entry.
     pub fn entry(&self) -> Entry {
         let (health, why) = self.health();
         let weight = self.record.weight.max(1);
@@ -192,8 +194,8 @@ impl EndpointState {
         }
     }
 
-    /// How much of its weight is to be in effect: a tenth at first, and with each tenth of `window` another one. Envoy's
-    /// slow start, linear, in steps, since each is a new pool.
+    /// Returns the effective fraction of the weight, in tenths, rising linearly from 1 over `window`. This is Envoy's
+    /// slow start, but in ten steps, because each step needs a new pool.
     pub fn ramp_at(&self, window: Duration, now: Instant) -> u8 {
         if window.is_zero() || self.verdict != Verdict::Up {
             return RAMP_FULL;
@@ -202,44 +204,46 @@ impl EndpointState {
         (steps / window.as_nanos()).clamp(1, u128::from(RAMP_FULL)) as u8
     }
 
-    /// When that changes next.
+    /// Returns the time of the next slow-start step.
     pub fn next_ramp(&self, window: Duration) -> Option<Instant> {
         (self.ramp < RAMP_FULL).then(|| self.since + window * u32::from(self.ramp + 1) / u32::from(RAMP_FULL))
     }
 
-    /// Whether its health matters.
+    /// Whether the endpoint is health-checked: its record is valid and it is in service.
     pub fn is_probed(&self) -> bool {
         self.unusable.is_none() && self.record.intent == InstanceStatus::Serve
     }
 
-    /// When it is to be probed next; and when time alone next changes what is believed of it, as it readmits who was ejected,
-    /// ends doubts and gives a newcomer more of its weight.
+    /// Returns two deadlines: the next probe, and the next timer (end of ejection, removal as stale, or slow-start
+    /// step).
     pub fn due(&self, slow_start: Duration) -> [Option<Instant>; 2] {
         let awaits_probe = self.is_probed() && self.probe_running.is_none();
-        let turns = [self.outlier.ejected_until(), self.expires_at, self.next_ramp(slow_start)];
-        [awaits_probe.then(|| self.probe_due.max(self.probe_floor)), turns.into_iter().flatten().min()]
+        let timers = [self.outlier.ejected_until(), self.expires_at, self.next_ramp(slow_start)];
+        [awaits_probe.then(|| self.probe_due.max(self.probe_not_before)), timers.into_iter().flatten().min()]
     }
 
-    /// How it is probed, if that is said: of it, or with what it is spoken to in.
+    /// Returns the probe type that the record specifies or that the protocol implies.
     pub fn probe(&self) -> Option<Probe> {
         self.record.probe.or((self.endpoint.protocol == Protocol::Grpc).then_some(Probe::Grpc))
     }
 
-    /// The path of its probe, base path included.
+    /// Returns the probe path, including the base path.
     pub fn probe_path(&self, default: &str) -> String {
         let path = if self.record.health_path.is_empty() { default } else { &self.record.health_path };
         format!("{}/{}", self.endpoint.address.base_path, path.trim_start_matches('/'))
     }
 
-    /// How it stands, and why.
+    /// Returns the health status and its reason.
     pub fn health(&self) -> (HealthStatus, String) {
         if let Some(why) = &self.unusable {
             return (HealthStatus::Unusable, why.clone());
         }
         match self.record.intent {
-            InstanceStatus::Drain => return (HealthStatus::Draining, "its owner drains it".into()),
+            InstanceStatus::Drain => {
+                return (HealthStatus::Draining, "marked as draining in the registry".into());
+            }
             InstanceStatus::Maintain => {
-                return (HealthStatus::Maintenance, "its owner has it in maintenance".into());
+                return (HealthStatus::Maintenance, "marked for maintenance in the registry".into());
             }
             InstanceStatus::Serve => {}
         }
@@ -258,49 +262,49 @@ impl EndpointState {
         self.is_probed() && self.verdict == Verdict::Up && self.outlier.ejected_until().is_none()
     }
 
-    /// A probe came back.
-    pub fn judge(&mut self, result: ProbeResult, policy: &Policy, now: Instant) {
+    /// Applies a probe result.
+    pub fn apply_probe(&mut self, result: ProbeResult, policy: &Policy, now: Instant) {
         match (result, self.verdict) {
             (ProbeResult::Healthy, Verdict::Up) => {
-                self.contrary = 0;
+                self.contrary_probes = 0;
                 self.connect_failures = 0;
                 self.first_reset = None;
             }
             (ProbeResult::Healthy, verdict) => {
-                self.contrary += 1;
-                if verdict == Verdict::Unproven || self.contrary >= policy.rise {
-                    self.turn(Verdict::Up, "probe passed".into(), now);
+                self.contrary_probes += 1;
+                if verdict == Verdict::Unproven || self.contrary_probes >= policy.rise {
+                    self.set_verdict(Verdict::Up, "probe passed".into(), now);
                 }
             }
-            (ProbeResult::Refused, Verdict::Down) => self.contrary = 0,
+            (ProbeResult::Refused, Verdict::Down) => self.contrary_probes = 0,
             (ProbeResult::Refused, _) => {
-                self.turn(Verdict::Down, "probe: connection refused".into(), now);
+                self.set_verdict(Verdict::Down, "probe: connection refused".into(), now);
             }
             (ProbeResult::Unhealthy(why), Verdict::Up) => {
-                self.contrary += 1;
-                if self.contrary >= policy.fall {
-                    self.turn(Verdict::Failing, format!("probe: {why}"), now);
+                self.contrary_probes += 1;
+                if self.contrary_probes >= policy.fall {
+                    self.set_verdict(Verdict::Failing, format!("probe: {why}"), now);
                 }
             }
             (ProbeResult::Unhealthy(why), Verdict::Failing) => {
-                self.contrary = 0;
+                self.contrary_probes = 0;
                 self.why = format!("probe: {why}");
             }
             (ProbeResult::Unhealthy(why), Verdict::Unproven | Verdict::Down) => {
-                self.turn(Verdict::Failing, format!("probe: {why}"), now);
+                self.set_verdict(Verdict::Failing, format!("probe: {why}"), now);
             }
         }
     }
 
-    /// A request failed.
-    pub fn blame(&mut self, report: Report, policy: &Policy, now: Instant) {
+    /// Applies the report of a failed request.
+    pub fn apply_report(&mut self, report: Report, policy: &Policy, now: Instant) {
         match report.failure {
-            Failure::Refused => self.refuse("request: connection refused", now),
+            Failure::Refused => self.mark_down("request: connection refused", now),
             Failure::Unreachable => {
                 self.count_failure(report.answered, now);
                 self.count_connect_failure(report.reached);
                 if self.connect_failures >= policy.connect_failures_max {
-                    self.refuse("requests: cannot connect", now);
+                    self.mark_down("requests: cannot connect", now);
                 }
             }
             Failure::Aborted | Failure::Timeout | Failure::Gateway => {
@@ -310,14 +314,15 @@ impl EndpointState {
             Failure::Reset => {
                 self.probe_due = self.probe_due.min(now);
                 if self.resets_again(&report, now) {
-                    self.refuse("requests: connections reset", now);
+                    self.mark_down("requests: connections reset", now);
                 }
             }
         }
     }
 
-    /// Whether a reset is the second in a row: its request began after the first, and nobody was answered since. Whatever
-    /// ends many connections at once, as a time-out of the endpoint's may, is one.
+    /// Whether this reset is the second in a row: its request started after the first reset, with no response in
+    /// between. An event that closes many connections at once, such as the endpoint's idle timeout, therefore counts
+    /// once.
     fn resets_again(&mut self, report: &Report, now: Instant) -> bool {
         match self.first_reset {
             Some((at, answered)) if answered == report.answered => at < report.began,
@@ -328,70 +333,69 @@ impl EndpointState {
         }
     }
 
-    /// Only failures in a row count: an endpoint that is reached in between is busy, not gone.
+    /// Counts only consecutive failures. An endpoint that is reached in between is busy rather than down.
     fn count_connect_failure(&mut self, reached: u64) {
-        if reached != self.reached_seen {
-            self.reached_seen = reached;
+        if reached != self.contacts_seen {
+            self.contacts_seen = reached;
             self.connect_failures = 0;
         }
         self.connect_failures += 1;
     }
 
-    /// Marks it down and looks again at once: the probe that may be under way started before.
-    fn refuse(&mut self, why: &str, now: Instant) {
+    /// Marks the endpoint as down and schedules an immediate probe. A running probe is obsolete, because it started
+    /// earlier.
+    fn mark_down(&mut self, why: &str, now: Instant) {
         if self.verdict != Verdict::Down {
-            self.turn(Verdict::Down, why.to_owned(), now);
+            self.set_verdict(Verdict::Down, why.to_owned(), now);
             self.probe_due = now;
             self.probe_running = None;
         }
     }
 
-    /// It is believed to be something else now.
-    pub fn turn(&mut self, verdict: Verdict, why: String, now: Instant) {
+    /// Changes the verdict and resets the counters that lead to a change.
+    pub fn set_verdict(&mut self, verdict: Verdict, why: String, now: Instant) {
         self.verdict = verdict;
         self.why = why;
         self.since = now;
-        self.contrary = 0;
+        self.contrary_probes = 0;
         self.connect_failures = 0;
         self.first_reset = None;
     }
 
-    /// Ends an ejection that is over by `now`. Returns whether it has to prove itself: what probes have found out in the
-    /// meantime stays true.
+    /// Ends an ejection that has expired by `now`. Returns whether the endpoint became unproven. One that failed its
+    /// probes during the ejection keeps that verdict.
     pub fn readmit(&mut self, now: Instant) -> bool {
         if !self.outlier.readmit(now) {
             return false;
         }
-        self.failures_in_a_row = 0;
+        self.consecutive_failures = 0;
         let was_up = self.verdict == Verdict::Up;
         if was_up {
-            self.turn(Verdict::Unproven, "ejection over, not probed yet".into(), now);
+            self.set_verdict(Verdict::Unproven, "ejection over, not probed yet".into(), now);
             self.probe_due = now;
         }
         was_up
     }
 
-    /// Why it should be ejected, if it should.
-    pub fn deserves_ejection(&self, policy: &outlier::Policy) -> Option<String> {
-        let (window, in_a_row) = (policy.window.as_secs(), self.failures_in_a_row);
-        if policy.in_a_row_max.is_some_and(|max| in_a_row >= max) {
+    /// Returns the reason to eject the endpoint, if there is one.
+    pub fn should_eject(&self, policy: &outlier::Policy) -> Option<String> {
+        let (window, in_a_row) = (policy.window.as_secs(), self.consecutive_failures);
+        if policy.consecutive_max.is_some_and(|max| in_a_row >= max) {
             return Some(format!("{in_a_row} failed requests in a row"));
         }
         let failures = self.outlier.failures();
-        self.outlier
-            .deserves_ejection(policy)
-            .then(|| format!("{failures} failed requests within {window} s"))
+        self.outlier.should_eject(policy).then(|| format!("{failures} failed requests within {window} s"))
     }
 
     fn count_failure(&mut self, answered: u64, now: Instant) {
         self.outlier.failure(now);
-        if std::mem::replace(&mut self.answered_seen, answered) != answered {
-            self.failures_in_a_row = 0;
+        if std::mem::replace(&mut self.responses_seen, answered) != answered {
+            self.consecutive_failures = 0;
         }
-        self.failures_in_a_row += 1;
+        self.consecutive_failures += 1;
     }
 
-    /// Tells the outlier's window of requests since the last time.
+    /// Adds the requests since the last call to the outlier window.
     pub fn count_requests(&mut self, now: Instant) {
         let served = self.endpoint.served();
         self.outlier.requests(served - self.served_seen, now);

@@ -1,8 +1,8 @@
-//! Passive ejection: which endpoint fails so much that it should rest. Pure; the caller passes the time.
+//! Outlier detection: decides from failed requests whether an endpoint should be ejected. The caller passes the time.
 //!
-//! A sliding window of one-second buckets counts failures beside requests. The share matters as well as the
-//! number: five failures among twenty requests are an outlier, five among fifty thousand are not. Whether an
-//! endpoint that deserves it may be ejected at all (the cap) is the caller's to say, since it sees the others.
+//! A sliding window of one-second buckets counts failures and requests. Both the number and the rate of failures
+//! matter: five failures in twenty requests make an outlier, five in fifty thousand do not. The caller enforces the
+//! limit on ejected endpoints, because only it sees the whole pool.
 
 use std::time::{Duration, Instant};
 
@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 pub struct Policy {
     /// The window's length, in whole seconds.
     pub window: Duration,
-    /// Fewest failures within the window; `None` to eject nobody for them.
+    /// Minimum failures within the window. `None` disables ejection by window.
     pub failures_min: Option<u32>,
-    /// Least share of failures among the window's requests, in percent.
+    /// Minimum failure rate within the window, in percent.
     pub share_min_percent: u32,
-    /// As many failures without an answer between them eject, whatever their share; `None` for never.
-    pub in_a_row_max: Option<u32>,
-    /// The first ejection; each further one is longer by as much.
+    /// Consecutive failures that eject an endpoint regardless of the rate. `None` disables this rule.
+    pub consecutive_max: Option<u32>,
+    /// The duration of the first ejection. Each further ejection lasts this much longer.
     pub base: Duration,
-    /// The longest ejection. After as long without an ejection the next one is a first one again.
+    /// The maximum duration of an ejection. The duration returns to `base` once twice this time has passed since the
+    /// last ejection began.
     pub max: Duration,
-    /// Largest share of the endpoints that may be ejected at once, in percent.
+    /// Maximum percentage of a pool that may be ejected at once.
     pub ejected_max_percent: u32,
 }
 
@@ -31,7 +32,7 @@ impl Default for Policy {
             window: Duration::from_secs(10),
             failures_min: Some(5),
             share_min_percent: 1,
-            in_a_row_max: None,
+            consecutive_max: None,
             base: Duration::from_secs(5),
             max: Duration::from_secs(60),
             ejected_max_percent: 50,
@@ -40,7 +41,7 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// How many of `endpoints` may be ejected at once: the share, at least one, never the last.
+    /// Returns how many of `endpoints` may be ejected at once: the configured share, at least one, but never all.
     pub fn ejected_max(&self, endpoints: usize) -> usize {
         let share = endpoints * self.ejected_max_percent as usize / 100;
         share.max(1).min(endpoints.saturating_sub(1))
@@ -53,12 +54,13 @@ struct Bucket {
     requests: u64,
 }
 
-/// The record of one endpoint.
+/// The failure window and ejection history of one endpoint.
 #[derive(Clone, Debug)]
 pub struct Outlier {
-    /// Buckets count seconds from here.
+    /// The time of second 0.
     epoch: Instant,
-    /// The second that `buckets[second % buckets.len()]` is for; those of the seconds before are live.
+    /// The current second, whose bucket is `buckets[second % buckets.len()]`. The other buckets hold the preceding
+    /// seconds.
     second: u64,
     /// One for each second of the window.
     buckets: Box<[Bucket]>,
@@ -68,7 +70,7 @@ pub struct Outlier {
 }
 
 impl Outlier {
-    /// A clean record that begins `now`.
+    /// Creates an empty window that starts at `now`.
     pub fn new(policy: &Policy, now: Instant) -> Outlier {
         let buckets = vec![Bucket::default(); policy.window.as_secs().max(1) as usize];
         Outlier {
@@ -93,20 +95,20 @@ impl Outlier {
         self.bucket().failures += 1;
     }
 
-    /// Failures in the window.
+    /// Returns the number of failures in the window.
     pub fn failures(&self) -> u32 {
         self.buckets.iter().map(|b| b.failures).sum()
     }
 
-    /// Whether the window as of the last count calls for an ejection.
-    pub fn deserves_ejection(&self, policy: &Policy) -> bool {
+    /// Whether the window, as last updated, exceeds the thresholds of `policy`.
+    pub fn should_eject(&self, policy: &Policy) -> bool {
         let failures = self.failures();
         let requests: u64 = self.buckets.iter().map(|b| b.requests).sum();
         policy.failures_min.is_some_and(|min| failures >= min)
             && u64::from(failures) * 100 >= requests * u64::from(policy.share_min_percent)
     }
 
-    /// Ejects from `now` on and returns until when.
+    /// Starts an ejection at `now` and returns its end.
     pub fn eject(&mut self, policy: &Policy, now: Instant) -> Instant {
         let forgiven = self.last_ejected.is_some_and(|t| now.saturating_duration_since(t) > policy.max * 2);
         self.ejections = if forgiven { 1 } else { self.ejections.saturating_add(1) };
@@ -116,7 +118,7 @@ impl Outlier {
         until
     }
 
-    /// Until when it is ejected.
+    /// Returns the end of the current ejection, if any.
     pub fn ejected_until(&self) -> Option<Instant> {
         self.ejected_until
     }
@@ -126,8 +128,8 @@ impl Outlier {
         self.ejected_until.is_some_and(|until| until <= now) && self.uneject()
     }
 
-    /// Ends an ejection whenever it would be over. Returns whether there was one. The window starts afresh: neither what led to
-    /// the ejection nor what was still on its way then ejects twice.
+    /// Ends an ejection immediately, and returns whether there was one. Clears the window, so that earlier failures and
+    /// those of requests that were still in flight cannot cause a second ejection.
     pub fn uneject(&mut self) -> bool {
         self.buckets.fill(Bucket::default());
         self.ejected_until.take().is_some()

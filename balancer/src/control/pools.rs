@@ -1,6 +1,6 @@
-//! What follows from the members: the table, and whom it can spare. Pure.
+//! Builds the table from the endpoint states, and enforces the ejection limit of each pool.
 //!
-//! A pool is true until somebody in it changes, of which [`Pools::touch`] is told; until then tables share it.
+//! Consecutive tables share a pool until [`Pools::touch`] reports a change to one of its endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,83 +12,83 @@ use crate::pool::Pool;
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
-/// How long instances of routes that were replaced are followed: by then hardly a request still has to be sent by them. Connections
-/// keep such routes for days.
-pub const FORMER_FOR: Duration = Duration::from_secs(300);
+/// How long the pools of replaced routes are kept up to date. By then, almost no request still needs them. A connection
+/// can hold on to old routes for days.
+pub const FORMER_POOL_LIFETIME: Duration = Duration::from_secs(300);
 
-/// See the file's head.
+/// The last published table, and the changes made since.
 pub struct Pools {
-    /// The last one, with the routes in force. It has no pools of theirs if they are newer.
+    /// The last table, with the current routes. If those are newer than the table, `pools` is empty.
     table: Table,
-    /// Whether nothing has changed since but the catalog's revision.
+    /// Whether nothing but the catalog revision has changed since that table.
     is_current: bool,
-    /// Services with a member that has changed since.
+    /// The services with an endpoint that has changed since that table.
     touched: BTreeSet<Arc<str>>,
-    /// Until when the selectors of the routes before are followed.
+    /// When the pools of the previous routes expire.
     former_until: Option<Instant>,
-    /// By the places of selectors, whether one more of those they mean may be ejected, if anybody has asked since something
-    /// changed; nothing is said of who is alone.
-    spares: BTreeMap<usize, Option<bool>>,
+    /// Caches, by selector index, whether one more endpoint may be ejected. `None` stands for a pool with a single
+    /// endpoint. Cleared on every change.
+    ejectable: BTreeMap<usize, Option<bool>>,
 }
 
 impl Pools {
-    /// Nobody is known, and requests go to all.
+    /// Starts with no endpoints and the default route.
     pub fn new() -> Pools {
         Pools {
             table: Table::without_pools(Table::default().routes),
             is_current: false,
             touched: BTreeSet::new(),
             former_until: None,
-            spares: BTreeMap::new(),
+            ejectable: BTreeMap::new(),
         }
     }
 
-    /// Where requests go.
+    /// Returns the current routes.
     pub fn routes(&self) -> &Arc<Routes> {
         &self.table.routes
     }
 
-    /// They go by other `routes` from now on.
+    /// Replaces the routes, keeping the pools that only the previous routes use as former pools.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
         let Table { routes: before, pools, former, .. } = &mut self.table;
         let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
         *former = selectors.filter(|(selector, _)| !routes.selectors().contains(selector)).collect();
         *before = routes;
-        self.former_until = Some(now + FORMER_FOR);
+        self.former_until = Some(now + FORMER_POOL_LIFETIME);
         self.is_current = false;
-        self.spares.clear();
+        self.ejectable.clear();
     }
 
-    /// Lets time pass: former routes go.
+    /// Drops the former pools once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
             self.table.former.clear();
         }
     }
 
-    /// `member` has come, gone or changed.
+    /// Records that `member` was added, removed or changed.
     pub fn touch(&mut self, member: &EndpointState) {
         self.touched.insert(member.endpoint.service.clone());
         self.is_current = false;
-        self.spares.clear();
+        self.ejectable.clear();
     }
 
-    /// Whether the table as of `revision` is another than the last.
-    pub fn has_news(&self, revision: u64) -> bool {
+    /// Whether the table at `revision` would differ from the last one.
+    pub fn has_changes(&self, revision: u64) -> bool {
         !self.is_current || self.table.revision != revision
     }
 
-    /// The table as of `revision`. Builds what has changed, and shares the rest with the last.
-    pub fn table(&mut self, members: &EndpointSet, policy: &Policy, revision: u64) -> Table {
+    /// Returns the table at `revision`, rebuilding only the pools that have changed.
+    pub fn table(&mut self, endpoints: &EndpointSet, policy: &Policy, revision: u64) -> Table {
         let touched = std::mem::take(&mut self.touched);
         let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
-            let entries = members.matching(selector).map(EndpointState::entry).collect();
+            let entries = endpoints.matching(selector).map(EndpointState::entry).collect();
             Arc::new(Pool::with_rules(&policy.rules, revision, entries, before.map(|pool| &**pool)))
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {
             let whole = Selector { service: Some(service.clone()), version: None };
-            if members.matching(&whole).next().is_some() {
+            if endpoints.matching(&whole).next().is_some() {
                 services.insert_mut(service.clone(), build(&whole, services.get(service)));
             } else {
                 services.remove_mut(service);
@@ -113,21 +113,25 @@ impl Pools {
         self.table.clone()
     }
 
-    /// Whether enough are left without `id`, wherever it is picked from: half of all endpoints may be the whole of a service.
-    /// Where it is alone it goes on, ejected or not, and others must not have to bear it for that. Its peers are counted
-    /// once for as long as nothing changes: who cannot be spared may fail thousands of requests a second.
-    pub fn can_eject(&mut self, id: &str, members: &EndpointSet, policy: &Policy) -> bool {
-        let Some(EndpointState { record, .. }) = members.by_id().get(id) else { return false };
-        let is_meant = |s: &Selector| s.matches(&record.service, &record.version);
-        let selectors = self.table.routes.selectors().iter().enumerate().filter(|(_, s)| is_meant(s));
-        let spares = |selector: &Selector| {
-            let peers: Vec<&EndpointState> = members.matching(selector).filter(|m| m.is_probed()).collect();
+    /// Whether every pool that contains `id` keeps enough endpoints without it. The limit applies per pool, because
+    /// half of all endpoints could be an entire service.
+    ///
+    /// A pool with `id` as its only endpoint is ignored: it uses the endpoint even when ejected, and must not prevent
+    /// the ejection from other pools. Results are cached until the next change, because an endpoint that cannot be
+    /// ejected may fail thousands of requests per second.
+    pub fn can_eject(&mut self, id: &str, endpoints: &EndpointSet, policy: &Policy) -> bool {
+        let Some(EndpointState { record, .. }) = endpoints.by_id().get(id) else { return false };
+        let matches_record = |s: &Selector| s.matches(&record.service, &record.version);
+        let selectors = self.table.routes.selectors().iter().enumerate().filter(|(_, s)| matches_record(s));
+        let ejectable = |selector: &Selector| {
+            let peers: Vec<&EndpointState> = endpoints.matching(selector).filter(|m| m.is_probed()).collect();
             let up = peers.iter().filter(|m| m.is_up()).count();
             let ejected = peers.iter().filter(|m| m.outlier.ejected_until().is_some()).count();
             (peers.len() > 1).then(|| up > 1 && ejected < policy.outlier.ejected_max(peers.len()))
         };
-        let mut shared =
-            selectors.filter_map(|(n, s)| *self.spares.entry(n).or_insert_with(|| spares(s))).peekable();
+        let mut shared = selectors
+            .filter_map(|(n, s)| *self.ejectable.entry(n).or_insert_with(|| ejectable(s)))
+            .peekable();
         shared.peek().is_some() && shared.all(|may| may)
     }
 }

@@ -1,7 +1,7 @@
-//! Sends one health probe on a connection of its own, so that accepting is probed too, within one time-out for
-//! everything: a GET whose status tells, a connection alone, or a call of gRPC's health service.
+//! Sends one health probe: an HTTP GET, a bare TCP connection or a gRPC health check.
 //!
-//! It goes to the instance's own address whatever a path or an answer says: redirects are answers like others.
+//! Each probe opens a new connection, so that it also tests that the endpoint accepts connections. It only ever
+//! contacts the instance's own address, and does not follow redirects.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -14,6 +14,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::record::Probe;
 use super::state::{ProbeOrder, ProbeResult};
@@ -21,57 +23,42 @@ use super::state::{ProbeOrder, ProbeResult};
 #[cfg(test)]
 mod tests;
 
-/// What programs call us in their logs.
+/// The User-Agent of probes.
 const AGENT: &str = concat!("balancer-probe/", env!("CARGO_PKG_VERSION"));
 
-/// An answer of the health service takes a few bytes.
-const ANSWER_BYTES_MAX: usize = 4096;
+/// Maximum size of a gRPC health response, which normally has a few bytes.
+const RESPONSE_BYTES_MAX: usize = 4096;
 
-/// `grpc.health.v1.HealthCheckResponse.ServingStatus.SERVING`.
-const SERVING: i32 = 1;
+const SERVING: i32 = ServingStatus::Serving as i32;
 
-/// How probes are sent and read.
+/// Sends probes and evaluates their responses.
 #[derive(Clone, Debug)]
 pub struct Prober {
-    /// For connecting, sending and the answer together.
+    /// The timeout for the whole probe, from connecting to the response.
     pub timeout: Duration,
-    /// How instances are probed that do not say.
+    /// The probe type for instances that do not specify one.
     pub method: Probe,
     /// Status codes that mean healthy.
     pub statuses: Vec<u16>,
 }
 
-/// `grpc.health.v1.HealthCheckRequest`.
-#[derive(Clone, PartialEq, Message)]
-struct HealthCheckRequest {
-    #[prost(string, tag = "1")]
-    service: String,
-}
-
-/// `grpc.health.v1.HealthCheckResponse`.
-#[derive(Clone, PartialEq, Message)]
-struct HealthCheckResponse {
-    #[prost(int32, tag = "1")]
-    status: i32,
-}
-
-enum Trouble {
+enum ProbeError {
     Refused,
     Other(String),
 }
 
 impl Prober {
-    /// Carries out `order`.
+    /// Runs the probe that `order` describes.
     pub async fn probe(&self, order: &ProbeOrder) -> ProbeResult {
-        match tokio::time::timeout(self.timeout, self.request(order)).await {
-            Err(_) => ProbeResult::Unhealthy(format!("no answer within {}", human(self.timeout))),
-            Ok(Err(Trouble::Refused)) => ProbeResult::Refused,
-            Ok(Err(Trouble::Other(why))) => ProbeResult::Unhealthy(why),
+        match tokio::time::timeout(self.timeout, self.send(order)).await {
+            Err(_) => ProbeResult::Unhealthy(format!("no response within {}", human(self.timeout))),
+            Ok(Err(ProbeError::Refused)) => ProbeResult::Refused,
+            Ok(Err(ProbeError::Other(why))) => ProbeResult::Unhealthy(why),
             Ok(Ok(())) => ProbeResult::Healthy,
         }
     }
 
-    async fn request(&self, order: &ProbeOrder) -> Result<(), Trouble> {
+    async fn send(&self, order: &ProbeOrder) -> Result<(), ProbeError> {
         let stream = connect(order).await?;
         match order.method.unwrap_or(self.method) {
             Probe::Tcp => Ok(()),
@@ -79,7 +66,7 @@ impl Prober {
                 let status = get(order, stream).await?;
                 match self.statuses.contains(&status) {
                     true => Ok(()),
-                    false => Err(Trouble::Other(format!("{} answered {status}", order.path))),
+                    false => Err(ProbeError::Other(format!("{} returned {status}", order.path))),
                 }
             }
             Probe::Grpc => check(order, stream).await,
@@ -87,60 +74,61 @@ impl Prober {
     }
 }
 
-async fn connect(order: &ProbeOrder) -> Result<TcpStream, Trouble> {
+async fn connect(order: &ProbeOrder) -> Result<TcpStream, ProbeError> {
     let address = &order.endpoint.address;
     TcpStream::connect((address.host.as_str(), address.port)).await.map_err(|e| {
         if e.kind() == ErrorKind::ConnectionRefused {
-            Trouble::Refused
+            ProbeError::Refused
         } else {
-            Trouble::Other(format!("cannot connect: {e}"))
+            ProbeError::Other(format!("cannot connect: {e}"))
         }
     })
 }
 
-/// The status that a GET is answered with.
-async fn get(order: &ProbeOrder, stream: TcpStream) -> Result<u16, Trouble> {
+/// Sends a GET and returns the response status.
+async fn get(order: &ProbeOrder, stream: TcpStream) -> Result<u16, ProbeError> {
     let request = Request::get(&order.path)
         .header(http::header::HOST, &*order.endpoint.authority)
         .header(http::header::USER_AGENT, AGENT)
         .header(http::header::CONNECTION, "close")
         .body(Empty::<Bytes>::new())
-        .map_err(|e| Trouble::Other(format!("bad probe path {:?}: {e}", order.path)))?;
+        .map_err(|e| ProbeError::Other(format!("bad probe path {:?}: {e}", order.path)))?;
     if order.endpoint.protocol.is_http2() {
         return get_over_http2(order, request, stream).await;
     }
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(invalid_response)?;
     let response = sender.send_request(request);
     tokio::pin!(response, connection);
-    // The connection has to be driven for the response to come; it may end first when the peer closes.
+    // The connection must be polled for the response to arrive. It can finish first if the peer closes it.
     let response = tokio::select! {
         biased;
         response = &mut response => response,
         _ = &mut connection => response.await,
     };
-    response.map(|r| r.status().as_u16()).map_err(broken)
+    response.map(|r| r.status().as_u16()).map_err(invalid_response)
 }
 
-/// The same, of an endpoint that speaks nothing else.
+/// Sends the GET over cleartext HTTP/2.
 async fn get_over_http2(
     order: &ProbeOrder,
     mut request: Request<Empty<Bytes>>,
     stream: TcpStream,
-) -> Result<u16, Trouble> {
+) -> Result<u16, ProbeError> {
     let uri = format!("http://{}{}", order.endpoint.authority, order.path);
     *request.uri_mut() =
-        uri.parse().map_err(|e| Trouble::Other(format!("bad probe path {:?}: {e}", order.path)))?;
+        uri.parse().map_err(|e| ProbeError::Other(format!("bad probe path {:?}: {e}", order.path)))?;
     request.headers_mut().remove(http::header::HOST);
     request.headers_mut().remove(http::header::CONNECTION);
     let io = TokioIo::new(stream);
-    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.map_err(broken)?;
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), io).await.map_err(invalid_response)?;
     let mut driver = JoinSet::new();
     driver.spawn(connection);
-    sender.send_request(request).await.map(|r| r.status().as_u16()).map_err(broken)
+    sender.send_request(request).await.map(|r| r.status().as_u16()).map_err(invalid_response)
 }
 
 /// Calls `grpc.health.v1.Health/Check` over HTTP/2 without TLS; see the gRPC health checking protocol.
-async fn check(order: &ProbeOrder, stream: TcpStream) -> Result<(), Trouble> {
+async fn check(order: &ProbeOrder, stream: TcpStream) -> Result<(), ProbeError> {
     let uri = format!("http://{}/grpc.health.v1.Health/Check", order.endpoint.authority);
     let message = HealthCheckRequest { service: order.grpc_service.clone() };
     let request = Request::post(uri)
@@ -148,37 +136,50 @@ async fn check(order: &ProbeOrder, stream: TcpStream) -> Result<(), Trouble> {
         .header(http::header::CONTENT_TYPE, "application/grpc")
         .header(http::header::TE, "trailers")
         .body(Full::new(framed(&message)))
-        .map_err(|e| Trouble::Other(format!("bad address: {e}")))?;
+        .map_err(|e| ProbeError::Other(format!("bad address: {e}")))?;
     let io = TokioIo::new(stream);
-    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.map_err(broken)?;
-    // Ends with this probe.
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), io).await.map_err(invalid_response)?;
+    // Dropping the set aborts the connection task.
     let mut driver = JoinSet::new();
     driver.spawn(connection);
-    let (head, body) = sender.send_request(request).await.map_err(broken)?.into_parts();
+    let (head, body) = sender.send_request(request).await.map_err(invalid_response)?.into_parts();
     if head.status != http::StatusCode::OK {
-        return Err(Trouble::Other(format!("health service answered {}", head.status.as_u16())));
+        return Err(ProbeError::Other(format!(
+            "health service returned HTTP status {}",
+            head.status.as_u16()
+        )));
     }
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
-    let body = body.map_err(|e| Trouble::Other(format!("broken answer: {e}")))?;
-    // A response of one piece has them in its head.
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+    let body = body.map_err(|e| ProbeError::Other(format!("invalid response: {e}")))?;
+    // A trailers-only response has the status in its headers.
     let status = body.trailers().unwrap_or(&head.headers).get("grpc-status").map(|v| v.as_bytes().to_vec());
     match status.as_deref() {
         Some(b"0") => {}
-        Some(b"5") => return Err(Trouble::Other(format!("no service {:?} there", order.grpc_service))),
-        Some(b"12") => return Err(Trouble::Other("it has no grpc.health.v1.Health".into())),
+        Some(b"5") => {
+            return Err(ProbeError::Other(format!(
+                "health service reports unknown service {:?}",
+                order.grpc_service
+            )));
+        }
+        Some(b"12") => {
+            return Err(ProbeError::Other("endpoint does not implement grpc.health.v1.Health".into()));
+        }
         other => {
             let code = String::from_utf8_lossy(other.unwrap_or(b"none")).into_owned();
-            return Err(Trouble::Other(format!("health service answered with grpc-status {code}")));
+            return Err(ProbeError::Other(format!("health service returned grpc-status {code}")));
         }
     }
     match unframed(&body.to_bytes()) {
         Some(HealthCheckResponse { status: SERVING }) => Ok(()),
-        Some(HealthCheckResponse { status }) => Err(Trouble::Other(format!("not serving (status {status})"))),
-        None => Err(Trouble::Other("its answer is no HealthCheckResponse".into())),
+        Some(HealthCheckResponse { status }) => {
+            Err(ProbeError::Other(format!("not serving (status {status})")))
+        }
+        None => Err(ProbeError::Other("response is not a valid HealthCheckResponse".into())),
     }
 }
 
-/// With the five bytes that stand in front of a message in gRPC: not compressed, and its length.
+/// Encodes `message` with the five-byte gRPC prefix: the compression flag and the length.
 fn framed(message: &HealthCheckRequest) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(0);
@@ -194,8 +195,8 @@ fn unframed(bytes: &[u8]) -> Option<HealthCheckResponse> {
     HealthCheckResponse::decode(message).ok().filter(|_| is_whole)
 }
 
-fn broken(error: hyper::Error) -> Trouble {
-    Trouble::Other(format!("broken answer: {error}"))
+fn invalid_response(error: hyper::Error) -> ProbeError {
+    ProbeError::Other(format!("invalid response: {error}"))
 }
 
 fn human(duration: Duration) -> humantime::FormattedDuration {

@@ -1,69 +1,69 @@
-//! What the catalog says, reduced to what a balancer uses. Records outlive the process, so their shape only grows.
+//! The parts of the catalog that the balancer uses. Records are saved to disk, so fields may only be added.
 
 use crate::pool::Protocol;
 
-/// An instance as the catalog has it, reduced to what a balancer uses.
+/// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Record {
-    /// Unique in the catalog.
+    /// The instance id, unique in the catalog.
     pub id: String,
-    /// The service it belongs to.
+    /// The service name.
     pub service: String,
-    /// Where it is.
+    /// The base URL.
     pub url: String,
-    /// Path of its probe; empty for the default.
+    /// The probe path, or empty for the default.
     pub health_path: String,
-    /// Share of traffic, at least 1.
+    /// The relative share of traffic, at least 1.
     pub weight: u32,
-    /// Where it runs; empty if it does not say.
+    /// The zone, or empty.
     #[serde(default)]
     pub zone: String,
-    /// Of its program; empty if it does not say.
+    /// The version of the instance's software, or empty.
     #[serde(default)]
     pub version: String,
-    /// How it is probed, if it says.
+    /// The probe type, if the instance specifies one.
     #[serde(default)]
     pub probe: Option<Probe>,
-    /// The service that a gRPC probe asks for; empty for the server as a whole.
+    /// The service name for a gRPC probe, or empty for the whole server.
     #[serde(default)]
     pub probe_service: String,
-    /// What it is spoken to in, if it says. Not written if not: older balancers would take no null here. Nor do they know
-    /// `grpc`: whoever says that has [`Protocol::H2c`] and [`Probe::Grpc`].
+    /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
+    /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
-    /// What its owner wants.
+    /// The status that the instance has in the registry.
     pub intent: InstanceStatus,
-    /// Changes when the instance registers anew.
+    /// Changes each time the instance registers again.
     pub incarnation: u64,
 }
 
-/// Whether an instance wants requests.
+/// The status of an instance in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InstanceStatus {
-    /// It does.
+    /// The instance accepts requests.
     Serve,
-    /// It finishes what it has.
+    /// The instance finishes its requests and gets no new ones.
     Drain,
-    /// It is being worked on.
+    /// The instance is in maintenance.
     Maintain,
 }
 
-/// How an instance is probed.
+/// The type of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Probe {
-    /// A GET of its health path.
+    /// An HTTP GET of the health path.
     Http,
-    /// A connection is enough.
+    /// A TCP connection without a request.
     Tcp,
     /// A call of `grpc.health.v1.Health/Check`.
     Grpc,
 }
 
 impl Probe {
-    /// By its name in configuration and metadata.
-    pub fn named(name: &str) -> Option<Probe> {
+    /// Parses the name used in configuration and metadata, ignoring case.
+    pub fn from_name(name: &str) -> Option<Probe> {
         match name.to_ascii_lowercase().as_str() {
             "http" => Some(Probe::Http),
             "tcp" => Some(Probe::Tcp),
@@ -72,7 +72,7 @@ impl Probe {
         }
     }
 
-    /// The name.
+    /// Returns the name used in configuration and metadata.
     pub fn name(self) -> &'static str {
         match self {
             Probe::Http => "http",
@@ -85,21 +85,21 @@ impl Probe {
 /// A change of the catalog.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Replaces everything.
+    /// Replaces the whole catalog.
     Reset {
         /// The catalog's revision.
         revision: u64,
         /// All records.
         records: Vec<Record>,
     },
-    /// What happened, in order.
+    /// Applies events in order.
     Events {
         /// The catalog's revision after them.
         revision: u64,
         /// The events.
         events: Vec<Event>,
     },
-    /// Nothing more up to this revision.
+    /// Advances the revision without a change.
     Progress {
         /// The catalog's revision.
         revision: u64,
@@ -109,8 +109,8 @@ pub enum Change {
 /// One event of a [`Change::Events`].
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// Registered or changed.
+    /// An instance was registered or updated.
     Put(Record),
-    /// Gone: deregistered, moved or expired.
+    /// The instance with this id was deregistered, moved or expired.
     Gone(String),
 }

@@ -1,5 +1,5 @@
-//! The last known records on disk, so that a balancer that restarts while the registry is away still knows
-//! where to send requests. A cache, not a store of record: if it cannot be read, it is as if it were not there.
+//! Caches the catalog on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
+//! is treated as absent.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 use super::record::Record;
 use crate::pool::Protocol;
 
-/// Raised when the file's meaning changes; other versions are not read.
+/// The format version. A file with another version is ignored.
 const VERSION: u32 = 1;
 
-/// What is kept.
+/// The contents of the cache file.
 #[derive(Serialize, Deserialize, Debug, PartialEq)]
 pub struct Saved {
     version: u32,
     saved_at_ms: u64,
-    /// Whether only instances that name a protocol have one here. Older balancers wrote `http1` for all others.
+    /// Whether `protocol` is set only for instances that specify one. Older balancers wrote `http1` for all others.
     #[serde(default)]
     protocols_are_named: bool,
     /// The catalog's revision.
@@ -28,7 +28,7 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// The records as of now.
+    /// Wraps `records` with the current time.
     pub fn new(revision: u64, records: Vec<Record>) -> Saved {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let saved_at_ms = now.as_millis() as u64;
@@ -42,14 +42,14 @@ impl Saved {
     }
 }
 
-/// Where it is kept.
+/// The location of the cache file.
 #[derive(Clone, Debug)]
 pub struct Store {
     path: PathBuf,
 }
 
 impl Store {
-    /// In `dir`, which is made if it is not there, under the balancer's `name`.
+    /// Opens the cache of the balancer `name` in `dir`, creating the directory if necessary.
     pub fn open(dir: &Path, name: &str) -> io::Result<Store> {
         std::fs::create_dir_all(dir)?;
         let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
@@ -57,7 +57,7 @@ impl Store {
         Ok(Store { path: dir.join(format!("endpoints-{name}.json")) })
     }
 
-    /// What was saved last; `None` if nothing was.
+    /// Reads the cache. Returns `None` if it does not exist or has another version.
     pub fn load(&self) -> io::Result<Option<Saved>> {
         let bytes = match std::fs::read(&self.path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -71,7 +71,7 @@ impl Store {
         Ok((saved.version == VERSION).then_some(saved))
     }
 
-    /// Replaces what was saved. Blocks. A crash leaves the old or the new, never half of one.
+    /// Replaces the cache atomically: a crash leaves either the old or the new file. Blocks.
     pub fn save(&self, saved: &Saved) -> io::Result<()> {
         let fresh = self.path.with_extension("json.new");
         std::fs::write(&fresh, serde_json::to_vec(saved)?)?;

@@ -1,6 +1,6 @@
 use super::*;
 
-/// One that has no registry to follow.
+/// Returns a control task whose registry is unreachable.
 fn control(store: Option<Store>) -> Control {
     let metrics = Arc::new(Metrics::new());
     let (_, reports) = crate::report::channel(metrics.reports_dropped.clone());
@@ -18,71 +18,71 @@ fn control(store: Option<Store>) -> Control {
     })
 }
 
-/// The registry has these instances and no others.
+/// Returns an update that replaces the catalog with these instances.
 fn reset(revision: u64, ids: &[&str]) -> flux::Update {
     let instance = |id: &&str| Arc::new(flux::Instance::new("web", "127.0.0.1", 1).id(*id));
     flux::Update::Reset { revision, instances: ids.iter().map(instance).collect() }
 }
 
-/// Whoever starts next may have no registry to ask.
+/// The next process may start while the registry is down.
 #[tokio::test]
-async fn what_changed_last_is_saved_at_the_end() {
+async fn latest_catalog_is_saved_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
     let mut control = control(Some(store.clone()));
-    control.learn(reset(7, &["a"]), Instant::now());
-    // As if the last time had taken long.
-    control.save_floor += Duration::from_secs(3600);
+    control.apply_update(reset(7, &["a"]), Instant::now());
+    // Simulate the pause after a slow save.
+    control.next_save += Duration::from_secs(3600);
     let stop = CancellationToken::new();
     stop.cancel();
     control.run(stop).await;
-    let saved = store.load().unwrap().expect("it is there");
+    let saved = store.load().unwrap().expect("the cache exists");
     assert_eq!((saved.revision, saved.records.len()), (7, 1));
 }
 
-/// A disk that was full has room again, and the catalog may stay as it is for weeks.
+/// The catalog may not change again for weeks after the disk has recovered.
 #[tokio::test]
-async fn what_could_not_be_saved_is_saved_later() {
+async fn failed_save_is_retried() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
     let mut control = control(Some(store.clone()));
-    control.learn(reset(7, &["a"]), Instant::now());
+    control.apply_update(reset(7, &["a"]), Instant::now());
     let mut save = async || {
-        control.save_floor = Instant::now();
+        control.next_save = Instant::now();
         control.save();
-        let took = control.saving.join_next().await.expect("it is tried").unwrap();
-        control.take(Input::Saved(took));
+        let took = control.saving.join_next().await.expect("a save is running").unwrap();
+        control.handle(Input::Saved(took));
     };
-    // Where a directory is nobody can write a file.
+    // A directory at the file's path makes the write fail.
     let obstacle = dir.path().join("endpoints-lb.json.new");
     std::fs::create_dir(&obstacle).unwrap();
     save().await;
     assert_eq!(store.load().unwrap(), None);
     std::fs::remove_dir(&obstacle).unwrap();
     save().await;
-    assert_eq!(store.load().unwrap().expect("it is there").revision, 7);
+    assert_eq!(store.load().unwrap().expect("the cache exists").revision, 7);
 }
 
-/// Requests would else all go to the one that passes its probe first.
+/// Otherwise all requests would go to the first endpoint that passes its probe.
 #[tokio::test]
-async fn everybody_is_probed_before_requests_may_come() {
+async fn probed_flag_waits_for_all_endpoints() {
     let mut control = control(None);
-    control.act();
-    assert!(!control.catalog.probed.initialized(), "nobody is known yet");
-    control.learn(reset(7, &["a", "b"]), Instant::now());
+    control.step();
+    assert!(!control.discovery.probed.initialized(), "there is no catalog yet");
+    control.apply_update(reset(7, &["a", "b"]), Instant::now());
     for order in control.state.due(Instant::now(), 2) {
-        control.act();
-        assert!(!control.catalog.probed.initialized());
-        control.take(Input::Probed(order.ticket, ProbeResult::Healthy));
-        control.table_floor = Instant::now();
+        control.step();
+        assert!(!control.discovery.probed.initialized());
+        control.handle(Input::Probed(order.ticket, ProbeResult::Healthy));
+        control.next_table = Instant::now();
     }
-    control.act();
-    assert!(control.catalog.probed.initialized());
+    control.step();
+    assert!(control.discovery.probed.initialized());
 }
 
-/// Its endpoint would never be probed again.
+/// Without a result, the endpoint would never be probed again.
 #[tokio::test]
-async fn a_probe_that_panics_has_an_end() {
-    let panics = std::future::poll_fn(|_| -> std::task::Poll<ProbeResult> { panic!("a mistake of ours") });
-    assert_eq!(survived(panics).await, ProbeResult::Unhealthy("the probe panicked".into()));
+async fn panicking_probe_counts_as_failed() {
+    let panics = std::future::poll_fn(|_| -> std::task::Poll<ProbeResult> { panic!("simulated bug") });
+    assert_eq!(catch_panic(panics).await, ProbeResult::Unhealthy("the probe panicked".into()));
 }

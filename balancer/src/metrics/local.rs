@@ -1,8 +1,8 @@
-//! What every request counts in: one worker's part of a series, added to the whole when somebody looks.
+//! Worker-local request histograms, which are added to the shared series on each scrape.
 //!
-//! # Why not the series itself
-//! It is several atomics in several cache lines, which all workers would take from each other with every request. The lock of
-//! a tally is wanted by nobody else between two scrapes.
+//! # Why not update the shared series directly
+//! A shared series is several atomics in several cache lines, and every request would move them between CPUs. The lock
+//! of a local series is uncontended between scrapes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -10,14 +10,14 @@ use std::time::Duration;
 use prometheus::local::LocalHistogram;
 use prometheus::{Histogram, IntCounter};
 
-/// See the file's head. What it still holds when it is dropped is added then.
+/// One worker's part of a histogram and its optional counter. Flushed on drop.
 pub struct LocalSeries {
     durations: Mutex<LocalHistogram>,
     total: Option<IntCounter>,
 }
 
 impl LocalSeries {
-    /// Counts one that `took` so long.
+    /// Records one duration.
     pub fn observe(&self, took: Duration) {
         self.durations().observe(took.as_secs_f64());
     }
@@ -31,7 +31,7 @@ impl LocalSeries {
     }
 
     fn durations(&self) -> MutexGuard<'_, LocalHistogram> {
-        // Nothing but numbers, which a panic does not spoil.
+        // The data is plain counters, so a poisoned lock is safe to use.
         self.durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -42,12 +42,12 @@ impl Drop for LocalSeries {
     }
 }
 
-/// Tallies that were handed out, for as long as their workers keep them.
+/// Weak references to the local series that workers hold.
 #[derive(Default)]
 pub struct LocalSeriesSet(Vec<Weak<LocalSeries>>);
 
 impl LocalSeriesSet {
-    /// One more, which counts for `durations`, and how many they are for `total`.
+    /// Creates a local series that flushes its samples to `durations` and their count to `total`.
     pub fn add(&mut self, durations: &Histogram, total: Option<IntCounter>) -> Arc<LocalSeries> {
         if self.0.len() == self.0.capacity() {
             self.0.retain(|local| local.strong_count() > 0);
@@ -57,7 +57,7 @@ impl LocalSeriesSet {
         local
     }
 
-    /// Adds what they have counted to their series.
+    /// Adds the pending samples of every local series to its shared series.
     pub fn flush(&self) {
         self.0.iter().filter_map(Weak::upgrade).for_each(|local| local.flush());
     }

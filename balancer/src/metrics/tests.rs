@@ -1,12 +1,14 @@
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::*;
 use crate::control::discovery;
 use crate::control::state::{Policy, State};
 use crate::picker::Strategy;
-use crate::route::Limits;
+use crate::route::{Limits, Routes};
+use crate::table::Table;
 
-/// The table after the instance `a` has registered at `port`, alone.
+/// Returns the table in which `a`, at `port`, is the only instance.
 fn registered_at(port: u16, state: &mut State) -> Table {
     registered("a", port, state)
 }
@@ -15,12 +17,12 @@ fn registered(id: &str, port: u16, state: &mut State) -> Table {
     let instances = vec![Arc::new(flux::Instance::new("web", "10.0.0.1", port).id(id))];
     let reset = flux::Update::Reset { revision: port.into(), instances };
     state.apply(discovery::change(reset), Instant::now());
-    state.take_table().expect("it changed")
+    state.take_table().expect("the table has changed")
 }
 
-/// A scrape takes a while, and goes on with the table that it began with.
+/// A slow scrape keeps using the table that it started with.
 #[test]
-fn a_scrape_brings_back_no_series_of_where_a_backend_was() {
+fn scrape_with_old_table_does_not_restore_removed_series() {
     let (metrics, mut state) = (Metrics::new(), State::new(Policy::default()));
     let before = registered_at(1, &mut state);
     metrics.follow(&before);
@@ -34,24 +36,27 @@ fn a_scrape_brings_back_no_series_of_where_a_backend_was() {
     assert!(metrics.render(&now, None).contains("10.0.0.1:2"));
 }
 
-/// What nobody took counts for a backend of this name, which always stays.
+/// Requests without a backend are counted under the id `none`, whose series must never be removed.
 #[test]
-fn an_instance_may_be_called_as_those_are_that_nobody_took() {
+fn instance_named_none_keeps_the_no_backend_series() {
     let (metrics, mut state) = (Metrics::new(), State::new(Policy::default()));
-    let here = registered(NO_BACKEND, 1, &mut state);
-    metrics.follow(&here);
-    assert!(metrics.render(&here, None).contains("10.0.0.1:1"));
-    metrics.request(here.routes.get(0), 0, 503, NO_BACKEND).expect("its series").observe(Duration::ZERO);
+    let current = registered(NO_BACKEND, 1, &mut state);
+    metrics.follow(&current);
+    assert!(metrics.render(&current, None).contains("10.0.0.1:1"));
+    metrics
+        .request(current.routes.get(0), 0, 503, NO_BACKEND)
+        .expect("the no-backend series exists")
+        .observe(Duration::ZERO);
     let gone = registered("b", 2, &mut state);
     metrics.follow(&gone);
-    for table in [&here, &gone] {
+    for table in [&current, &gone] {
         let text = metrics.render(table, None);
         assert!(!text.contains("10.0.0.1:1") && text.contains("status=\"503\""), "{text}");
     }
 }
 
 #[test]
-fn whoever_looks_sees_what_every_worker_has_counted_once() {
+fn scrape_counts_each_worker_sample_once() {
     let (metrics, mut state) = (Metrics::new(), State::new(Policy::default()));
     let table = registered_at(1, &mut state);
     metrics.follow(&table);
@@ -66,8 +71,8 @@ fn whoever_looks_sees_what_every_worker_has_counted_once() {
         .map(|name| value(name).unwrap_or(0))
     };
     let [one, other] =
-        [(); 2].map(|()| metrics.request(table.routes.get(0), 0, 200, "a").expect("it is there"));
-    let upstream = metrics.upstream("web").expect("it is there");
+        [(); 2].map(|()| metrics.request(table.routes.get(0), 0, 200, "a").expect("the backend is tracked"));
+    let upstream = metrics.upstream("web").expect("the service is tracked");
     for local in [&one, &other, &upstream] {
         local.observe(Duration::from_secs(3));
     }
@@ -75,18 +80,18 @@ fn whoever_looks_sees_what_every_worker_has_counted_once() {
 
     other.observe(Duration::from_secs(1));
     drop(other);
-    assert_eq!(scraped(), [3, 7, 3], "of one that its worker has let go of");
+    assert_eq!(scraped(), [3, 7, 3], "samples of a dropped local series are kept");
 
     one.observe(Duration::ZERO);
     assert_eq!(metrics.traffic().requests, 4);
 
     one.observe(Duration::ZERO);
     metrics.follow(&registered("b", 2, &mut state));
-    assert_eq!(metrics.traffic().requests, 5, "of a backend that has gone since");
+    assert_eq!(metrics.traffic().requests, 5, "requests of a removed backend are kept");
 
-    let last = metrics.request(table.routes.get(0), 0, 200, "b").expect("it is there");
+    let last = metrics.request(table.routes.get(0), 0, 200, "b").expect("the backend is tracked");
     last.observe(Duration::ZERO);
     state.set_routes(Arc::new(Routes::catch_all(Strategy::Random, Limits::default())), Instant::now());
-    metrics.follow(&state.take_table().expect("it changed"));
-    assert_eq!(metrics.traffic().requests, 6, "of a route that has gone since");
+    metrics.follow(&state.take_table().expect("the table has changed"));
+    assert_eq!(metrics.traffic().requests, 6, "requests of a removed route are kept");
 }

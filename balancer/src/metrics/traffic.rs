@@ -1,43 +1,43 @@
-//! What all series of requests come to, for who looks without a time-series database behind.
+//! Request totals over all series, for the admin API and the status page.
 
 use std::collections::BTreeMap;
 
 use prometheus::proto::{Metric, MetricFamily};
 use serde::Serialize;
 
-/// Requests answered since the start, backends that have gone included.
+/// Requests completed since startup, including those of removed backends.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Traffic {
-    /// All of them.
+    /// The total count.
     pub requests: u64,
-    /// By the first digit of their status: `2xx`.
+    /// Counts by status class, such as `2xx`.
     pub by_class: BTreeMap<String, u64>,
-    /// By the route that took them.
+    /// Counts by route name.
     pub by_route: BTreeMap<String, RouteTraffic>,
-    /// How long they took: for each bound how many took no longer.
+    /// A cumulative histogram of request durations.
     pub durations: Vec<Bucket>,
 }
 
 /// Requests of one route.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct RouteTraffic {
-    /// All of them.
+    /// The total count.
     pub requests: u64,
-    /// Those answered with a status from 500 on.
+    /// Requests with a 5xx status.
     pub errors: u64,
 }
 
 /// A bucket of a cumulative histogram.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Bucket {
-    /// Its bound.
+    /// The inclusive upper bound.
     pub le_seconds: f64,
-    /// Requests that took no longer.
+    /// Requests that took at most that long.
     pub count: u64,
 }
 
 impl Traffic {
-    /// Adds every series of `families`, histograms with the labels `path` and `status`.
+    /// Adds every series of `families`, which are histograms with the labels `path` and `status`.
     pub(super) fn add_all(&mut self, families: &[MetricFamily]) {
         families.iter().flat_map(MetricFamily::get_metric).for_each(|metric| self.add(metric));
     }

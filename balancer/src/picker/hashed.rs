@@ -1,20 +1,20 @@
-//! Picks that lead the same key to the same endpoint, whichever balancer is asked.
+//! Consistent hashing and sticky sessions: every balancer maps the same key to the same endpoint.
 //!
-//! A key belongs to one slot of the pool's table. If the slot's endpoint takes no requests, was tried or has too many,
-//! the key is hashed again, and again: every balancer comes to the same next one, keys of one endpoint spread over
-//! all others, and no other key moves.
+//! A key maps to one slot of the pool's Maglev table. If that endpoint is ineligible, already tried or overloaded, the
+//! key is rehashed until one fits. All balancers therefore choose the same replacement, the keys of one endpoint spread
+//! over all others, and no other key moves.
 
 use super::{Filter, Session, mix};
 use crate::pool::{Entry, LoadBound, Pool};
 
-/// Hashes of one key that are followed. If half of the endpoints are out, one key in 65 536 needs more; such keys go
-/// through all in order.
+/// Maximum hashes per key before falling back to a linear scan. With half of the endpoints unavailable, one key in
+/// 65,536 needs the scan.
 const HASHES_MAX: usize = 16;
 
-/// An endpoint with fewer in flight is never passed over for its load: of so few, an average says nothing.
+/// An endpoint with fewer requests in flight never counts as overloaded, because averages of so few mean little.
 const SMALL_LOAD: u32 = 4;
 
-/// Whoever `key` leads to.
+/// Returns the endpoint for `key`.
 pub fn pick<'a>(
     pool: &'a Pool,
     key: u64,
@@ -34,23 +34,23 @@ pub fn pick<'a>(
     });
     match (index, bound) {
         (Some(index), _) => Some(&pool.entries()[index]),
-        // All are over what was a bound a moment ago.
+        // The bound is slightly outdated and every endpoint exceeds it, so ignore it.
         (None, Some(_)) => pick(pool, key, None, filter),
         (None, None) => None,
     }
 }
 
-/// The endpoint of `session` if it takes requests; else whoever else the session leads to.
+/// Returns the session's endpoint if it is available, or else the endpoint that the session hashes to.
 pub fn pick_sticky<'a>(
     pool: &'a Pool,
     session: Session,
     bound: Option<LoadBound>,
     filter: &Filter<'_>,
 ) -> Option<&'a Entry> {
-    let home = pool.index_of(session.endpoint).filter(|&index| pool.is_eligible(index));
-    let home = home.map(|index| &pool.entries()[index]);
-    let home = home.filter(|entry| filter.admits(&entry.endpoint) && !is_overloaded(entry, bound));
-    home.or_else(|| pick(pool, session.key(), bound, filter))
+    let sticky = pool.index_of(session.endpoint).filter(|&index| pool.is_eligible(index));
+    let sticky = sticky.map(|index| &pool.entries()[index]);
+    let sticky = sticky.filter(|entry| filter.admits(&entry.endpoint) && !is_overloaded(entry, bound));
+    sticky.or_else(|| pick(pool, session.key(), bound, filter))
 }
 
 fn is_overloaded(entry: &Entry, bound: Option<LoadBound>) -> bool {

@@ -1,4 +1,4 @@
-//! Picks that look at what endpoints have to do: requests in flight, and how long they take.
+//! Load-aware strategies, based on requests in flight and response times.
 
 use std::cmp::Ordering;
 use std::time::Instant;
@@ -6,17 +6,18 @@ use std::time::Instant;
 use super::{Filter, round_robin};
 use crate::pool::{Entry, Pool, Slot};
 
-/// What an endpoint that nobody has heard from yet counts as once it has a request, in µs: one is enough to find out.
-/// As Finagle has it.
+/// The latency, in µs, assumed for a busy endpoint without samples. As in Finagle, it gets one request at a time until
+/// it responds.
 const UNKNOWN: f32 = 1e9;
 
-/// Looks at all, or until one of the heaviest is idle. Ties go to whoever's turn it is, so that idle endpoints share alike.
+/// Scans for the endpoint with the lowest load per weight, stopping early at an idle one of the largest weight. The
+/// scan starts at the round-robin position, so that ties are shared evenly.
 pub fn least_connections<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
     let (before, from) = pool.slots().split_at(pool.scheduled(turn)?);
     let mut best: Option<&Slot> = None;
-    // More than anybody has.
+    // Start above any real load.
     let (mut least, mut weight) = (u32::MAX, 1);
-    // With so many nobody can be picked, whatever the weight: most are passed over by one comparison.
+    // At this load no endpoint can win, whatever its weight. One comparison then skips most endpoints.
     let mut too_many = filter.requests_max;
     for mut slots in [from.iter(), before.iter()] {
         while too_many > 0
@@ -34,15 +35,15 @@ pub fn least_connections<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -
     best.map(|slot| pool.entry(slot))
 }
 
-/// The fewer in flight of two.
+/// Picks the one of two random endpoints with the lower load per weight.
 pub fn least_request<'a>(pool: &'a Pool, draw: u64, filter: &Filter<'_>) -> Option<&'a Entry> {
     two_choices(pool, draw, filter, |a, b| {
         lighter(a.endpoint.in_flight(), a.weight, b.endpoint.in_flight(), b.weight)
     })
 }
 
-/// The likelier of two to answer soon: the least latency times requests in flight, the one to come included, after
-/// Finagle's `PeakEwma`; the latency counts failures, see [`crate::pool::Endpoint::observe`].
+/// Picks the one of two random endpoints with the lower cost: latency times requests in flight, including the new one,
+/// as in Finagle's `PeakEwma`. Failures raise the latency; see [`crate::pool::Endpoint::observe`].
 pub fn peak_ewma<'a>(pool: &'a Pool, draw: u64, now: Instant, filter: &Filter<'_>) -> Option<&'a Entry> {
     let cost = |slot: &Slot, latency: Option<f32>| {
         let load = slot.endpoint.in_flight() as f32;
@@ -54,8 +55,8 @@ pub fn peak_ewma<'a>(pool: &'a Pool, draw: u64, now: Instant, filter: &Filter<'_
     })
 }
 
-/// The power of two choices (Mitzenmacher 2001): nearly as even as looking at all, at a cost that does not grow with
-/// them, and many balancers that know nothing of each other do not all rush to the same idle endpoint.
+/// The power of two choices (Mitzenmacher 2001). It balances almost as well as a full scan, in constant time, and
+/// independent balancers do not all rush to the same idle endpoint.
 fn two_choices<'a>(
     pool: &'a Pool,
     draw: u64,
@@ -66,7 +67,7 @@ fn two_choices<'a>(
     let one = pool.drawn((draw >> 32) as u32)?;
     let mut other = pool.drawn(draw as u32)?;
     if other == one && slots.len() > 1 {
-        // Any of the others: the next in order would get whatever a heavy endpoint cannot take.
+        // Choose uniformly among the rest, because the next in order would get all the overflow of a heavy endpoint.
         other = (one + 1 + (draw >> 16) as usize % (slots.len() - 1)) % slots.len();
     }
     let (one, other) = (&slots[one], &slots[other]);
@@ -79,8 +80,8 @@ fn two_choices<'a>(
     Some(pool.entry(picked))
 }
 
-/// Compares load per weight without dividing. The load counts the request to come, so that of two idle
-/// endpoints the heavier is preferred.
+/// Compares load per weight without dividing. The load includes the new request, so the heavier of two idle endpoints
+/// wins.
 fn lighter(a_load: u32, a_weight: u32, b_load: u32, b_weight: u32) -> Ordering {
     let a = (u64::from(a_load) + 1) * u64::from(b_weight);
     let b = (u64::from(b_load) + 1) * u64::from(a_weight);

@@ -1,43 +1,42 @@
-//! Sessions that need no memory here: a cookie names its endpoint, and a signature shows that a balancer with the same
-//! secret wrote it. Pure; the time is an argument.
+//! Stateless sticky sessions: a signed cookie names the endpoint. The time is an argument.
 //!
-//! `1.ENDPOINT.ISSUED.SIGNATURE`, all in hexadecimal: the hash of the endpoint's id, so that ids stay inside; seconds
-//! since 1970; and half of HMAC-SHA256 (RFC 2104) over both. A cookie that was changed, is too old or comes from the
-//! future is as good as none: whoever could write one would choose whom to burden.
+//! The format is `1.ENDPOINT.ISSUED.SIGNATURE`, in hexadecimal: the hash of the instance id, which keeps ids private;
+//! the Unix time in seconds; and the first half of an HMAC-SHA256 (RFC 2104) over both. A modified, expired or
+//! future-dated cookie is ignored, because a client that could forge cookies could direct load at one endpoint.
 
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
 use super::mix;
 
-/// How long a cookie is honoured, in seconds; browsers are told to keep it for as long.
+/// The lifetime of a cookie in seconds, both in the balancer and in the browser.
 pub const COOKIE_AGE: u64 = 86_400;
 
-/// Clocks of balancers may differ by so many seconds.
+/// The tolerated clock difference between balancers, in seconds.
 const SKEW_MAX: u64 = 300;
 
 /// Shorter secrets can be guessed.
 const SECRET_BYTES_MIN: usize = 16;
 
-/// Half of the digest is as much as anybody can forge in a cookie's life.
+/// Half of the digest is enough to prevent forgery within a cookie's lifetime.
 const SIGNATURE_BYTES: usize = 16;
 
-/// What is signed besides the numbers, so that the secret can serve other purposes, too.
+/// A domain separator in the signed data, so that the secret can safely be used for other purposes.
 const PURPOSE: &[u8] = b"balancer sticky session 1";
 
 const VERSION: &str = "1";
 
-/// A cookie that was signed by one of us.
+/// The contents of a verified session cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// The hash of its endpoint's id.
+    /// The hash of the instance id.
     pub endpoint: u64,
-    /// When it was issued, in seconds since 1970.
+    /// The Unix time of issue, in seconds.
     pub issued: u64,
 }
 
 impl Session {
-    /// What leads it elsewhere while its endpoint takes no requests.
+    /// Returns the hash key that picks a replacement while the session's endpoint is unavailable.
     pub fn key(&self) -> u64 {
         mix(self.endpoint ^ mix(self.issued))
     }
@@ -45,16 +44,16 @@ impl Session {
 
 /// A secret that is too short.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a secret has at least {SECRET_BYTES_MIN} bytes, not {0}; try: openssl rand -hex 32")]
+#[error("a secret needs at least {SECRET_BYTES_MIN} bytes, not {0}; try: openssl rand -hex 32")]
 pub struct SecretTooShort(usize);
 
-/// Signs and reads cookies.
+/// Signs and verifies session cookies.
 pub struct Signer {
-    /// The first signs, any is good for reading: so that secrets can be replaced one balancer after the other.
+    /// The first key signs, and all keys verify. Secrets can therefore be rotated one balancer at a time.
     keys: Vec<Hmac<Sha256>>,
 }
 
-/// Says nothing of the secrets.
+/// Omits the secrets.
 impl std::fmt::Debug for Signer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Signer({} secrets)", self.keys.len())
@@ -62,7 +61,7 @@ impl std::fmt::Debug for Signer {
 }
 
 impl Signer {
-    /// With `secrets`, of which there is at least one.
+    /// Creates a signer. Fails if `secrets` is empty or one of them is too short.
     pub fn new(secrets: &[String]) -> Result<Signer, SecretTooShort> {
         let key = |secret: &String| match secret.len() {
             short @ ..SECRET_BYTES_MIN => Err(SecretTooShort(short)),
@@ -75,7 +74,7 @@ impl Signer {
         Ok(Signer { keys })
     }
 
-    /// A cookie for the endpoint with this hash, as of `now`, in seconds since 1970.
+    /// Returns a cookie for the endpoint with this id hash, issued at the Unix time `now`.
     pub fn issue(&self, endpoint: u64, now: u64) -> String {
         let session = Session { endpoint, issued: now };
         let signature = signed(&self.keys[0], session).finalize().into_bytes();
@@ -84,7 +83,7 @@ impl Signer {
         format!("{VERSION}.{endpoint:016x}.{now:08x}.{half:032x}")
     }
 
-    /// What `cookie` says as of `now`; `None` if it says nothing that can be trusted.
+    /// Verifies `cookie` at the Unix time `now`. Returns `None` if it is malformed, forged or expired.
     pub fn read(&self, cookie: &str, now: u64) -> Option<Session> {
         let mut parts = cookie.split('.');
         let (version, endpoint, issued) = (parts.next()?, parts.next()?, parts.next()?);
@@ -108,75 +107,11 @@ fn signed(key: &Hmac<Sha256>, session: Session) -> Hmac<Sha256> {
     mac
 }
 
-/// Up to `digits` digits, of which there is at least one; signs, which the standard library takes, are none.
+/// Parses 1 to `digits` hexadecimal digits. Unlike `from_str_radix`, it rejects a sign.
 fn hex(text: &str, digits: usize) -> Option<u128> {
     let is_hex = (1..=digits).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit());
     u128::from_str_radix(text, 16).ok().filter(|_| is_hex)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    const SECRET: &str = "a secret of thirty-two bytes ...";
-    const NOW: u64 = 1_800_000_000;
-
-    fn signer(secrets: &[&str]) -> Signer {
-        Signer::new(&secrets.iter().map(|&s| s.to_owned()).collect::<Vec<_>>()).expect("they are long enough")
-    }
-
-    #[test]
-    fn what_one_signs_all_with_the_secret_read() {
-        let cookie = signer(&[SECRET]).issue(7, NOW);
-        expect_test::expect!["1.0000000000000007.6b49d200.f2a457fbb70ae6ffc105aabfef6b8a1f"]
-            .assert_eq(&cookie);
-        let session = Some(Session { endpoint: 7, issued: NOW });
-        assert_eq!(signer(&[SECRET]).read(&cookie, NOW + 9), session);
-        assert_eq!(signer(&["another secret, as long", SECRET]).read(&cookie, NOW), session);
-        assert_eq!(signer(&["another secret, as long"]).read(&cookie, NOW), None);
-    }
-
-    #[test]
-    fn too_old_or_from_the_future_is_none() {
-        let signer = signer(&[SECRET]);
-        let cookie = signer.issue(u64::MAX, NOW);
-        assert!(signer.read(&cookie, NOW + COOKIE_AGE - 1).is_some());
-        assert!(signer.read(&cookie, NOW + COOKIE_AGE).is_none());
-        assert!(signer.read(&cookie, NOW - SKEW_MAX).is_some());
-        assert!(signer.read(&cookie, NOW - SKEW_MAX - 1).is_none());
-    }
-
-    #[test]
-    fn a_secret_that_can_be_guessed_is_refused_and_none_is_shown() {
-        assert_eq!(Signer::new(&["short".to_owned()]).err(), Some(SecretTooShort(5)));
-        assert_eq!(Signer::new(&[]).err(), Some(SecretTooShort(0)));
-        assert_eq!(format!("{:?}", signer(&[SECRET])), "Signer(1 secrets)");
-    }
-
-    #[test]
-    fn nonsense_is_none() {
-        let signer = signer(&[SECRET]);
-        for text in ["", "1", "1...", "1.7.7.", "2.7.7.7", "1.+7.7.7", "1.7.7.7.7", "client-7", "1.é.7.7"] {
-            assert_eq!(signer.read(text, NOW), None, "{text}");
-        }
-    }
-
-    proptest! {
-        /// Whatever character of it is replaced by another.
-        #[test]
-        fn a_changed_cookie_is_none(endpoint: u64, at in 0usize..60, with in "[0-9a-f.]") {
-            let signer = signer(&[SECRET]);
-            let cookie = signer.issue(endpoint, NOW);
-            let at = at % cookie.len();
-            let changed = format!("{}{with}{}", &cookie[..at], &cookie[at + 1..]);
-            let session = signer.read(&changed, NOW);
-            prop_assert_eq!(session.is_some(), changed == cookie);
-        }
-
-        #[test]
-        fn whatever_comes_is_read_without_harm(text in ".{0,80}", now: u64) {
-            prop_assert_eq!(signer(&[SECRET]).read(&text, now % (1 << 60)), None);
-        }
-    }
-}
+mod tests;

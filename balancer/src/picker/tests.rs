@@ -18,7 +18,7 @@ fn pool(weights: &[u32]) -> Pool {
     Pool::new(1, weights.iter().zip(0..).map(|(&weight, i)| entry(i, weight)).collect())
 }
 
-/// The same without the endpoints `gone`.
+/// Returns a copy of `pool` without the endpoints in `gone`.
 fn without(pool: &Pool, gone: &[u64]) -> Pool {
     let left = pool.entries().iter().filter(|e| !gone.contains(&e.endpoint.key));
     Pool::new(2, left.cloned().collect())
@@ -28,7 +28,7 @@ fn key(entry: Option<&Entry>) -> Option<u64> {
     entry.map(|e| e.endpoint.key)
 }
 
-/// A pick with nothing special about it.
+/// Picks with the strategy's default settings.
 fn pick<'a>(
     strategy: Strategy,
     pool: &'a Pool,
@@ -41,7 +41,7 @@ fn pick<'a>(
     super::pick(&strategy.into(), pool, &PickRequest { turn, draw, now: Instant::now(), key, tried }).ok()
 }
 
-/// Whom `key` leads to.
+/// Returns the endpoint that `key` maps to.
 fn hashed(settings: &Settings, pool: &Pool, key: u64, tried: &[u64]) -> Option<u64> {
     let key = Some(Key::Hash(mix(key)));
     let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key, tried };
@@ -54,7 +54,7 @@ fn load(pool: &Pool, loads: &[u32]) -> Vec<InFlight> {
 }
 
 #[test]
-fn round_robin_goes_round_and_skips_the_tried() {
+fn round_robin_cycles_and_skips_tried_endpoints() {
     let p = pool(&[100, 100, 100]);
     let order: Vec<_> =
         (0..6).map(|t| key(pick(Strategy::RoundRobin, &p, t, 0, None, &[])).unwrap()).collect();
@@ -65,7 +65,7 @@ fn round_robin_goes_round_and_skips_the_tried() {
 }
 
 #[test]
-fn a_spare_is_of_the_best_tier_left_and_never_of_the_rotation() {
+fn fallback_comes_from_best_tier_outside_rotation() {
     use HealthStatus::*;
     let standings = [Up, Down, Ejected, Unproven, Failing, Draining, Maintenance, Unusable];
     let mut entries = pool(&[100; 8]).entries().to_vec();
@@ -79,7 +79,7 @@ fn a_spare_is_of_the_best_tier_left_and_never_of_the_rotation() {
 }
 
 #[test]
-fn nobody_is_picked_from_an_empty_pool() {
+fn empty_pool_yields_no_endpoint() {
     for strategy in Strategy::value_variants().iter().copied() {
         assert!(pick(strategy, &Pool::default(), 7, 0, Some("s"), &[]).is_none());
     }
@@ -107,9 +107,9 @@ fn a_session_moves_only_when_its_endpoint_leaves() {
     }
 }
 
-/// The hash is part of what balancers agree on: a change sends every session elsewhere.
+/// All balancers must agree on the hash. Changing it would move every session.
 #[test]
-fn the_hash_stays_what_it_is() {
+fn hash_is_stable() {
     let p = pool(&[100; 4]);
     let homes: Vec<_> = ["a", "b", "abc", "", "0f9e"]
         .iter()
@@ -119,13 +119,13 @@ fn the_hash_stays_what_it_is() {
 }
 
 #[test]
-fn two_balancers_that_learn_of_endpoints_in_their_own_order_agree_on_every_key() {
+fn balancers_agree_on_keys_regardless_of_history() {
     let one = pool(&[100, 300, 100, 50, 100]);
     let rules = RotationRules {
         zones: Some(Zones { own: "far".into(), healthy_min_percent: 70 }),
         ..RotationRules::default()
     };
-    // The other one knew of an endpoint that has gone, has others down for a moment, and is in another zone.
+    // The second balancer once had an extra endpoint, had others down briefly, and is in another zone.
     let before = pool(&[1; 9]);
     before.owner(1);
     let other = Pool::with_rules(&rules, 7, one.entries().to_vec(), Some(&before));
@@ -153,7 +153,7 @@ fn two_balancers_that_learn_of_endpoints_in_their_own_order_agree_on_every_key()
 }
 
 #[test]
-fn keys_of_an_endpoint_that_is_down_spread_over_all_others_and_come_back() {
+fn keys_of_down_endpoint_spread_and_return() {
     let up = pool(&[100; 10]);
     let mut entries = up.entries().to_vec();
     entries[3].health = HealthStatus::Down;
@@ -175,7 +175,8 @@ fn keys_of_an_endpoint_that_is_down_spread_over_all_others_and_come_back() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Whoever was down before, and whatever the weights. The first is always up: those who are down take over if all are.
+    /// Holds for any weights and earlier failures. The first endpoint stays up, because down endpoints get requests if
+    /// all are down.
     #[test]
     fn when_an_endpoint_goes_down_only_its_own_keys_move(
         first in 1u32..=1000,
@@ -194,16 +195,16 @@ proptest! {
         let after = Pool::new(2, entries);
         let settings = Strategy::ConsistentHash.into();
         for i in 0..500 {
-            let home = hashed(&settings, &before, i, &[]).expect("the first is up");
-            let now = hashed(&settings, &after, i, &[]).expect("the first is up");
+            let home = hashed(&settings, &before, i, &[]).expect("the first endpoint is up");
+            let now = hashed(&settings, &after, i, &[]).expect("the first endpoint is up");
             prop_assert!((now != home) == (home == falls as u64), "{i} was at {home} and is at {now}");
         }
     }
 }
 
-/// Nearly: the paper's table moves a few others, too.
+/// Maglev also moves a few keys of other endpoints.
 #[test]
-fn when_an_endpoint_leaves_or_joins_nearly_only_its_own_keys_move() {
+fn membership_change_moves_few_other_keys() {
     let (all, settings) = (pool(&[100; 50]), Strategy::ConsistentHash.into());
     let fewer = without(&all, &[20]);
     let moved = (0..20_000).filter(|&i| {
@@ -211,23 +212,24 @@ fn when_an_endpoint_leaves_or_joins_nearly_only_its_own_keys_move() {
         home != Some(20) && home != hashed(&settings, &fewer, i, &[])
     });
     let moved = moved.count();
-    assert!(moved < 20_000 / 50, "{moved} of 20000, about 400 belonged to it");
+    assert!(moved < 20_000 / 50, "{moved} of 20000 keys moved; the endpoint owned about 400");
 }
 
 #[test]
-fn an_endpoint_that_nobody_can_take_the_place_of_keeps_its_keys_beyond_the_bound() {
+fn endpoint_exceeds_bound_if_there_is_no_alternative() {
     let p = pool(&[100]);
     let settings = Settings { balance: Some(125), ..Strategy::ConsistentHash.into() };
     let _held = load(&p, &[1000]);
     assert_eq!(hashed(&settings, &p, 1, &[]), Some(0));
 }
 
-/// Signed or hashed.
+/// Covers signed and hashed sessions.
 #[test]
 fn a_session_spills_while_its_endpoint_is_overloaded_and_returns() {
     let p = pool(&[100; 4]);
     let signed = Session { endpoint: p.entries()[2].endpoint.id_hash, issued: 5 };
-    let hashed = (0..).map(mix).find(|&key| p.owner(key) == Some(2)).expect("a quarter of them");
+    let hashed =
+        (0..).map(mix).find(|&key| p.owner(key) == Some(2)).expect("the endpoint owns a quarter of the keys");
     for key in [Key::Sticky(signed), Key::Hash(hashed)] {
         let picked = |settings: &Settings, tried: &[u64]| {
             let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key: Some(key), tried };
@@ -253,7 +255,7 @@ fn a_session_spills_while_its_endpoint_is_overloaded_and_returns() {
 }
 
 #[test]
-fn without_a_slot_left_it_says_so() {
+fn pick_reports_full_when_no_slot_is_free() {
     let p = pool(&[100; 3]);
     let held = load(&p, &[2, 2, 2]);
     for &strategy in Strategy::value_variants() {
@@ -280,7 +282,7 @@ fn without_a_slot_left_it_says_so() {
 }
 
 #[test]
-fn the_other_zones_help_out_before_anybody_has_to_wait() {
+fn other_zones_are_used_before_queueing() {
     let mut entries: Vec<Entry> = (0..3).map(|i| entry(i, 100)).collect();
     entries[0].zone = "a".into();
     entries[1].zone = "b".into();
@@ -302,7 +304,7 @@ fn the_other_zones_help_out_before_anybody_has_to_wait() {
 }
 
 #[test]
-fn the_faster_of_two_is_asked_until_it_has_as_much_to_do() {
+fn peak_ewma_prefers_faster_endpoint_until_costs_match() {
     let (p, start) = (pool(&[100; 2]), Instant::now());
     let ms = |n| start + Duration::from_millis(n);
     let picked = |now| {
@@ -319,7 +321,7 @@ fn the_faster_of_two_is_asked_until_it_has_as_much_to_do() {
     assert!((9..=11).contains(&loads[0]) && loads[0] + loads[1] == 50, "{loads:?}");
 }
 
-/// Plain averages favour whoever answers at once, and nothing answers as quickly as an error.
+/// A plain average would favour an endpoint that returns errors immediately.
 #[test]
 fn an_endpoint_that_fails_fast_is_not_favoured() {
     let (p, start) = (pool(&[100; 3]), Instant::now());
@@ -337,7 +339,7 @@ fn an_endpoint_that_fails_fast_is_not_favoured() {
     assert!(counts[1] < 20 && counts[0] > 700 && counts[2] > 700, "{counts:?}");
 }
 
-/// A new endpoint gets one request to show how fast it is, not all that come until it has.
+/// A new endpoint gets only one request until its latency is known.
 #[test]
 fn an_unknown_endpoint_is_tried_once() {
     let (p, now) = (pool(&[100; 2]), Instant::now());
@@ -351,13 +353,14 @@ fn an_unknown_endpoint_is_tried_once() {
     assert_eq!((first.key, picked().key, picked().key), (1, 0, 0));
 }
 
-/// How often each of `n` endpoints was picked in so many draws, while each pick stays in flight.
+/// Returns how often each endpoint is picked when every pick stays in flight.
 fn drawn(strategy: Strategy, weights: &[u32], picks: u64) -> Vec<u32> {
     let p = pool(weights);
     let mut held = Vec::new();
     let mut rng = fastrand::Rng::with_seed(7);
     for turn in 0..picks {
-        let entry = pick(strategy, &p, turn as usize, rng.u64(..), None, &[]).expect("somebody takes it");
+        let entry =
+            pick(strategy, &p, turn as usize, rng.u64(..), None, &[]).expect("an endpoint is available");
         held.push(entry.endpoint.begin());
     }
     p.rotation().map(|e| e.endpoint.in_flight()).collect()
@@ -371,15 +374,16 @@ fn two_choices_are_far_more_even_than_one() {
     assert!(two <= 8 && one >= 3 * two, "{two} and {one} around 100");
 }
 
-/// Not all of it to the one that happens to stand next to it, or first, however heavy it is.
+/// The overflow must not all go to the first or the neighbouring endpoint, whatever the weights.
 #[test]
-fn what_an_endpoint_cannot_take_goes_to_all_others() {
+fn overflow_spreads_over_all_other_endpoints() {
     let p = pool(&[1000, 10, 10, 10]);
     let mut rng = fastrand::Rng::with_seed(7);
     for strategy in [Strategy::RoundRobin, Strategy::Random, Strategy::LeastRequest, Strategy::PeakEwma] {
         let mut counts = [0; 4];
         for turn in 0..3_000 {
-            let picked = pick(strategy, &p, turn, rng.u64(..), None, &[0]).expect("three are left");
+            let picked =
+                pick(strategy, &p, turn, rng.u64(..), None, &[0]).expect("three endpoints are untried");
             counts[picked.endpoint.key as usize] += 1;
         }
         assert!(counts[1..].iter().all(|n| (850..1_150).contains(n)), "{strategy:?}: {counts:?}");
@@ -387,14 +391,14 @@ fn what_an_endpoint_cannot_take_goes_to_all_others() {
 }
 
 #[test]
-fn chance_goes_by_weight() {
+fn random_follows_weights() {
     for strategy in [Strategy::Random, Strategy::LeastRequest] {
         let counts = drawn(strategy, &[300, 100], 4_000);
         assert!((2_850..=3_150).contains(&counts[0]), "{strategy:?}: {counts:?}");
     }
 }
 
-/// Each has its share of what comes while it is there.
+/// Each endpoint gets its share of the requests that arrive while it is in the pool.
 #[test]
 fn picks_stay_even_while_endpoints_come_and_go() {
     const ENDPOINTS: usize = 20;
@@ -413,7 +417,8 @@ fn picks_stay_even_while_endpoints_come_and_go() {
                 }
                 there = without(&all, &gone);
             }
-            let picked = pick(strategy, &there, turn, rng.u64(..), None, &[]).expect("somebody takes it");
+            let picked =
+                pick(strategy, &there, turn, rng.u64(..), None, &[]).expect("an endpoint is available");
             picks[picked.endpoint.key as usize] += 1.0;
             let share = 1.0 / there.rotation_len() as f64;
             there.rotation().for_each(|e| shares[e.endpoint.key as usize] += share);
@@ -430,9 +435,9 @@ fn picks_stay_even_while_endpoints_come_and_go() {
 }
 
 proptest! {
-    /// Whatever is drawn, an untried endpoint is found if there is one, and of the two drawn never the heavier.
+    /// For any draw, an untried endpoint is found if one exists, and the more loaded of the two candidates never wins.
     #[test]
-    fn a_draw_finds_whoever_is_left(
+    fn two_choices_finds_an_untried_endpoint(
         loads in prop::collection::vec(0u32..5, 1..8),
         draw: u64,
         tried in prop::collection::vec(0u64..8, 0..8),
@@ -489,7 +494,7 @@ proptest! {
         prop_assert!((1350..1650).contains(&heavy), "{heavy} of 2000, about 1500 expected");
     }
 
-    /// Whatever keys come, as many as come of one: nobody has more than its share of all, times the factor.
+    /// For any keys, however skewed, no endpoint exceeds its share of the total load times the balance factor.
     #[test]
     fn no_endpoint_has_more_than_its_bound(
         weights in prop::collection::vec(1u32..4, 2..20),
@@ -501,18 +506,19 @@ proptest! {
         let total: u32 = weights.iter().sum();
         let mut held = Vec::new();
         for (m, k) in (1u64..).zip(keys) {
-            let picked = hashed(&settings, &p, k, &[]).expect("somebody takes it");
+            let picked = hashed(&settings, &p, k, &[]).expect("an endpoint is available");
             held.push(p.rotation_entry(picked as usize).endpoint.begin());
             let share = (m as f64) * f64::from(weights[picked as usize]) / f64::from(total);
-            // Counts are taken every so often: up to two picks are unknown here, and of so few nobody is overloaded.
+            // The total is recounted periodically, so it may be off by two picks here. Small loads never count as
+            // overloaded.
             let bound = (f64::from(percent) / 100.0 * (share + 1.0)).ceil().max(4.0);
             prop_assert!(f64::from(p.rotation_entry(picked as usize).endpoint.in_flight()) <= bound, "{k}: {bound}");
         }
     }
 
-    /// A key that its own endpoint has no room for leads every balancer to the same other one.
+    /// Every balancer sends a key whose endpoint is overloaded to the same replacement.
     #[test]
-    fn spilling_is_agreed_on(loads in prop::collection::vec(0u32..30, 2..12), key: u64) {
+    fn spillover_is_deterministic(loads in prop::collection::vec(0u32..30, 2..12), key: u64) {
         let (one, other) = (pool(&vec![100; loads.len()]), pool(&vec![100; loads.len()]));
         let _held = (load(&one, &loads), load(&other, &loads));
         let settings = Settings { balance: Some(125), ..Strategy::ConsistentHash.into() };

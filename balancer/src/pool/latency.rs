@@ -1,43 +1,43 @@
-//! How long an endpoint takes to answer: a moving average that rises at once and falls slowly. Pure.
+//! The response time of an endpoint as a peak EWMA: a moving average that rises immediately and decays slowly.
 //!
-//! Peak EWMA, after Finagle's `PeakEwma` (`com.twitter.finagle.loadbalancer.p2c`): what is slower than the average
-//! becomes the average at once, what is faster brings it down by how much time has passed; and an endpoint that is
-//! not asked is forgiven in time, so that it is tried again.
+//! This follows Finagle's `PeakEwma` (`com.twitter.finagle.loadbalancer.p2c`). A sample above the average replaces it.
+//! A sample below lowers it according to the elapsed time. Without samples the average decays, so that an unused
+//! endpoint is eventually tried again.
 //!
-//! The plain form favours an endpoint that fails fast: nothing answers as quickly as an error. So a failed attempt
-//! counts as a slow one here: several times the average, more with each, and never less than [`FAILED_MIN`]. It is a
-//! multiple, because what is slow differs from service to service.
+//! Plain peak EWMA favours an endpoint that fails fast. A failed attempt therefore counts as a multiple of the average,
+//! and at least as [`FAILED_MIN`]. The penalty is relative because normal latency differs between services.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// After so long, what was observed weighs 1/e of what it did. Finagle's default.
+/// The time after which a sample has 1/e of its weight. This is Finagle's default.
 const DECAY: Duration = Duration::from_secs(10);
 
-/// A failed attempt counts as so many times the average.
+/// A failed attempt counts as this multiple of the average.
 const FAILED_FACTOR: f32 = 4.0;
 
-/// A failed attempt counts as no less, however fast the endpoint was.
+/// The minimum duration that a failed attempt counts as.
 const FAILED_MIN: Duration = Duration::from_millis(10);
 
-/// An average is never more: after a row of failures an endpoint must be forgiven within a minute or so.
+/// The cap on the average, so that an endpoint recovers from a series of failures within about a minute.
 const MAX: Duration = Duration::from_secs(10);
 
-/// The average of one endpoint, without a lock: two observations at once may come to only one of them.
+/// The lock-free average of one endpoint. Of two concurrent observations, one may be lost.
 #[derive(Debug, Default)]
 pub struct Latency {
-    /// When it was last observed, in ms (it may wrap), and the average in µs as the bits
-    /// of an `f32`. All zero: nothing was observed.
+    /// The time of the last observation in ms, which may wrap, and the average in µs as `f32` bits. Zero means no
+    /// observation.
     packed: AtomicU64,
 }
 
 impl Latency {
-    /// The average as of `now_ms`, in µs; `None` if nothing was observed.
+    /// Returns the average at `now_ms`, in µs, or `None` if nothing has been observed.
     pub fn read(&self, now_ms: u32) -> Option<f32> {
         unpack(self.packed.load(Ordering::Relaxed)).map(|(at, average)| average * decay_since(at, now_ms))
     }
 
-    /// This average and the `other`, up to a common factor: both fade alike, so only the time between them counts.
+    /// Returns this average and `other`, scaled by a common factor. Both decay at the same rate, so only the time
+    /// between their updates matters.
     pub fn relative_to(&self, other: &Latency, now_ms: u32) -> (Option<f32>, Option<f32>) {
         match [self, other].map(|latency| unpack(latency.packed.load(Ordering::Relaxed))) {
             [Some((at, average)), Some((other_at, other))] => (
@@ -48,12 +48,12 @@ impl Latency {
         }
     }
 
-    /// An attempt was answered after `took`.
+    /// Records an attempt that got its response after `took`.
     pub fn observe(&self, took: Duration, now_ms: u32) {
         self.update(now_ms, |average| peak(average, took));
     }
 
-    /// An attempt failed, or was answered by an error, after `took`.
+    /// Records an attempt that failed or got an error response after `took`.
     pub fn observe_failure(&self, took: Duration, now_ms: u32) {
         self.update(now_ms, |average| {
             let penalty = (average.unwrap_or(0.0) * FAILED_FACTOR).max(micros(FAILED_MIN));
@@ -61,9 +61,10 @@ impl Latency {
         });
     }
 
-    /// An attempt was given up after `took`, unanswered. It would have taken longer, so that one that was slow already says
-    /// something: an endpoint that stalls must not keep the average of its better days. One that was not says nothing, and
-    /// makes nobody fast who is unknown.
+    /// Records an attempt that was abandoned after `took`, which is only a lower bound of its duration.
+    ///
+    /// It counts only if it exceeds the average, so that a stalled endpoint loses its good average. For an endpoint
+    /// without an average it counts as at least [`FAILED_MIN`], so that the endpoint does not appear fast.
     pub fn observe_abandoned(&self, took: Duration, now_ms: u32) {
         match self.read(now_ms) {
             Some(average) if micros(took) <= average => {}
@@ -86,9 +87,9 @@ impl Latency {
 }
 
 enum Observed {
-    /// The average becomes this.
+    /// Replaces the average.
     AtLeast(f32),
-    /// The average moves towards this, as time has passed.
+    /// Moves the average towards this value, according to the elapsed time.
     Toward(f32),
 }
 
@@ -101,12 +102,12 @@ fn peak(average: Option<f32>, took: Duration) -> Observed {
     }
 }
 
-/// What is left at `now_ms` of what was observed at `at`.
+/// Returns the weight at `now_ms` of a sample from `at`.
 fn decay_since(at: u32, now_ms: u32) -> f32 {
     decay_factor(elapsed_ms(at, now_ms))
 }
 
-/// None, if another thread was later.
+/// Returns 0 if another thread has stored a later time.
 fn elapsed_ms(at: u32, now_ms: u32) -> f32 {
     (now_ms.wrapping_sub(at) as i32).max(0) as f32
 }
@@ -128,97 +129,4 @@ fn unpack(packed: u64) -> Option<(u32, f32)> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ms(n: u64) -> Duration {
-        Duration::from_millis(n)
-    }
-
-    fn read(latency: &Latency, now_ms: u32) -> f32 {
-        latency.read(now_ms).expect("it was observed") / 1000.0
-    }
-
-    #[test]
-    fn it_rises_at_once_and_falls_slowly() {
-        let latency = Latency::default();
-        assert_eq!(latency.read(5), None);
-        latency.observe(ms(10), 0);
-        latency.observe(ms(200), 1);
-        assert!((read(&latency, 1) - 200.0).abs() < 0.1);
-        latency.observe(ms(10), 1001);
-        assert!((170.0..185.0).contains(&read(&latency, 1001)), "{}", read(&latency, 1001));
-        (2..100).for_each(|second| latency.observe(ms(10), second * 1000));
-        assert!((10.0..11.0).contains(&read(&latency, 99_000)));
-    }
-
-    #[test]
-    fn an_endpoint_that_is_not_asked_is_forgiven() {
-        let latency = Latency::default();
-        latency.observe(ms(1000), 0);
-        assert!((360.0..375.0).contains(&read(&latency, 10_000)));
-        assert!(read(&latency, 60_000) < 3.0);
-    }
-
-    #[test]
-    fn side_by_side_two_compare_as_each_does_by_itself() {
-        let observed = |took, at| {
-            let latency = Latency::default();
-            latency.observe(ms(took), at);
-            latency
-        };
-        let (old, new) = (observed(1000, 0), observed(100, 20_000));
-        let ratio = |(a, b): (Option<f32>, Option<f32>)| a.expect("observed") / b.expect("observed");
-        let alone = read(&old, 25_000) / read(&new, 25_000);
-        assert!((ratio(old.relative_to(&new, 25_000)) / alone - 1.0).abs() < 1e-3);
-        assert!((ratio(new.relative_to(&old, 25_000)) * alone - 1.0).abs() < 1e-3);
-        let day_later = observed(1, 86_400_000);
-        assert!(
-            ratio(old.relative_to(&day_later, 86_400_000)) < 1.0
-                && ratio(day_later.relative_to(&old, 86_400_000)) > 1.0
-        );
-        assert_eq!(Latency::default().relative_to(&new, 20_000), (None, Some(100_000.0)));
-    }
-
-    #[test]
-    fn failing_fast_is_slow_and_each_failure_makes_it_slower_up_to_a_maximum() {
-        let latency = Latency::default();
-        latency.observe(ms(5), 0);
-        let mut before = read(&latency, 0);
-        for _ in 0..4 {
-            latency.observe_failure(Duration::from_micros(50), 1);
-            assert!(read(&latency, 1) >= before * 3.9, "{before} then {}", read(&latency, 1));
-            before = read(&latency, 1);
-        }
-        (0..100).for_each(|_| latency.observe_failure(ms(0), 2));
-        assert!((read(&latency, 2) - 10_000.0).abs() < 1.0);
-        let fresh = Latency::default();
-        fresh.observe_failure(Duration::ZERO, 0);
-        assert!((read(&fresh, 0) - 10.0).abs() < 0.1);
-    }
-
-    #[test]
-    fn who_gives_up_has_seen_whether_it_was_slow_and_nothing_else() {
-        let latency = Latency::default();
-        latency.observe(ms(100), 0);
-        let before = read(&latency, 10_000);
-        latency.observe_abandoned(ms(5), 10_000);
-        assert_eq!(read(&latency, 10_000), before);
-        latency.observe_abandoned(ms(3000), 10_000);
-        assert!((read(&latency, 10_000) - 3000.0).abs() < 1.0);
-        for (took, known) in [(3000, 3000.0), (1, 10.0)] {
-            let fresh = Latency::default();
-            fresh.observe_abandoned(ms(took), 0);
-            assert!((read(&fresh, 0) - known).abs() < 1.0);
-        }
-    }
-
-    #[test]
-    fn time_that_wraps_or_runs_backwards_between_threads_does_no_harm() {
-        let latency = Latency::default();
-        latency.observe(ms(100), u32::MAX - 10);
-        assert!((99.0..=100.1).contains(&read(&latency, 5)));
-        latency.observe(ms(100), 1000);
-        assert!((99.0..=100.1).contains(&read(&latency, 990)));
-    }
-}
+mod tests;

@@ -5,13 +5,13 @@ fn entry(id: &str, weight: u32, health: HealthStatus) -> Entry {
     Entry::new(Arc::new(Endpoint::new(0, id, "s", address)), weight, health, String::new())
 }
 
-fn rotation(standings: &[HealthStatus]) -> Vec<HealthStatus> {
-    let entries = standings.iter().map(|&s| entry("a", 100, s)).collect();
+fn rotation(statuses: &[HealthStatus]) -> Vec<HealthStatus> {
+    let entries = statuses.iter().map(|&s| entry("a", 100, s)).collect();
     Pool::new(1, entries).rotation().map(|e| e.health).collect()
 }
 
 #[test]
-fn urls_are_taken_apart() {
+fn urls_are_parsed() {
     let parsed = |url| Address::parse(url).map(|a| (a.authority(), a.base_path));
     assert_eq!(parsed("http://a:8082"), Ok(("a:8082".into(), String::new())));
     assert_eq!(parsed("http://a"), Ok(("a:80".into(), String::new())));
@@ -22,13 +22,13 @@ fn urls_are_taken_apart() {
     assert_eq!(parsed("http://u:1@a:"), Ok(("a:80".into(), String::new())));
     assert_eq!(Address::parse("https://a"), Err(AddressError::Scheme("https".into())));
     for bad in ["", "a:80", "/x", "http://", "http://a b", "http://a/?q=1", "\0"] {
-        assert!(Address::parse(bad).is_err(), "{bad:?} was taken");
+        assert!(Address::parse(bad).is_err(), "{bad:?} was accepted");
     }
 }
 
-/// Requests would go to whoever is at the default one.
+/// Falling back to port 80 would send requests to an unrelated server.
 #[test]
-fn a_port_that_cannot_be_read_is_none_at_all() {
+fn invalid_port_is_rejected() {
     for bad in ["http://a:80800", "http://a:$PORT", "http://8:88888", "http://[::1]:x", "http://u:1@a:-1/x"] {
         assert_eq!(Address::parse(bad), Err(AddressError::Port(bad.into())));
     }
@@ -46,7 +46,7 @@ fn only_the_best_tier_takes_requests() {
 }
 
 #[test]
-fn in_flight_falls_with_its_guard() {
+fn dropping_guard_decrements_in_flight() {
     let e = entry("a", 1, HealthStatus::Up).endpoint;
     let (one, two) = (e.begin(), e.begin());
     assert_eq!(e.in_flight(), 2);
@@ -54,7 +54,7 @@ fn in_flight_falls_with_its_guard() {
     assert_eq!(e.in_flight(), 1);
     let panicked = std::thread::spawn(move || {
         let _held = two;
-        std::panic::resume_unwind(Box::new("cut short"));
+        std::panic::resume_unwind(Box::new("simulated panic"));
     })
     .join();
     assert!(panicked.is_err());
@@ -62,7 +62,7 @@ fn in_flight_falls_with_its_guard() {
 }
 
 #[test]
-fn a_limit_holds_whoever_begins_at_the_same_moment() {
+fn request_limit_holds_under_concurrency() {
     let e = entry("a", 1, HealthStatus::Up).endpoint;
     let begin = |_| {
         let e = e.clone();
@@ -76,7 +76,7 @@ fn a_limit_holds_whoever_begins_at_the_same_moment() {
 }
 
 #[test]
-fn a_freed_slot_calls_who_waits_for_it() {
+fn freed_slot_wakes_a_waiter() {
     let pending_queue = Arc::new(PendingQueue::default());
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
     let e = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
@@ -98,7 +98,7 @@ impl std::task::Wake for Parked {
     }
 }
 
-/// Takes a slot as a request does: at once if nobody waits, else in turn.
+/// Acquires a slot as a request does: immediately if the queue is empty, otherwise in queue order.
 fn slot(endpoint: &Arc<Endpoint>, pending_queue: &Arc<PendingQueue>) -> InFlight {
     let at_once = (!pending_queue.has_waiters(0)).then(|| endpoint.try_begin(2)).flatten();
     if let Some(slot) = at_once {
@@ -113,16 +113,16 @@ fn slot(endpoint: &Arc<Endpoint>, pending_queue: &Arc<PendingQueue>) -> InFlight
         let is_first = !std::mem::replace(&mut looked, true) && ticket.is_first();
         if !is_ready && !is_first {
             std::thread::park_timeout(std::time::Duration::from_secs(30));
-            assert!(began.elapsed().as_secs() < 30, "nobody called");
+            assert!(began.elapsed().as_secs() < 30, "the waiter was never woken");
         } else if let Some(slot) = endpoint.try_begin(2) {
             return slot;
         }
     }
 }
 
-/// A call that got lost would leave a thread waiting although slots are free: for ever, once the others have ended.
+/// A lost wake-up would leave a thread waiting forever once the other threads have finished.
 #[test]
-fn nobody_waits_for_ever_and_the_limit_holds_under_contention() {
+fn no_wake_up_is_lost_under_contention() {
     let pending_queue = Arc::new(PendingQueue::default());
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
     let endpoint = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
@@ -143,10 +143,10 @@ fn nobody_waits_for_ever_and_the_limit_holds_under_contention() {
 }
 
 #[test]
-fn below_the_panic_threshold_all_that_may_serve_do() {
+fn panic_mode_uses_all_usable_endpoints() {
     use HealthStatus::*;
-    let in_rotation = |standings: &[HealthStatus]| {
-        let entries = standings.iter().map(|&s| entry("a", 100, s)).collect();
+    let in_rotation = |statuses: &[HealthStatus]| {
+        let entries = statuses.iter().map(|&s| entry("a", 100, s)).collect();
         let rules = RotationRules { panic_percent: 50, ..RotationRules::default() };
         Pool::with_rules(&rules, 1, entries, None).rotation().map(|e| e.health).collect::<Vec<_>>()
     };
@@ -157,7 +157,7 @@ fn below_the_panic_threshold_all_that_may_serve_do() {
 }
 
 #[test]
-fn an_endpoint_that_starts_slowly_has_its_share_of_turns_and_no_more() {
+fn slow_start_reduces_share_of_turns() {
     let slow = Entry { ramp: 2, ..entry("a", 100, HealthStatus::Up) };
     let pool = Pool::new(1, vec![slow, entry("b", 100, HealthStatus::Up)]);
     let turns = (0..600).filter(|&turn| pool.scheduled(turn) == Some(0)).count();
@@ -166,9 +166,9 @@ fn an_endpoint_that_starts_slowly_has_its_share_of_turns_and_no_more() {
     assert_eq!(shares, [2.0 / 12.0, 10.0 / 12.0]);
 }
 
-/// A table takes a millisecond: it is made only for those who need it, and kept for as long as it is true.
+/// Building a Maglev table takes about a millisecond, so it is built on demand and reused while it is valid.
 #[test]
-fn a_table_is_kept_while_the_same_endpoints_share_in_it() {
+fn maglev_table_is_reused_for_same_endpoints() {
     let entries = |health, weight| vec![entry("a", 100, health), entry("b", weight, HealthStatus::Up)];
     let built = |pool: &Pool| pool.maglev.get().is_some();
     let first = Pool::new(1, entries(HealthStatus::Up, 100));
@@ -184,7 +184,7 @@ fn a_table_is_kept_while_the_same_endpoints_share_in_it() {
 }
 
 #[test]
-fn a_home_is_found_by_the_hash_of_its_id() {
+fn entry_is_found_by_id_hash() {
     let pool = Pool::new(1, ["a", "b", "c"].map(|id| entry(id, 1, HealthStatus::Down)).to_vec());
     for (i, e) in pool.entries().iter().enumerate() {
         assert_eq!(pool.index_of(e.endpoint.id_hash), Some(i));

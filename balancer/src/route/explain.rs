@@ -1,4 +1,4 @@
-//! Why a request belongs to one route and not to the others: for people who ask, so at leisure. Pure.
+//! Explains why a request matches one route and not the others. Used by `/v1/explain`, not on the data path.
 
 use super::matcher::MatchError;
 use super::path;
@@ -6,7 +6,7 @@ use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, host_name}
 use super::{Route, Routes};
 
 impl Routes {
-    /// For each route but the one numbered `chosen`, why a request for `path` does not belong to it.
+    /// Returns every route except `chosen`, with the reason that it does not get the request.
     pub fn explain_unmatched(
         &self,
         chosen: usize,
@@ -19,56 +19,55 @@ impl Routes {
         rules
             .map(|(n, rules)| {
                 let fits = || match chosen == self.no_route_index() {
-                    true => "it would take the request, if its path could be read in one way only".to_owned(),
-                    false => format!(
-                        "it would take the request, but {} is more specific, or stands before it",
-                        self.get(chosen).name
-                    ),
+                    true => "it would match, but the path is ambiguous".to_owned(),
+                    false => {
+                        format!("it matches, but {} is more specific or comes first", self.get(chosen).name)
+                    }
                 };
-                (self.get(n), rules.lack(&normal, input).unwrap_or_else(fits))
+                (self.get(n), rules.mismatch(&normal, input).unwrap_or_else(fits))
             })
             .collect()
     }
 
-    /// Why a request belongs to the route that [`Routes::find`] names.
+    /// Explains a result of [`Routes::find`].
     pub fn explain_match(&self, found: Result<usize, MatchError>) -> String {
         match found {
             Ok(_) if !self.has_matcher() => "there is one route, for every request".to_owned(),
-            Ok(_) => "it is the most specific route that takes the request".to_owned(),
+            Ok(_) => "it is the most specific route that matches the request".to_owned(),
             Err(why) => why.to_string(),
         }
     }
 }
 
 impl Rules {
-    /// What a request for `path`, in normal form, lacks to belong to this route; `None` if nothing.
-    fn lack(&self, path: &str, input: &MatchInput<'_>) -> Option<String> {
-        let mut room = [0; HOST_BYTES_MAX];
-        let name = input.host.and_then(|host| host_name(host, &mut room)).unwrap_or_default();
-        if !self.hosts.is_empty() && !self.hosts.iter().any(|host| host.takes(name)) {
-            let hosts: Vec<String> = self.hosts.iter().map(Host::shown).collect();
-            return Some(format!("it is for the host {}", hosts.join(" or ")));
+    /// Describes the first condition that a request fails, or returns `None` if it matches. `path` is normalised.
+    fn mismatch(&self, path: &str, input: &MatchInput<'_>) -> Option<String> {
+        let mut buffer = [0; HOST_BYTES_MAX];
+        let name = input.host.and_then(|host| host_name(host, &mut buffer)).unwrap_or_default();
+        if !self.hosts.is_empty() && !self.hosts.iter().any(|host| host.matches(name)) {
+            let hosts: Vec<String> = self.hosts.iter().map(Host::describe).collect();
+            return Some(format!("it requires the host {}", hosts.join(" or ")));
         }
-        if !self.paths.is_empty() && !self.paths.iter().any(|rule| rule.takes(path)) {
-            let paths: Vec<String> = self.paths.iter().map(PathRule::shown).collect();
-            return Some(format!("it is for {}", paths.join(" or ")));
+        if !self.paths.is_empty() && !self.paths.iter().any(|rule| rule.matches(path)) {
+            let paths: Vec<String> = self.paths.iter().map(PathRule::describe).collect();
+            return Some(format!("it requires {}", paths.join(" or ")));
         }
         if !self.methods.is_empty() && !self.methods.contains(input.method) {
             let methods: Vec<&str> = self.methods.iter().map(|method| method.as_str()).collect();
-            return Some(format!("it is for {}", methods.join(" or ")));
+            return Some(format!("it requires the method {}", methods.join(" or ")));
         }
-        let lacks = |(name, rule): &&(String, super::rules::ValueRule)| {
+        let fails = |(name, rule): &&(String, super::rules::ValueRule)| {
             !(input.any_field)(name, &|value| rule.allows(value))
         };
-        if let Some((name, _)) = self.fields.iter().find(lacks) {
-            return Some(format!("it wants another header {name}"));
+        if let Some((name, _)) = self.fields.iter().find(fails) {
+            return Some(format!("it requires a matching {name} header"));
         }
-        (!self.allow(input)).then(|| "it wants another query".to_owned())
+        (!self.allow(input)).then(|| "it requires different query parameters".to_owned())
     }
 }
 
 impl Host {
-    fn takes(&self, name: &str) -> bool {
+    fn matches(&self, name: &str) -> bool {
         match self {
             Host::Exact(exact) => exact == name,
             Host::Wildcard(parent) => {
@@ -77,7 +76,7 @@ impl Host {
         }
     }
 
-    fn shown(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             Host::Exact(name) => name.clone(),
             Host::Wildcard(name) => format!("*.{name}"),
@@ -86,7 +85,7 @@ impl Host {
 }
 
 impl PathRule {
-    fn takes(&self, path: &str) -> bool {
+    fn matches(&self, path: &str) -> bool {
         match self {
             PathRule::Exact(exact) => exact == path,
             PathRule::Prefix(prefix) => path
@@ -96,11 +95,11 @@ impl PathRule {
         }
     }
 
-    fn shown(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             PathRule::Exact(path) => format!("the path {path}"),
-            PathRule::Prefix(path) => format!("paths from {path}/ on"),
-            PathRule::Regex(regex) => format!("paths like {}", regex.as_str()),
+            PathRule::Prefix(path) => format!("a path under {path}/"),
+            PathRule::Regex(regex) => format!("a path matching {}", regex.as_str()),
         }
     }
 }

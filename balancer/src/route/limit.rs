@@ -1,7 +1,7 @@
-//! How many requests a route takes, from everybody together or from each client: the generic cell rate algorithm, in
-//! which a bucket of `burst` requests is refilled evenly.
+//! Rate limits per route, client or header value. Uses the generic cell rate algorithm (GCRA): a bucket of `burst`
+//! requests refills at a constant rate.
 //!
-//! All workers share one count. What is counted per client is bounded: see `KEYS_MAX`.
+//! All workers share the same buckets. `KEYS_MAX` bounds their memory.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -21,48 +21,48 @@ use governor::{Quota, RateLimiter};
 #[cfg(test)]
 mod tests;
 
-/// Clients that are told apart, about 100 bytes each. Those with a full bucket are forgotten when there are as many; those
-/// who are known then keep their own, and newcomers share [`CROWD`] buckets: whoever sends from a million addresses gets no
-/// million allowances and no memory, and spoils nobody's who was there before.
+/// Maximum keys with their own bucket, at about 100 bytes each. At this limit, keys whose bucket is full are evicted.
+/// The remaining keys keep their buckets, and new keys share [`OVERFLOW_BUCKETS`]. A client with a million addresses
+/// therefore gains neither a million quotas nor more memory, and cannot affect existing clients.
 const KEYS_MAX: usize = 65_536;
 
-/// Buckets of those who came when the table was full.
-const CROWD: u64 = 1024;
+/// The number of buckets that keys share while the table is full.
+const OVERFLOW_BUCKETS: u64 = 1024;
 
-/// Between two looks for clients that can be forgotten, as each goes through the whole table.
-const FORGET_EVERY: Duration = Duration::from_secs(1);
+/// Minimum time between evictions, each of which scans the whole table.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is counted together.
+/// Determines which requests share a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RateLimitKey {
     /// All requests of the route.
     Route,
-    /// The requests of one address; of an IPv6 address the first 64 bits, which one customer has.
+    /// Requests from one address. IPv6 addresses are grouped by /64, the usual allocation for one customer.
     Client,
-    /// Requests with the same value of this field; those without it by their address.
+    /// Requests with the same value of this header. Requests without it are grouped by address.
     Field(String),
 }
 
-/// What is allowed.
+/// The parameters of a rate limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// Requests ...
+    /// The number of requests allowed in each period.
     pub requests: NonZeroU32,
-    /// ... in this time.
+    /// The length of the period.
     pub per: Duration,
-    /// At once, after a rest.
+    /// The number of requests allowed at once after an idle time.
     pub burst: NonZeroU32,
-    /// What is counted together.
+    /// Determines which requests share a bucket.
     pub by: RateLimitKey,
 }
 
-/// For people.
+/// Formats the limit for `/v1/explain`.
 impl std::fmt::Display for RateLimit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let per = humantime::format_duration(self.per);
         write!(f, "{} requests in {per}, {} at once, ", self.requests, self.burst)?;
         match &self.by {
-            RateLimitKey::Route => write!(f, "from all together"),
+            RateLimitKey::Route => write!(f, "for all clients together"),
             RateLimitKey::Client => write!(f, "from each client"),
             RateLimitKey::Field(name) => write!(f, "with the same {name}"),
         }
@@ -70,26 +70,26 @@ impl std::fmt::Display for RateLimit {
 }
 
 impl RateLimit {
-    /// `None` if that is more than one request in a nanosecond, or none in centuries.
+    /// Returns `None` if the rate exceeds one request per nanosecond or is too low to represent.
     fn quota(&self) -> Option<Quota> {
         Some(Quota::with_period(self.per / self.requests.get())?.allow_burst(self.burst))
     }
 }
 
-/// The counts of one allowance.
+/// The buckets of one rate limit.
 pub struct Limiter<C: Clock + Clone = DefaultClock> {
-    /// What is counted.
+    /// The limit that is enforced.
     pub limit: RateLimit,
     counts: RateLimiter<u64, Buckets, C, NoOpMiddleware<C::Instant>>,
     hasher: RandomState,
     clock: C,
     began: C::Instant,
-    forgot_at: AtomicU64,
+    evicted_at: AtomicU64,
     keys_max: usize,
 }
 
 impl Limiter {
-    /// Nothing counted yet. `None` if the rate cannot be counted.
+    /// Creates a limiter with full buckets. Returns `None` if the rate cannot be represented.
     pub fn new(limit: RateLimit) -> Option<Limiter> {
         Limiter::with_clock(limit, DefaultClock::default(), KEYS_MAX)
     }
@@ -99,32 +99,32 @@ impl<C: Clock + Clone> Limiter<C> {
     fn with_clock(limit: RateLimit, clock: C, keys_max: usize) -> Option<Limiter<C>> {
         let buckets = Buckets { keys_max, all: Mutex::default() };
         let counts = RateLimiter::new(limit.quota()?, buckets, clock.clone());
-        let (began, hasher, forgot_at) = (clock.now(), RandomState::new(), AtomicU64::new(0));
-        Some(Limiter { limit, counts, hasher, clock, began, forgot_at, keys_max })
+        let (began, hasher, evicted_at) = (clock.now(), RandomState::new(), AtomicU64::new(0));
+        Some(Limiter { limit, counts, hasher, clock, began, evicted_at, keys_max })
     }
 
-    /// Counts a request of `client`, whose field is `value`. If there are too many already it is not counted, and the
-    /// error says when there will be room.
+    /// Counts a request from `client`, where `value` is the value of the key header. If the limit is exceeded, the
+    /// request is not counted, and the error is the time until one is allowed.
     pub fn take(&self, client: &str, value: Option<&[u8]>) -> Result<(), Duration> {
         let key = match (&self.limit.by, value) {
             (RateLimitKey::Route, _) => 0,
             (RateLimitKey::Field(_), Some(value)) => self.hasher.hash_one(value),
             (RateLimitKey::Client | RateLimitKey::Field(_), _) => self.hasher.hash_one(network(client)),
         };
-        self.forget_if_full();
+        self.evict_if_full();
         self.counts.check_key(&key).map_err(|until| until.wait_time_from(self.clock.now()))
     }
 
-    fn forget_if_full(&self) {
+    fn evict_if_full(&self) {
         if self.counts.len() < self.keys_max {
             return;
         }
         let now = self.clock.now().duration_since(self.began).as_u64();
-        let before = self.forgot_at.load(Ordering::Relaxed);
-        let is_due = before == 0 || now.saturating_sub(before) >= FORGET_EVERY.as_nanos() as u64;
+        let before = self.evicted_at.load(Ordering::Relaxed);
+        let is_due = before == 0 || now.saturating_sub(before) >= EVICTION_INTERVAL.as_nanos() as u64;
         if is_due
             && self
-                .forgot_at
+                .evicted_at
                 .compare_exchange(before, now.max(1), Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok()
         {
@@ -133,7 +133,7 @@ impl<C: Clock + Clone> Limiter<C> {
     }
 }
 
-/// Who has used up how much: the theoretical arrival time of each, as governor counts it.
+/// The state store for governor: the theoretical arrival time of each key.
 struct Buckets {
     keys_max: usize,
     all: Mutex<Shared>,
@@ -142,13 +142,13 @@ struct Buckets {
 #[derive(Default)]
 struct Shared {
     known: HashMap<u64, Nanos>,
-    /// Of those who came when there were too many.
-    crowd: HashMap<u64, Nanos>,
+    /// The shared buckets for keys that did not fit into `known`.
+    overflow: HashMap<u64, Nanos>,
 }
 
 impl Buckets {
     fn all(&self) -> MutexGuard<'_, Shared> {
-        // What it guards is whole after every statement, so a panic elsewhere does not spoil it.
+        // The data is consistent after every statement, so a poisoned lock is safe to use.
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -162,7 +162,8 @@ impl StateStore for Buckets {
     {
         let mut all = self.all();
         let has_own = all.known.len() < self.keys_max || all.known.contains_key(key);
-        let (buckets, key) = if has_own { (&mut all.known, *key) } else { (&mut all.crowd, key % CROWD) };
+        let (buckets, key) =
+            if has_own { (&mut all.known, *key) } else { (&mut all.overflow, key % OVERFLOW_BUCKETS) };
         let (result, now) = decide(buckets.get(&key).copied())?;
         buckets.insert(key, now);
         Ok(result)
@@ -173,12 +174,12 @@ impl ShrinkableKeyedStateStore<u64> for Buckets {
     fn retain_recent(&self, drop_below: Nanos) {
         let mut all = self.all();
         all.known.retain(|_, at| *at > drop_below);
-        all.crowd.retain(|_, at| *at > drop_below);
+        all.overflow.retain(|_, at| *at > drop_below);
     }
 
     fn len(&self) -> usize {
         let all = self.all();
-        all.known.len() + all.crowd.len()
+        all.known.len() + all.overflow.len()
     }
 
     fn is_empty(&self) -> bool {
@@ -192,7 +193,7 @@ impl<C: Clock + Clone> std::fmt::Debug for Limiter<C> {
     }
 }
 
-/// What of a client's address is told apart.
+/// Returns the part of an address that identifies a client, and whether it is IPv4.
 fn network(client: &str) -> (u64, bool) {
     match client.parse() {
         Ok(IpAddr::V4(ip)) => (u64::from(ip.to_bits()), true),

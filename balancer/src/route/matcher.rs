@@ -1,15 +1,19 @@
-//! Which route a request belongs to: all rules compiled into one table. Pure.
+//! Finds the route for a request, using lookup tables compiled from all rules.
 //!
 //! # The most specific route wins
-//! As in the Gateway API, not the first in the file: a route that somebody adds at the end must not be dead because of
-//! one at the beginning, and the order of a file must not carry the meaning. In this order: an exact host, the longer
-//! wildcard, any host; an exact path, an expression, the longer prefix, any path; one that names methods; more header
-//! fields; more query parameters. Of equals the first in the file. A route that fits by host and path alone and not by
-//! the rest is passed over for the next best one.
+//! As in the Kubernetes Gateway API, precedence does not depend on the order in the file, so an early route cannot hide
+//! one that is added later. The criteria are, in order:
+//!
+//! 1. an exact host, then the longest wildcard, then any host;
+//! 2. an exact path, then a regex, then the longest prefix, then any path;
+//! 3. a method condition, then more header conditions, then more query conditions;
+//! 4. the position in the file.
+//!
+//! If a route matches the host and path but fails another condition, the next best route is tried.
 //!
 //! # Why not matchit
-//! Its tree knows one winner per path and no way on from there; prefixes at segment borders would be two patterns
-//! each, and expressions and conditions stay outside anyway. A look-up for each border of the path costs as little.
+//! It returns one match per path and cannot continue to the next best. Each prefix would need two patterns, and regexes
+//! and conditions would still be separate. One hash lookup per path segment is just as cheap.
 
 use std::collections::HashMap;
 
@@ -21,12 +25,12 @@ use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, host_name}
 #[cfg(test)]
 mod tests;
 
-/// See the file's head. Routes are numbers: their places in the list that it was made of.
+/// The lookup tables. Routes are identified by their index in the list passed to [`Matcher::new`].
 #[derive(Debug, Default)]
 pub struct Matcher {
     rules: Vec<Rules>,
     exact: HashMap<String, Paths>,
-    under: HashMap<String, Paths>,
+    wildcard: HashMap<String, Paths>,
     any: Paths,
 }
 
@@ -36,22 +40,22 @@ struct Paths {
     exact: HashMap<String, Vec<usize>>,
     regexes: Vec<(Regex, usize)>,
     prefixes: HashMap<String, Vec<usize>>,
-    /// Of the longest prefix: no border beyond it is looked at, however long a path.
+    /// The length of the longest prefix. It bounds the number of lookups, however long the path is.
     prefix_bytes_max: usize,
     any: Vec<usize>,
 }
 
-/// Why a request belongs to no route.
+/// The reason that a request matches no route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MatchError {
-    /// There is none for it.
+    /// No route's rules match.
     #[error("no route for this request")]
     None,
-    /// Its path cannot be read.
+    /// The path cannot be normalised safely.
     #[error("{0}")]
     AmbiguousPath(#[from] AmbiguousPath),
-    /// Its path can be read in ways that belong to different routes.
-    #[error("a path that can be read in ways that belong to different routes")]
+    /// Different interpretations of the path match different routes.
+    #[error("ambiguous path: its possible interpretations match different routes")]
     Ambiguous,
 }
 
@@ -63,7 +67,7 @@ impl Matcher {
             for host in &of.hosts {
                 match host {
                     Host::Exact(name) => matcher.exact.entry(name.clone()).or_default().add(of, route),
-                    Host::Wildcard(name) => matcher.under.entry(name.clone()).or_default().add(of, route),
+                    Host::Wildcard(name) => matcher.wildcard.entry(name.clone()).or_default().add(of, route),
                 }
             }
             if of.hosts.is_empty() {
@@ -75,12 +79,12 @@ impl Matcher {
         matcher
     }
 
-    /// What each route demands.
+    /// Returns the rules of each route.
     pub fn rules(&self) -> &[Rules] {
         &self.rules
     }
 
-    /// The route of a request for `path`, which comes without its query.
+    /// Returns the index of the route for a request. `path` has no query.
     pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         let read = path::read(path)?;
         let found = self.look_up(&read.normal, input);
@@ -90,7 +94,7 @@ impl Matcher {
         found.ok_or(MatchError::None)
     }
 
-    /// Routes that no request can belong to, each with the one that takes them all.
+    /// Returns the unreachable routes, each with a route that shadows it.
     pub fn shadowed(&self) -> Vec<(usize, usize)> {
         let mut by: Vec<Option<usize>> = vec![None; self.rules.len()];
         let mut open = vec![false; self.rules.len()];
@@ -107,9 +111,9 @@ impl Matcher {
 
     fn look_up(&self, path: &str, input: &MatchInput<'_>) -> Option<usize> {
         let fits = |route: usize| self.rules[route].allow(input);
-        if !(self.exact.is_empty() && self.under.is_empty()) {
-            let mut room = [0; HOST_BYTES_MAX];
-            let name = input.host.and_then(|host| host_name(host, &mut room));
+        if !(self.exact.is_empty() && self.wildcard.is_empty()) {
+            let mut buffer = [0; HOST_BYTES_MAX];
+            let name = input.host.and_then(|host| host_name(host, &mut buffer));
             if let Some(found) = name.and_then(|name| self.by_host(name, path, &fits)) {
                 return Some(found);
             }
@@ -119,19 +123,19 @@ impl Matcher {
 
     fn by_host(&self, name: &str, path: &str, fits: &dyn Fn(usize) -> bool) -> Option<usize> {
         let exact = self.exact.get(name).and_then(|paths| paths.find(path, fits));
-        if exact.is_some() || self.under.is_empty() {
+        if exact.is_some() || self.wildcard.is_empty() {
             return exact;
         }
         let parents = name.match_indices('.').filter(|(at, _)| *at > 0).map(|(at, _)| &name[at + 1..]);
-        parents.filter_map(|parent| self.under.get(parent)).find_map(|paths| paths.find(path, fits))
+        parents.filter_map(|parent| self.wildcard.get(parent)).find_map(|paths| paths.find(path, fits))
     }
 
     fn hosts(&self) -> impl Iterator<Item = &Paths> {
-        self.exact.values().chain(self.under.values()).chain([&self.any])
+        self.exact.values().chain(self.wildcard.values()).chain([&self.any])
     }
 
     fn hosts_mut(&mut self) -> impl Iterator<Item = &mut Paths> {
-        self.exact.values_mut().chain(self.under.values_mut()).chain([&mut self.any])
+        self.exact.values_mut().chain(self.wildcard.values_mut()).chain([&mut self.any])
     }
 }
 
@@ -167,21 +171,21 @@ impl Paths {
                 let mut matching = self.regexes.iter().filter(|(regex, _)| regex.is_match(path.as_bytes()));
                 matching.find(|(_, route)| fits(*route)).map(|(_, route)| *route)
             })
-            .or_else(|| self.borders(path).find_map(|end| first(self.prefixes.get(&path[..end]))))
+            .or_else(|| self.prefix_ends(path).find_map(|end| first(self.prefixes.get(&path[..end]))))
             .or_else(|| first(Some(&self.any)))
     }
 
-    /// Where a prefix of `path` may end, the longest first.
-    fn borders<'a>(&'a self, path: &'a str) -> impl Iterator<Item = usize> + 'a {
+    /// Iterates over the offsets at which a prefix of `path` can end, longest first.
+    fn prefix_ends<'a>(&'a self, path: &'a str) -> impl Iterator<Item = usize> + 'a {
         let (is_path, most) = (path.starts_with('/') && !self.prefixes.is_empty(), self.prefix_bytes_max);
         let whole = (is_path && path.len() <= most).then_some(path.len());
         let reach = if is_path { path.len().min(most + 1) } else { 0 };
-        // A slash is a byte of its own in UTF-8, so it can be looked for among bytes.
+        // In UTF-8, the byte of a slash never occurs inside another character.
         let inner = (0..reach).rev().filter(|&at| path.as_bytes()[at] == b'/');
         whole.into_iter().chain(inner)
     }
 
-    /// Routes that compete for the same requests, in the order in which they are asked.
+    /// Returns the lists of routes that compete for the same requests, each in order of precedence.
     fn lists(&self) -> Vec<Vec<usize>> {
         let mut by_pattern: HashMap<&str, Vec<usize>> = HashMap::new();
         for (regex, route) in &self.regexes {

@@ -1,64 +1,63 @@
-//! What path a request asks for, in the one form that routes are compared with. Pure.
+//! Normalises request paths for route matching.
 //!
-//! One resource has many spellings (`/a`, `/%61`, `//a`, `/b/../a`), and a route that is meant for all of them must
-//! not be passed by any. So paths are compared in a normal form (RFC 3986 §6.2.2, and what servers do besides):
+//! One resource has many spellings (`/a`, `/%61`, `//a`, `/b/../a`), and none of them may bypass its route. Paths are
+//! therefore compared in a normal form, based on RFC 3986 §6.2.2 and on common server behaviour:
 //!
-//! - what may be written plainly is decoded, other percent-encodings keep to capital digits;
-//! - repeated slashes are one, dot segments are resolved.
+//! - characters that need no encoding are decoded, and other percent-encodings use upper-case digits;
+//! - repeated slashes are merged, and dot segments are resolved.
 //!
-//! # What two readers could read differently
-//! Some servers take an encoded slash or a backslash for a slash, decode twice, or drop what follows a semicolon;
-//! others do not. Such paths are fine as long as it makes no difference: [`Path::others`] are all the ways in which
-//! they can be read, and whoever routes them refuses those whose readings belong to different routes. Where readers
-//! would not even agree on what `..` leaves, there is no reading at all: see [`AmbiguousPath`].
+//! # Ambiguous paths
+//! Some servers treat an encoded slash or a backslash as a slash, decode twice, or drop everything after a semicolon.
+//! [`Path::others`] lists these alternative interpretations, and the matcher rejects a path if they match different
+//! routes. If servers would disagree even on the effect of `..`, the path is rejected here with [`AmbiguousPath`].
 
 use std::borrow::Cow;
 
 #[cfg(test)]
 mod tests;
 
-/// Why a path is not read at all.
+/// The reason that a path cannot be normalised safely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AmbiguousPath {
-    /// A dot segment to some readers and none to others.
-    #[error("a path in which not everybody sees the same dot segments")]
-    Dots,
+    /// Servers would disagree about its dot segments.
+    #[error("the path has ambiguous dot segments")]
+    DotSegments,
     /// `..` beyond the root.
-    #[error("a path that leads above its root")]
-    Above,
-    /// An encoded NUL, or a byte that is never part of a character and that some take for another one.
-    #[error("a path with an encoded byte that ends or disguises it")]
-    Byte,
+    #[error("the path leads above the root")]
+    AboveRoot,
+    /// An encoded NUL, or the first byte of an overlong UTF-8 sequence, which some servers decode to ASCII.
+    #[error("the path contains an encoded NUL or an overlong UTF-8 sequence")]
+    ForbiddenByte,
 }
 
-/// A path that was read.
+/// A normalised path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Path<'a> {
-    /// In normal form.
+    /// The normal form.
     pub normal: Cow<'a, str>,
-    /// Other ways to read it, each different from the normal form. Nearly always none.
+    /// Alternative interpretations that differ from the normal form. Almost always empty.
     pub others: Vec<String>,
 }
 
-/// Reads `path`, which has no query. What is in normal form already costs one look at each byte.
+/// Normalises `path`, which has no query. A path that is already normal costs one scan and no allocation.
 pub fn read(path: &str) -> Result<Path<'_>, AmbiguousPath> {
     if is_plain(path) {
         return Ok(Path { normal: Cow::Borrowed(path), others: Vec::new() });
     }
     if !path.starts_with('/') {
-        // `*`: not a path at all.
+        // The asterisk form of OPTIONS is not a path.
         return Ok(Path { normal: Cow::Borrowed(path), others: Vec::new() });
     }
     let resolved = resolve(path)?;
     let normal: String =
-        resolved.iter().fold(String::new(), |all, segment| all + "/" + &decoded(segment, plainly));
+        resolved.iter().fold(String::new(), |all, segment| all + "/" + &decoded(segment, always_decoded));
     check(&resolved)?;
-    let others = readings(&normal);
+    let others = interpretations(&normal);
     Ok(Path { normal: Cow::Owned(normal), others })
 }
 
-/// `path` without its first `segments` segments, as they were sent: dot segments resolved, percent-encodings kept.
-/// Empty, or with a slash in front. `path` has been read before.
+/// Returns `path` without its first `segments` segments, with dot segments resolved and percent-encodings kept. The
+/// result is empty or starts with a slash. [`read`] must have accepted `path`.
 pub fn rest(path: &str, segments: usize) -> Cow<'_, str> {
     if is_plain(path) {
         let cut = path.match_indices('/').nth(segments).map_or(path.len(), |(at, _)| at);
@@ -69,13 +68,13 @@ pub fn rest(path: &str, segments: usize) -> Cow<'_, str> {
     Cow::Owned(left.fold(String::new(), |all, segment| all + "/" + segment))
 }
 
-/// A path from a configuration, in normal form. The error says what to do.
+/// Validates and normalises a path from the configuration.
 pub fn configured(text: &str) -> Result<String, &'static str> {
     if !text.starts_with('/') {
-        return Err("a path begins with a slash");
+        return Err("a path must begin with a slash");
     }
     if text.contains(['?', '#']) {
-        return Err("a path ends before ? and #; a query is matched by the key query");
+        return Err("a path cannot contain ? or #; use the query key to match a query");
     }
     let mut ascii = String::new();
     for byte in text.bytes() {
@@ -84,18 +83,20 @@ pub fn configured(text: &str) -> Result<String, &'static str> {
             false => encode(byte, &mut ascii),
         }
     }
-    if ascii.contains("//") || ascii.split('/').any(|s| matches!(&*decoded(s, plainly), "." | "..")) {
-        return Err("a path is written without repeated slashes and dot segments, which are resolved before");
+    if ascii.contains("//") || ascii.split('/').any(|s| matches!(&*decoded(s, always_decoded), "." | "..")) {
+        return Err(
+            "a path cannot contain repeated slashes or dot segments, because requests are normalised before matching",
+        );
     }
     match read(&ascii) {
         Ok(path) if path.others.is_empty() => Ok(path.normal.into_owned()),
         _ => Err(
-            "a path cannot have ; or \\ or an encoded slash or percent sign, which servers read differently",
+            "a path cannot contain ; or \\ or an encoded slash or percent sign, because servers interpret them differently",
         ),
     }
 }
 
-/// Whether `path` is its own normal form and can be read in one way only.
+/// Whether `path` is already normal and has no alternative interpretation.
 fn is_plain(path: &str) -> bool {
     let mut before = 0;
     for byte in path.bytes() {
@@ -107,22 +108,23 @@ fn is_plain(path: &str) -> bool {
     true
 }
 
-/// The segments of `path` without empty ones and dot segments. A trailing slash is an empty last segment.
+/// Splits `path` into segments, dropping empty ones and resolving dot segments. A trailing slash gives an empty last
+/// segment.
 fn resolve(path: &str) -> Result<Vec<&str>, AmbiguousPath> {
     let mut segments = Vec::new();
     let (mut skipped, mut ends_in_directory) = (false, false);
     for segment in path.split('/').skip(1) {
         ends_in_directory = true;
-        match &*decoded(segment, plainly) {
+        match &*decoded(segment, always_decoded) {
             "" => skipped = true,
             "." => {}
-            // Some count an empty segment as one to go back over.
-            ".." if skipped => return Err(AmbiguousPath::Dots),
+            // Some servers apply `..` to the empty segment instead.
+            ".." if skipped => return Err(AmbiguousPath::DotSegments),
             ".." => {
-                let left: &str = segments.pop().ok_or(AmbiguousPath::Above)?;
-                // Some see more than one segment in it, or none.
-                if is_several(left) {
-                    return Err(AmbiguousPath::Dots);
+                let left: &str = segments.pop().ok_or(AmbiguousPath::AboveRoot)?;
+                // Some servers would split or drop the removed segment, so `..` would have a different effect.
+                if may_split(left) {
+                    return Err(AmbiguousPath::DotSegments);
                 }
             }
             _ => {
@@ -137,38 +139,40 @@ fn resolve(path: &str) -> Result<Vec<&str>, AmbiguousPath> {
     Ok(segments)
 }
 
-/// Whether some read `segment` as several, or as one that is not there.
-fn is_several(segment: &str) -> bool {
+/// Whether some servers would split `segment` or drop part of it.
+fn may_split(segment: &str) -> bool {
     segment.contains(['%', ';', '\\']) && {
-        let once = decoded(segment, wholly);
-        decoded(&once, wholly).contains(['/', '\\', ';'])
+        let once = decoded(segment, sometimes_decoded);
+        decoded(&once, sometimes_decoded).contains(['/', '\\', ';'])
     }
 }
 
-/// Refuses segments that hide what changes the meaning of the whole path.
+/// Rejects segments that hide a dot segment, a NUL or an overlong UTF-8 sequence.
 fn check(segments: &[&str]) -> Result<(), AmbiguousPath> {
     for segment in segments.iter().filter(|s| s.contains(['%', ';', '\\'])) {
-        let once = decoded(segment, wholly);
-        let deep = decoded(&once, wholly);
+        let once = decoded(segment, sometimes_decoded);
+        let deep = decoded(&once, sometimes_decoded);
         if ["%00", "%C0", "%C1"].iter().any(|byte| deep.contains(byte)) {
-            return Err(AmbiguousPath::Byte);
+            return Err(AmbiguousPath::ForbiddenByte);
         }
         let mut parts = deep.split(['/', '\\']).map(|part| part.split(';').next().unwrap_or_default());
         if parts.any(|part| matches!(part, "." | "..")) {
-            return Err(AmbiguousPath::Dots);
+            return Err(AmbiguousPath::DotSegments);
         }
     }
     Ok(())
 }
 
-/// The other readings of a path in normal form.
-fn readings(normal: &str) -> Vec<String> {
+/// Returns the alternative interpretations of a normalised path.
+fn interpretations(normal: &str) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
-    let once = decoded(normal, wholly);
-    let twice = decoded(&once, wholly);
+    let once = decoded(normal, sometimes_decoded);
+    let twice = decoded(&once, sometimes_decoded);
     for text in [normal, &once, &twice] {
-        for (cuts, turns) in [(false, false), (true, false), (false, true), (true, true)] {
-            let reading = taken(text, cuts, turns);
+        for (strip_parameters, backslash_is_slash) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
+            let reading = interpret(text, strip_parameters, backslash_is_slash);
             if reading != normal && !found.contains(&reading) {
                 found.push(reading);
             }
@@ -177,13 +181,13 @@ fn readings(normal: &str) -> Vec<String> {
     found
 }
 
-/// `text` as somebody takes it who `cuts` parameters off segments, and `turns` backslashes round.
-fn taken(text: &str, cuts: bool, turns: bool) -> String {
-    let turned = if turns { Cow::Owned(text.replace('\\', "/")) } else { Cow::Borrowed(text) };
+/// Interprets `text` like a server that optionally strips `;` parameters and treats backslashes as slashes.
+fn interpret(text: &str, strip_parameters: bool, backslash_is_slash: bool) -> String {
+    let turned = if backslash_is_slash { Cow::Owned(text.replace('\\', "/")) } else { Cow::Borrowed(text) };
     let mut out = String::new();
     let mut segments = turned.split('/').skip(1).peekable();
     while let Some(segment) = segments.next() {
-        let segment = if cuts { segment.split(';').next().unwrap_or_default() } else { segment };
+        let segment = if strip_parameters { segment.split(';').next().unwrap_or_default() } else { segment };
         if !segment.is_empty() || segments.peek().is_none() {
             out.push('/');
             out.push_str(segment);
@@ -192,18 +196,18 @@ fn taken(text: &str, cuts: bool, turns: bool) -> String {
     out
 }
 
-/// What everybody decodes: bytes that may stand in a path and mean nothing there.
-fn plainly(byte: u8) -> bool {
+/// Whether every server decodes `byte`, because it has no special meaning in a path.
+fn always_decoded(byte: u8) -> bool {
     byte.is_ascii_graphic() && !b"/\\;%?#".contains(&byte)
 }
 
-/// What some decode besides.
-fn wholly(byte: u8) -> bool {
+/// Whether some servers decode `byte`.
+fn sometimes_decoded(byte: u8) -> bool {
     byte.is_ascii_graphic() && !b"?#".contains(&byte)
 }
 
-/// `text` with those percent-encodings decoded that `may`; others get capital digits.
-fn decoded(text: &str, may: fn(u8) -> bool) -> Cow<'_, str> {
+/// Decodes the percent-encodings whose byte satisfies `may_decode`, and writes the others with upper-case digits.
+fn decoded(text: &str, may_decode: fn(u8) -> bool) -> Cow<'_, str> {
     if !text.contains('%') {
         return Cow::Borrowed(text);
     }
@@ -215,15 +219,15 @@ fn decoded(text: &str, may: fn(u8) -> bool) -> Cow<'_, str> {
         let byte = from.get(1..3).filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()));
         match byte.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
             Some(byte) => {
-                match may(byte) {
+                match may_decode(byte) {
                     true => out.push(byte as char),
                     false => encode(byte, &mut out),
                 }
                 rest = &from[3..];
             }
-            // Encodes nothing, so it stands for itself; to a second reader it may be the beginning of something.
+            // A stray `%` is literal, but a second round of decoding may treat it as the start of an encoding.
             None => {
-                out.push_str(if may(b'%') { "%" } else { "%25" });
+                out.push_str(if may_decode(b'%') { "%" } else { "%25" });
                 rest = &from[1..];
             }
         }

@@ -1,4 +1,4 @@
-//! What a route changes about a request and its response, and what it answers by itself. Pure.
+//! Path and host rewrites, header edits, redirects and direct responses.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -8,18 +8,17 @@ use super::path;
 #[cfg(test)]
 mod tests;
 
-/// How the target of a request changes on its way to an endpoint.
+/// Changes to a request's path and host before it is forwarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rewrite {
-    /// The prefix that the route matched, by its number of segments, is replaced by this: a path without a trailing slash,
-    /// or nothing.
+    /// The number of segments in the matched prefix, and its replacement: empty, or a path without a trailing slash.
     pub prefix: Option<(usize, String)>,
-    /// The host that the endpoint is told.
+    /// The Host header to send upstream.
     pub host: Option<String>,
 }
 
 impl Rewrite {
-    /// The target for `target`, a path with or without a query that was matched before; `None` if it stays as it is.
+    /// Rewrites a matched request target, which may have a query. Returns `None` if it is unchanged.
     pub fn target(&self, target: &str) -> Option<String> {
         let (segments, to) = self.prefix.as_ref()?;
         let (path, query) = split(target);
@@ -35,32 +34,32 @@ impl Rewrite {
     }
 }
 
-/// Where a client is sent instead.
+/// A redirect response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
     /// 301, 302, 303, 307 or 308.
     pub status: StatusCode,
-    /// `http` or `https`; else as it came.
+    /// `http` or `https`, or `None` to keep the request's scheme.
     pub scheme: Option<String>,
-    /// With its port, if there is one; else as it came.
+    /// The host with an optional port, or `None` to keep the request's host.
     pub host: Option<String>,
-    /// What becomes of the path.
+    /// The path to redirect to.
     pub path: RedirectPath,
 }
 
-/// What becomes of the path of a redirected request. The query stays, unless the new path has one.
+/// The path of a redirect. The request's query is kept unless the new path has its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RedirectPath {
-    /// It stays.
+    /// Keep the request's path.
     Kept,
-    /// It is this one.
+    /// Use this path.
     Whole(String),
-    /// The prefix that the route matched, by its number of segments, is replaced by this.
+    /// Replace this many leading segments with the given prefix.
     Prefix(usize, String),
 }
 
 impl Redirect {
-    /// The URL for a request of `target` that came over `scheme` to `host`.
+    /// Returns the Location for a request with this scheme, host and target.
     pub fn location(&self, scheme: &str, host: &str, target: &str) -> String {
         let (path, query) = split(target);
         let to = match &self.path {
@@ -76,7 +75,7 @@ impl Redirect {
         let to_scheme = self.scheme.as_deref().unwrap_or(scheme);
         let host = match &self.host {
             Some(host) => host.as_str(),
-            // A port belongs to the scheme it was asked with.
+            // Drop the port, because it belongs to the old scheme.
             None if to_scheme != scheme => without_port(host),
             None => host,
         };
@@ -84,72 +83,71 @@ impl Redirect {
     }
 }
 
-/// An answer that needs no endpoint.
+/// A fixed response that the balancer sends without contacting an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectResponse {
-    /// Its status.
+    /// The status code.
     pub status: StatusCode,
-    /// The type of its text.
+    /// The content type.
     pub kind: String,
-    /// The text, which all requests share.
+    /// The body, shared by all responses.
     pub text: Bytes,
 }
 
-/// Changes to the fields of a head: of any that were there, those in `dropped` go; then `added_lines` is added.
+/// Changes to a message's headers: first the headers in `dropped` are removed, then `added_lines` are appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderEdits {
-    /// Names, in small letters.
+    /// Header names in lower case.
     dropped: Vec<String>,
-    /// Whole lines.
+    /// Complete header lines, each ending in CRLF.
     added_lines: Vec<u8>,
 }
 
 impl HeaderEdits {
-    /// Nothing changes.
+    /// No changes.
     pub const NONE: HeaderEdits = HeaderEdits { dropped: Vec::new(), added_lines: Vec::new() };
 
-    /// Of fields called `name`, only this one is left.
+    /// Replaces all existing headers called `name` with this one.
     pub fn set(&mut self, name: &str, value: &str) {
         self.remove(name);
         self.add(name, value);
     }
 
-    /// A field more.
+    /// Appends a header.
     pub fn add(&mut self, name: &str, value: &str) {
         for part in [name, ": ", value, "\r\n"] {
             self.added_lines.extend_from_slice(part.as_bytes());
         }
     }
 
-    /// Fields called `name` go.
+    /// Removes all existing headers called `name`.
     pub fn remove(&mut self, name: &str) {
         self.dropped.push(name.to_ascii_lowercase());
     }
 
-    /// Whether nothing changes.
+    /// Whether there are no changes.
     pub fn is_empty(&self) -> bool {
         self.dropped.is_empty() && self.added_lines.is_empty()
     }
 
-    /// Whether a field called `name` goes.
+    /// Whether headers called `name` are removed.
     pub fn drops(&self, name: &[u8]) -> bool {
         self.dropped.iter().any(|d| name.eq_ignore_ascii_case(d.as_bytes()))
     }
 
-    /// The same, whether there are hyphens or underscores in either name: behind a gateway interface (CGI, WSGI) there is no
-    /// difference.
+    /// Like [`HeaderEdits::drops`], but treats hyphens and underscores as equal, as CGI and WSGI do.
     pub fn drops_any_spelling(&self, name: &[u8]) -> bool {
         let plain = |b: u8| if b == b'_' { b'-' } else { b.to_ascii_lowercase() };
         self.dropped.iter().any(|d| d.bytes().map(plain).eq(name.iter().copied().map(plain)))
     }
 
-    /// The lines that are added, each with its end.
+    /// Returns the header lines to append, each ending in CRLF.
     pub fn added_lines(&self) -> &[u8] {
         &self.added_lines
     }
 }
 
-/// A target's path, and its query with the question mark or nothing.
+/// Splits a target into its path and its query, which keeps the question mark.
 fn split(target: &str) -> (&str, &str) {
     target.split_at(target.find('?').unwrap_or(target.len()))
 }

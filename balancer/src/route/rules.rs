@@ -1,29 +1,29 @@
-//! What a request must look like to belong to a route, each rule by itself. Pure.
+//! The match conditions of a route: host, path, method, headers and query.
 
 use http::Method;
 use percent_encoding::percent_decode;
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Bytes a compiled expression may take. A pattern beyond it is a mistake, or a way to use up memory.
+/// Maximum size of a compiled regex. A larger pattern is a mistake or would waste memory.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
-/// Whether any line of the field with a name, in small letters, satisfies a predicate.
+/// Tests whether any value of the header with the given lower-case name satisfies a predicate.
 pub type AnyField<'a> = &'a dyn Fn(&str, &dyn Fn(&[u8]) -> bool) -> bool;
 
-/// What is asked of a request's head.
+/// The parts of a request head, other than the path, that routes match on.
 pub struct MatchInput<'a> {
-    /// The host, with its port if there is one; `None` if the request names none.
+    /// The host with its optional port, or `None` if the request has none.
     pub host: Option<&'a [u8]>,
     /// The method.
     pub method: &'a Method,
     /// The query, without its question mark.
     pub query: Option<&'a str>,
-    /// Its fields.
+    /// Gives access to the headers.
     pub any_field: AnyField<'a>,
 }
 
-/// Everything that one route demands. A request belongs to it if each list that is not empty has a host, path or method
-/// of it, and all fields and parameters are as they should be.
+/// The conditions of one route. A request must match one entry of each non-empty host, path and method list, and every
+/// header and query condition.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     /// One of these hosts.
@@ -32,66 +32,69 @@ pub struct Rules {
     pub paths: Vec<PathRule>,
     /// One of these methods.
     pub methods: Vec<Method>,
-    /// All of these fields; names in small letters.
+    /// All of these headers, with lower-case names.
     pub fields: Vec<(String, ValueRule)>,
-    /// All of these parameters of the query.
+    /// All of these query parameters.
     pub query: Vec<(String, ValueRule)>,
 }
 
-/// A host, in small letters and without a port.
+/// A host condition, in lower case and without a port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Host {
-    /// This one.
+    /// Matches exactly this host.
     Exact(String),
-    /// Every name that ends with a dot and this: `*.example.com`.
+    /// Matches every subdomain of this name, as in `*.example.com`.
     Wildcard(String),
 }
 
-/// A path, in normal form.
+/// A condition on the normalised path.
 #[derive(Clone, Debug)]
 pub enum PathRule {
-    /// This one.
+    /// Matches exactly this path.
     Exact(String),
-    /// This one and whatever is below it: `/a` has `/a` and `/a/b`, not `/ab`. Without a trailing slash, so the root is empty.
+    /// Matches whole segments: `/a` matches `/a` and `/a/b`, but not `/ab`. Stored without a trailing slash, so the
+    /// root is empty.
     Prefix(String),
-    /// One that this matches as a whole.
+    /// Matches if the regex matches the whole path.
     Regex(Regex),
 }
 
-/// The value of a field or of a parameter.
+/// A condition on the value of a header or query parameter.
 #[derive(Clone, Debug)]
 pub enum ValueRule {
-    /// Any, if it is there.
+    /// Matches any value.
     Present,
-    /// This one.
+    /// Matches exactly this value.
     Exact(String),
-    /// One that this matches as a whole.
+    /// Matches if the regex matches the whole value.
     Regex(Regex),
 }
 
-/// Compiles `pattern` so that it has to match the whole of a text: a part of a text is matched by saying so (`.*`), never
-/// by having forgotten an anchor.
+/// Compiles `pattern` anchored at both ends, so that a forgotten anchor cannot widen a match. A partial match needs an
+/// explicit `.*`.
 pub fn regex(pattern: &str) -> Result<Regex, regex::Error> {
     let compile = |p: &str| RegexBuilder::new(p).size_limit(REGEX_BYTES_MAX).build();
-    // By itself first: `a)|(b` is none.
+    // Validate the bare pattern first: `a)|(b` is invalid, but would compile inside the wrapper.
     compile(pattern)?;
     compile(&format!(r"\A(?:{pattern})\z"))
 }
 
 impl Host {
-    /// `shop.example.com`, `*.example.com` or an address. The error says what to do.
+    /// Parses `shop.example.com`, `*.example.com` or an IP address from the configuration.
     pub fn configured(text: &str) -> Result<Host, &'static str> {
-        let small = text.to_ascii_lowercase();
-        let name = small.strip_suffix('.').unwrap_or(&small);
+        let lower = text.to_ascii_lowercase();
+        let name = lower.strip_suffix('.').unwrap_or(&lower);
         let (name, wild) = name.strip_prefix("*.").map_or((name, false), |rest| (rest, true));
         let is_v6 = name.starts_with('[') && name.ends_with(']');
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
         match name {
-            _ if name.contains('*') => Err("a wildcard stands for whole labels in front: *.example.com"),
+            _ if name.contains('*') => Err("a wildcard must be the whole first label, as in *.example.com"),
             _ if is_v6 && !wild => Ok(Host::Exact(name.to_owned())),
-            _ if name.contains(':') => Err("a host is matched without its port"),
+            _ if name.contains(':') => {
+                Err("a host cannot have a port, because ports are ignored in matching")
+            }
             _ if name.is_empty() || name.len() > HOST_BYTES_MAX || !name.bytes().all(is_plain) => Err(
-                "a host is a name such as shop.example.com, *.example.com or an address; others in punycode",
+                "a host must be a name such as shop.example.com or *.example.com, or an IP address; write non-ASCII names in Punycode",
             ),
             _ if wild => Ok(Host::Wildcard(name.to_owned())),
             _ => Ok(Host::Exact(name.to_owned())),
@@ -99,25 +102,25 @@ impl Host {
     }
 }
 
-/// The longest name there is (RFC 1035 §2.3.4).
+/// Maximum length of a DNS name (RFC 1035 §2.3.4).
 pub const HOST_BYTES_MAX: usize = 255;
 
-/// `host` without its port and final dot, in small letters, written to `room`. `None` if it is too long for a name.
-pub fn host_name<'a>(host: &[u8], room: &'a mut [u8; HOST_BYTES_MAX]) -> Option<&'a str> {
+/// Writes `host` to `buffer` in lower case, without its port and trailing dot. Returns `None` if it is too long.
+pub fn host_name<'a>(host: &[u8], buffer: &'a mut [u8; HOST_BYTES_MAX]) -> Option<&'a str> {
     let colon = host.iter().rposition(|&b| b == b':');
     let name = match colon {
         Some(at) if host[at + 1..].iter().all(u8::is_ascii_digit) => &host[..at],
         _ => host,
     };
     let name = name.strip_suffix(b".").unwrap_or(name);
-    let room = room.get_mut(..name.len())?;
-    room.copy_from_slice(name);
-    room.make_ascii_lowercase();
-    std::str::from_utf8(room).ok()
+    let buffer = buffer.get_mut(..name.len())?;
+    buffer.copy_from_slice(name);
+    buffer.make_ascii_lowercase();
+    std::str::from_utf8(buffer).ok()
 }
 
 impl ValueRule {
-    /// Whether `value` is as it should be.
+    /// Whether `value` matches.
     pub fn allows(&self, value: &[u8]) -> bool {
         match self {
             ValueRule::Present => true,
@@ -137,7 +140,7 @@ impl ValueRule {
 }
 
 impl Rules {
-    /// Whether method, fields and query are as they should be.
+    /// Whether the method, headers and query match.
     pub fn allow(&self, input: &MatchInput<'_>) -> bool {
         (self.methods.is_empty() || self.methods.contains(input.method))
             && self.fields.iter().all(|(name, rule)| (input.any_field)(name, &|value| rule.allows(value)))
@@ -155,7 +158,7 @@ impl Rules {
         })
     }
 
-    /// Whether whoever satisfies `other` besides host and path satisfies this, too.
+    /// Whether every request that matches `other` also matches these rules, ignoring host and path.
     pub fn cover(&self, other: &Rules) -> bool {
         let within = |mine: &[(String, ValueRule)], theirs: &[(String, ValueRule)]| {
             mine.iter().all(|(name, rule)| theirs.iter().any(|(n, r)| n == name && rule.same(r)))
@@ -165,13 +168,13 @@ impl Rules {
         methods && within(&self.fields, &other.fields) && within(&self.query, &other.query)
     }
 
-    /// How much is demanded besides host and path: the more, the earlier it is asked.
+    /// Returns the specificity of the method, header and query conditions. Higher ranks are tried first.
     pub fn rank(&self) -> (bool, usize, usize) {
         (!self.methods.is_empty(), self.fields.len(), self.query.len())
     }
 }
 
-/// A name or value as forms encode it (WHATWG URL, application/x-www-form-urlencoded).
+/// Decodes a name or value as `application/x-www-form-urlencoded` (WHATWG URL).
 fn parameter(text: &str) -> Vec<u8> {
     let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();
     percent_decode(&spaced).collect()

@@ -23,21 +23,21 @@ fn requests_are_divided_by_weight() {
 }
 
 #[test]
-fn sessions_are_divided_alike_everywhere_and_by_weight() {
+fn sessions_split_deterministically_by_weight() {
     let (here, there) = (split(&[1, 3]), split(&[1, 3]));
     let first = |route: &Route, session: &u64| route.targets(route.draw(*session)).next().map(|t| t.selector);
     let sessions: Vec<u64> = (0..4000).collect();
     let second = sessions.iter().filter(|s| first(&here, s) == Some(1)).count();
     assert!((2800..3200).contains(&second), "{second}");
     assert!(sessions.iter().all(|s| first(&here, s) == first(&there, s)));
-    // Of a raised share nobody is sent away who had been in it.
+    // Raising a target's weight moves no session away from it.
     let raised = split(&[1, 7]);
     let mut in_it = sessions.iter().filter(|s| first(&here, s) == Some(1));
     assert!(in_it.all(|s| first(&raised, s) == Some(1)));
 }
 
 #[test]
-fn counts_outlive_a_reload_that_allows_the_same() {
+fn unchanged_rate_limit_keeps_state_across_reload() {
     let limiter = |requests: u32| {
         let number = |n| std::num::NonZeroU32::new(n).expect("not 0");
         let (per, by) = (Duration::from_secs(3600), limit::RateLimitKey::Route);

@@ -1,7 +1,7 @@
 use super::*;
 use crate::pool::{Address, Endpoint, HealthStatus};
 
-/// With a route to `leads_to`, and an endpoint for each of `services`, called like it.
+/// Returns a table with a route to `leads_to`, and one endpoint per service, named after that service.
 fn table(leads_to: &str, services: &[&str]) -> Table {
     let pool = |name: &&str| -> (Arc<str>, Arc<Pool>) {
         let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
@@ -16,11 +16,11 @@ fn table(leads_to: &str, services: &[&str]) -> Table {
 }
 
 #[test]
-fn a_request_of_an_older_route_goes_to_whoever_serves_now_and_to_nobody_else() {
+fn old_route_uses_current_endpoints_of_its_service() {
     let older = table("a", &["a", "b"]);
     let ids = |now: &Table| {
         older.pool(0, now).entries().iter().map(|e| e.endpoint.id.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(ids(&table("b", &["a", "b"])), ["a"]);
-    assert_eq!(ids(&table("b", &["b"])), [""; 0], "the service has gone");
+    assert_eq!(ids(&table("b", &["b"])), [""; 0], "the service was removed");
 }

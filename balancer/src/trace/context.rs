@@ -1,20 +1,20 @@
-//! Which trace a request belongs to: W3C Trace Context, levels 1 and 2 (<https://www.w3.org/TR/trace-context-2/>). Pure.
+//! Parses and writes the headers of W3C Trace Context, levels 1 and 2 (<https://www.w3.org/TR/trace-context-2/>).
 
 use std::fmt;
 
 use crate::access::line::write;
 
-/// Longest `tracestate` passed on; vendors must take as much (§3.3.1.5).
+/// Maximum length of a forwarded `tracestate`. Vendors must support at least this much (§3.3.1.5).
 const STATE_BYTES_MAX: usize = 512;
 
-/// Most members of a `tracestate` (§3.3.1.2).
+/// Maximum members of a `tracestate` (§3.3.1.2).
 const STATE_MEMBERS_MAX: usize = 32;
 
-/// A trace. Never zero.
+/// A trace id. Never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceId(pub u128);
 
-/// A step of a trace. Never zero.
+/// A span id. Never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpanId(pub u64);
 
@@ -31,35 +31,35 @@ impl fmt::Display for SpanId {
 }
 
 impl TraceId {
-    /// A fresh one. The right half is random, as level 2 wants it for sampling.
+    /// Returns a random id. Level 2 requires the low half to be random, for sampling.
     pub fn random() -> TraceId {
         TraceId(fastrand::u128(1..))
     }
 }
 
 impl SpanId {
-    /// A fresh one.
+    /// Returns a random id.
     pub fn random() -> SpanId {
         SpanId(fastrand::u64(1..))
     }
 }
 
-/// What a `traceparent` says.
+/// The contents of a `traceparent` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceParent {
-    /// The trace.
+    /// The trace id.
     pub trace: TraceId,
-    /// The step that this request was made in.
+    /// The id of the caller's span.
     pub span: SpanId,
-    /// Whether the caller records it.
+    /// Whether the caller samples the trace.
     pub is_sampled: bool,
     /// Whether the trace's id is random (level 2).
     pub is_random: bool,
 }
 
 impl TraceParent {
-    /// Reads a `traceparent`: `00-<32 digits>-<16 digits>-<2 digits>`. Of a later version, which may say more behind that, what
-    /// is known. `None` for whatever breaks the rules, letters in upper case included (§3.2.2).
+    /// Parses `00-<32 digits>-<16 digits>-<2 digits>`. For later versions, any extra fields are ignored. Returns `None`
+    /// for an invalid value, including one with upper-case digits (§3.2.2).
     pub fn parse(value: &[u8]) -> Option<TraceParent> {
         let (known, more) = value.split_at_checked(55)?;
         let at = |range: std::ops::Range<usize>| hex(&known[range]);
@@ -75,19 +75,19 @@ impl TraceParent {
             trace: TraceId(trace),
             span: SpanId(span),
             is_sampled: flags & 1 == 1,
-            // Later versions may mean something else by the other bits.
+            // The remaining bits are ignored, because later versions may define them.
             is_random: flags & 2 == 2,
         })
     }
 
-    /// Writes it as a `traceparent`.
+    /// Appends the header value to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         let flags = u8::from(self.is_sampled) | u8::from(self.is_random) << 1;
         write(out, format_args!("00-{}-{}-{flags:02x}", self.trace, self.span));
     }
 }
 
-/// The number that lower-case hexadecimal `digits` stand for; at most 32 of them.
+/// Parses up to 32 lower-case hexadecimal digits.
 fn hex(digits: &[u8]) -> Option<u128> {
     digits.iter().try_fold(0, |n, &digit| match digit {
         b'0'..=b'9' => Some(n << 4 | u128::from(digit - b'0')),
@@ -96,8 +96,8 @@ fn hex(digits: &[u8]) -> Option<u128> {
     })
 }
 
-/// Joins the `tracestate` fields of a request; empty if there is none, or one that breaks the rules (§3.3): then it is as if it
-/// had not come, and the trace goes on all the same.
+/// Joins the `tracestate` headers of a request. Returns an empty value if there are none or one is invalid (§3.3); the
+/// trace itself still continues.
 pub fn join_tracestate<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut joined = Vec::new();
     let mut keys: Vec<&[u8]> = Vec::new();
@@ -120,7 +120,7 @@ pub fn join_tracestate<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     if joined.len() > STATE_BYTES_MAX { Vec::new() } else { joined }
 }
 
-/// §3.3.1.3.1, in the words of level 2: a lower-case letter or digit, then up to 255 of a few more.
+/// Checks a key by the level 2 grammar (§3.3.1.3.1): a lower-case letter or digit, then up to 255 more characters.
 fn is_key(key: &[u8]) -> bool {
     let is_inner = |b: &u8| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'*' | b'/' | b'@');
     key.first().is_some_and(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9'))
@@ -128,105 +128,11 @@ fn is_key(key: &[u8]) -> bool {
         && key.iter().all(is_inner)
 }
 
-/// §3.3.1.3.2: up to 256 printable characters but comma and equals sign, the last one no space.
+/// Checks a value (§3.3.1.3.2): up to 256 printable characters except `,` and `=`, not ending in a space.
 fn is_value(value: &[u8]) -> bool {
     let is_inner = |b: &u8| matches!(b, b' '..=b'~') && *b != b',' && *b != b'=';
     !value.is_empty() && value.len() <= 256 && value.iter().all(is_inner) && !value.ends_with(b" ")
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    const GOOD: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-
-    #[test]
-    fn a_traceparent_is_read_to_the_letter() {
-        let parent = TraceParent::parse(GOOD.as_bytes()).expect("the one of the recommendation");
-        assert_eq!(parent.trace.to_string(), "4bf92f3577b34da6a3ce929d0e0e4736");
-        assert_eq!(parent.span.to_string(), "00f067aa0ba902b7");
-        assert!(parent.is_sampled && !parent.is_random);
-        let with = |from: &str, to: &str| GOOD.replacen(from, to, 1);
-        let good = [
-            with("-01", "-00"),
-            with("-01", "-03"),
-            with("-01", "-ff"),
-            with("00-4", "01-4"),
-            with("00-4", "cc-4"),
-            with("00-4", "cc-4") + "-what.the-future-will-be.like",
-        ];
-        for text in good {
-            assert!(TraceParent::parse(text.as_bytes()).is_some(), "{text}");
-        }
-        let bad = [
-            String::new(),
-            with("4bf", "4BF"),
-            with("b7-", "B7-"),
-            with("00-4", "ff-4"),
-            with("00-4", "0g-4"),
-            with("00-4", "00_4"),
-            with("-01", "-0"),
-            with("-01", "-1"),
-            with("-01", "-.0"),
-            with("-01", "-01 "),
-            with("-01", "-01-"),
-            with("-01", "-01-x"),
-            with("00-4", "cc-4") + ".x",
-            with("4bf92f3577b34da6a3ce929d0e0e4736", &"0".repeat(32)),
-            with("00f067aa0ba902b7", &"0".repeat(16)),
-            with("4bf92f3577b34da6a3ce929d0e0e4736", "4bf92f3577b34da6a3ce929d0e0e473"),
-            GOOD[..54].to_owned(),
-        ];
-        for text in bad {
-            assert_eq!(TraceParent::parse(text.as_bytes()), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_tracestate_is_joined_or_nothing() {
-        let joined = |values: &[&str]| {
-            String::from_utf8(join_tracestate(values.iter().map(|v| v.as_bytes()))).expect("ASCII")
-        };
-        assert_eq!(joined(&[]), "");
-        assert_eq!(
-            joined(&["congo=t61rcWkgMzE,rojo=00f067aa0ba902b7"]),
-            "congo=t61rcWkgMzE,rojo=00f067aa0ba902b7"
-        );
-        assert_eq!(joined(&["a=1 , ,b=2", "c@d=x y"]), "a=1,b=2,c@d=x y");
-        let many = |n: usize| (0..n).map(|i| format!("k{i}=v")).collect::<Vec<_>>().join(",");
-        assert_eq!(joined(&[&many(32)]), many(32));
-        for bad in [
-            "a",
-            "a=",
-            "=1",
-            "A=1",
-            "a=1,a=2",
-            "a=1=2",
-            "a=\u{7f}",
-            "_a=1",
-            &many(33),
-            &format!("a={}", "x".repeat(257)),
-        ] {
-            assert_eq!(joined(&[bad]), "", "{bad}");
-        }
-        let long = format!("a={0},b={0},c={0}", "x".repeat(200));
-        assert_eq!(joined(&[&long]), "");
-    }
-
-    proptest! {
-        #[test]
-        fn what_is_written_reads_the_same(trace in 1u128.., span in 1u64.., is_sampled: bool, is_random: bool) {
-            let parent = TraceParent { trace: TraceId(trace), span: SpanId(span), is_sampled, is_random };
-            let mut out = Vec::new();
-            parent.write(&mut out);
-            prop_assert_eq!(TraceParent::parse(&out), Some(parent));
-        }
-
-        #[test]
-        fn nothing_panics(value: Vec<u8>) {
-            let _ = (TraceParent::parse(&value), join_tracestate(std::iter::once(value.as_slice())));
-        }
-    }
-}
+mod tests;

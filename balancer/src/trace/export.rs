@@ -1,4 +1,4 @@
-//! Spans on their way to a collector: OTLP over HTTP in protobuf, in batches, one at a time.
+//! Sends spans to a collector as OTLP/HTTP protobuf, one batch at a time.
 
 use std::time::Duration;
 
@@ -16,23 +16,23 @@ use tracing::{info, warn};
 
 use super::{Settings, Span, otlp};
 
-/// Between looks at the queue. Nobody is woken for a span.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often the queue is drained. Polling spares the workers a wake-up per span.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Spans sent at once; some hundred bytes each.
+/// Maximum spans per request, at a few hundred bytes each.
 const BATCH_MAX: usize = 512;
 
-/// For one batch to be taken; what the specification suggests.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout of one export request, as the OTLP specification suggests.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Tries of a batch that the collector cannot take now, with a pause before each but the first.
-const TRIES_MAX: u32 = 3;
-const PAUSE: Duration = Duration::from_secs(1);
+/// Maximum attempts for a batch that fails with a retryable error. The delay between them grows linearly.
+const ATTEMPTS_MAX: u32 = 3;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// See the file's head.
+/// The task that drains the span queue and sends it to the collector.
 pub struct Exporter {
     name: String,
-    to: Uri,
+    collector: Uri,
     client: Client<HttpConnector, Full<Bytes>>,
     spans: mpsc::Receiver<Span>,
     dropped: IntCounter,
@@ -40,7 +40,7 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Sends what comes over `spans` in the name of `name`. `dropped` counts what no collector took.
+    /// Creates an exporter for `spans` with the service name `name`. `dropped` counts the spans that are not delivered.
     pub fn new(
         settings: &Settings,
         name: &str,
@@ -49,7 +49,7 @@ impl Exporter {
     ) -> Exporter {
         Exporter {
             name: name.to_owned(),
-            to: settings.endpoint.clone(),
+            collector: settings.endpoint.clone(),
             client: Client::builder(TokioExecutor::new()).build(HttpConnector::new()),
             spans,
             dropped,
@@ -57,12 +57,12 @@ impl Exporter {
         }
     }
 
-    /// Runs until `stop`, and then sends what there is; that takes as long as a batch may.
+    /// Runs until `stop` is cancelled, then sends the remaining spans. Each batch can take the full export timeout.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
             let is_last = tokio::select! {
                 () = stop.cancelled() => true,
-                () = tokio::time::sleep(LOOK_EVERY) => false,
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
             };
             loop {
                 let batch = self.batch();
@@ -84,20 +84,20 @@ impl Exporter {
     async fn send(&mut self, batch: Vec<Span>, stop: &CancellationToken) {
         let spans = batch.len() as u64;
         let body = Bytes::from(otlp::request(&self.name, batch));
-        let mut tries = 0;
+        let mut attempts = 0;
         let why = loop {
-            tries += 1;
+            attempts += 1;
             match self.post(body.clone()).await {
                 Ok(()) => {
                     if std::mem::take(&mut self.is_failing) {
-                        info!(collector = %self.to, "spans are taken again");
+                        info!(collector = %self.collector, "span export recovered");
                     }
                     return;
                 }
-                Err(Failed { why, may_retry }) if !may_retry || tries == TRIES_MAX => break why,
-                Err(Failed { why, .. }) => {
+                Err(ExportError { why, may_retry }) if !may_retry || attempts == ATTEMPTS_MAX => break why,
+                Err(ExportError { why, .. }) => {
                     tokio::select! {
-                        () = tokio::time::sleep(PAUSE * tries) => {}
+                        () = tokio::time::sleep(RETRY_DELAY * attempts) => {}
                         () = stop.cancelled() => break why,
                     }
                 }
@@ -105,21 +105,26 @@ impl Exporter {
         };
         self.dropped.inc_by(spans);
         if !std::mem::replace(&mut self.is_failing, true) {
-            warn!(collector = %self.to, why, "spans are lost until the collector takes them");
+            warn!(collector = %self.collector, why, "cannot export spans; dropping them until the collector recovers");
         }
     }
 
-    async fn post(&self, body: Bytes) -> Result<(), Failed> {
+    async fn post(&self, body: Bytes) -> Result<(), ExportError> {
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = Method::POST;
-        *request.uri_mut() = self.to.clone();
+        *request.uri_mut() = self.collector.clone();
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
-        let answer = match tokio::time::timeout(PATIENCE, self.client.request(request)).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return Err(Failed { why: reason(&error), may_retry: true }),
-            Err(_) => return Err(Failed { why: format!("no answer within {PATIENCE:?}"), may_retry: true }),
+        let response = match tokio::time::timeout(EXPORT_TIMEOUT, self.client.request(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(ExportError { why: reason(&error), may_retry: true }),
+            Err(_) => {
+                return Err(ExportError {
+                    why: format!("no response within {EXPORT_TIMEOUT:?}"),
+                    may_retry: true,
+                });
+            }
         };
-        let status = answer.status();
+        let status = response.status();
         // https://opentelemetry.io/docs/specs/otlp/#failures-1
         let may_retry = matches!(
             status,
@@ -130,17 +135,17 @@ impl Exporter {
         );
         match status.is_success() {
             true => Ok(()),
-            false => Err(Failed { why: format!("it answered {status}"), may_retry }),
+            false => Err(ExportError { why: format!("the collector responded with {status}"), may_retry }),
         }
     }
 }
 
-struct Failed {
+struct ExportError {
     why: String,
     may_retry: bool,
 }
 
-/// The error's innermost source: the outer ones say that a request failed.
+/// Returns the root cause of `error`, because the outer errors only state that the request failed.
 fn reason(error: &dyn std::error::Error) -> String {
     let mut inner = error;
     while let Some(source) = inner.source() {

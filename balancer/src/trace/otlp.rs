@@ -1,5 +1,5 @@
-//! Spans as OTLP has them: the few messages of `opentelemetry/proto/trace/v1/trace.proto` and its companions that are
-//! needed, by hand, since their numbers never change. Pure.
+//! Encodes spans as OTLP. Declares the required subset of `opentelemetry/proto/trace/v1/trace.proto` and its imports,
+//! whose field numbers are stable.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -71,7 +71,7 @@ struct WireSpan {
 struct Status {
     #[prost(string, tag = "2")]
     message: String,
-    /// 2 is an error.
+    /// 2 is `STATUS_CODE_ERROR`.
     #[prost(int32, tag = "3")]
     code: i32,
 }
@@ -98,7 +98,7 @@ enum Any {
     Number(i64),
 }
 
-/// An `ExportTraceServiceRequest` of the service `name` with `spans`.
+/// Encodes an `ExportTraceServiceRequest` with `spans` for the service `name`.
 pub fn request(name: &str, spans: Vec<Span>) -> Vec<u8> {
     let version = env!("CARGO_PKG_VERSION");
     let text = |key: &'static str, value: &str| attribute((key, Value::Text(value.to_owned())));

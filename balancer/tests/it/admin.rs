@@ -275,7 +275,7 @@ async fn explain_reports_endpoint_verdicts_without_sending_a_request() {
     assert_eq!(verdict(&answer, other).0, "candidate");
     assert_eq!(
         verdict(&answer, "drained"),
-        ("left_out".into(), "it is draining: its owner drains it".into())
+        ("left_out".into(), "it is draining: marked as draining in the registry".into())
     );
     // Explain a retry after a failed attempt.
     let answer = ask(&format!("?tried={idle}")).await.json();
@@ -291,9 +291,12 @@ async fn explain_reports_endpoint_verdicts_without_sending_a_request() {
     ] {
         assert_eq!(ask(query).await.json()["outcome"], outcome, "{query}");
     }
-    for (query, word) in
-        [("?hots=a", "known are"), ("?header=a", "colon"), ("?path=a", "slash"), ("?path=/%0d", "control")]
-    {
+    for (query, word) in [
+        ("?hots=a", "valid parameters"),
+        ("?header=a", "colon"),
+        ("?path=a", "slash"),
+        ("?path=/%0d", "control"),
+    ] {
         let answer = ask(query).await;
         assert_eq!(answer.status, 400, "{query}");
         assert!(answer.json()["detail"].as_str().unwrap().contains(word), "{query}: {}", answer.text());
@@ -323,9 +326,9 @@ async fn explain_reports_the_matched_route_and_why_others_did_not_match() {
     };
     let answer = ask("host=shop.example&path=/cart/7").await;
     assert_eq!((&answer["route"]["name"], &answer["picked"]), (&"cart".into(), &"b0".into()), "{answer}");
-    assert_eq!(why(&answer, "cart for partners"), "it wants another header x-partner");
-    assert_eq!(why(&answer, "reports"), "it is for paths from /reports/ on");
-    assert_eq!(why(&answer, "old"), "it is for the host *.old.example");
+    assert_eq!(why(&answer, "cart for partners"), "it requires a matching x-partner header");
+    assert_eq!(why(&answer, "reports"), "it requires a path under /reports/");
+    assert_eq!(why(&answer, "old"), "it requires the host *.old.example");
     assert!(why(&answer, "rest").contains("cart is more specific"), "{answer}");
     let answer = ask("host=shop.example&path=/cart&header=x-partner:acme").await;
     assert_eq!(answer["route"]["name"], "cart for partners");
@@ -338,7 +341,7 @@ async fn explain_reports_the_matched_route_and_why_others_did_not_match() {
     let answer = ask("method=POST&path=/reports").await;
     assert_eq!((&answer["outcome"], &answer["route"]["name"]), (&"nobody_there".into(), &"reports".into()));
     assert_eq!(answer["endpoints"][0]["why"], "the request goes to instances of reports");
-    assert_eq!(why(&ask("path=/reports").await, "reports"), "it is for POST");
+    assert_eq!(why(&ask("path=/reports").await, "reports"), "it requires the method POST");
     let listed = client::get(lb.admin, "/v1/routes").await.unwrap().json();
     let names: Vec<&str> =
         listed["routes"].as_array().unwrap().iter().filter_map(|r| r["name"].as_str()).collect();

@@ -244,7 +244,7 @@ async fn local_zone_is_preferred_and_others_are_fallbacks() {
         assert_eq!(get(&lb, "/", &[]).await.header("x-instance"), "here");
     }
     assert_eq!(lb.endpoint("there", "zone").await, "b");
-    let why = "probe passed; stands by, its zone is not needed";
+    let why = "probe passed; on standby while the local zone has capacity";
     assert_eq!(lb.endpoint("there", "why").await, why);
     assert_eq!(lb.endpoint("here", "share").await, 1.0);
     here.kill();
@@ -389,7 +389,7 @@ async fn instance_metadata_selects_the_health_check_type() {
     let lb = start_balancer(&registry, "healthCheckTimeout: 100ms\n", &["by-tcp"]).await;
     eventually("the HTTP health check fails", async || lb.endpoint("by-http", "state").await == "failing")
         .await;
-    assert_eq!(lb.endpoint("by-http", "why").await, "probe: no answer within 100ms");
+    assert_eq!(lb.endpoint("by-http", "why").await, "probe: no response within 100ms");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -406,5 +406,5 @@ async fn config_sets_the_default_health_check_type_and_healthy_statuses() {
     let settings = "healthCheckType: tcp\nhealthCheckTimeout: 10s\nhealthyStatuses: [503]\n";
     let lb = start_balancer(&registry, settings, &["mute", "sick"]).await;
     eventually("200 is not healthy", async || lb.endpoint("well", "state").await == "failing").await;
-    assert_eq!(lb.endpoint("well", "why").await, "probe: /health answered 200");
+    assert_eq!(lb.endpoint("well", "why").await, "probe: /health returned 200");
 }

@@ -107,7 +107,7 @@ async fn invalid_config_is_reported_and_not_applied() {
     assert_eq!((count().await, system.served_by().await.as_str()), (2, "a"));
     system.lb.signal(Signal::SIGHUP);
     eventually("SIGHUP triggers a reload", async || count().await == 3).await;
-    assert!(system.lb.log().contains("the one before stays in force"));
+    assert!(system.lb.log().contains("cannot reload the configuration; keeping the previous one"));
     // A missing file is an error, not an empty configuration.
     std::fs::remove_file(&system.file).unwrap();
     assert_eq!((system.reload().await.0, system.served_by().await.as_str()), (422, "a"));
@@ -228,7 +228,7 @@ async fn no_request_fails_while_routes_and_instances_change() {
 /// Returns the addresses of the listeners that reloads have opened, according to the log.
 fn opened(lb: &Balancer) -> Vec<SocketAddr> {
     let log = lb.log();
-    let lines = log.lines().filter(|line| line.contains("listening there, too"));
+    let lines = log.lines().filter(|line| line.contains("listener opened"));
     lines.map(|line| line.split("http://").nth(1).expect("a URL").trim().parse().unwrap()).collect()
 }
 

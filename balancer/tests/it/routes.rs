@@ -385,7 +385,7 @@ async fn without_routes_a_path_cannot_escape_the_base_path() {
         assert_eq!(served_by(&lb, Method::GET, target, &[]).await, want, "{target}");
     }
     let explained = client::get(lb.admin, "/v1/explain?path=/../admin").await.unwrap().json();
-    assert_eq!(explained["why"], "a path that leads above its root");
+    assert_eq!(explained["why"], "the path leads above the root");
 }
 
 #[tokio::test(flavor = "multi_thread")]

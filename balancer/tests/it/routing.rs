@@ -164,7 +164,7 @@ async fn unhealthy_backend_leaves_rotation_unless_it_is_the_last() {
     let (_registry, backends, lb) = system(2, &["--config", file.to_str().unwrap()]).await;
     backends[0].seen.sick.store(true, Ordering::SeqCst);
     lb.wait_for_rotation(&["b1"]).await;
-    assert_eq!(lb.endpoint("b0", "why").await, "probe: /health answered 503");
+    assert_eq!(lb.endpoint("b0", "why").await, "probe: /health returned 503");
     backends[1].seen.sick.store(true, Ordering::SeqCst);
     eventually("both endpoints fail their health checks", async || {
         lb.endpoint("b1", "state").await == "failing"

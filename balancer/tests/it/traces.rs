@@ -325,7 +325,11 @@ async fn unavailable_collector_only_loses_spans() {
         lb.metrics().await.contains("balancer_spans_dropped_total 20\n")
     })
     .await;
-    assert!(lb.log().contains("spans are lost until the collector takes them"), "{}", lb.log());
+    assert!(
+        lb.log().contains("cannot export spans; dropping them until the collector recovers"),
+        "{}",
+        lb.log()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

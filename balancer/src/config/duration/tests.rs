@@ -2,7 +2,7 @@ use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn what_go_reads_is_read() {
+fn valid_go_durations_parse() {
     let cases: [(&str, u64); 14] = [
         ("0", 0),
         ("0s", 0),
@@ -25,7 +25,7 @@ fn what_go_reads_is_read() {
 }
 
 #[test]
-fn what_go_refuses_is_refused_with_a_reason() {
+fn invalid_durations_are_rejected_with_reason() {
     assert_eq!(parse(""), Err(Error::Empty));
     assert_eq!(parse("5"), Err(Error::NoUnit("5".into())));
     assert_eq!(parse("1.5"), Err(Error::NoUnit("1.5".into())));
@@ -48,7 +48,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_panics(text in "\\PC{0,12}|[0-9.]{0,30}[hms]{0,3}") {
+    fn arbitrary_input_does_not_panic(text in "\\PC{0,12}|[0-9.]{0,30}[hms]{0,3}") {
         let _ = parse(&text);
     }
 }

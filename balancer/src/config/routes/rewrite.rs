@@ -1,16 +1,16 @@
-//! What a route changes about a request and its response, and where it sends clients instead.
+//! Compiles a route's `rewrite`, `redirect`, `requestHeaders` and `responseHeaders`.
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_saphyr::{Location, Spanned};
 
 use super::super::schema::{EditsFile, RedirectFile, RewriteFile};
-use super::{ConfigError, at, flaw, status};
+use super::{ConfigError, at, fail, status};
 use crate::route::path;
 use crate::route::rewrite::{HeaderEdits, Redirect, RedirectPath, Rewrite};
 use crate::route::rules::{PathRule, Rules};
 
-/// Fields that say how a message is framed, where it goes and whom it comes from. They are not a route's to change.
-const OURS: [&str; 15] = [
+/// Headers that control framing, addressing or the client's identity. A route cannot change them.
+const MANAGED_HEADERS: [&str; 15] = [
     "connection",
     "content-length",
     "expect",
@@ -28,7 +28,7 @@ const OURS: [&str; 15] = [
     "x-request-id",
 ];
 
-/// How many segments the prefix has that all paths of a route begin with.
+/// Returns the number of segments in the route's path prefixes. Fails unless all paths are prefixes of equal depth.
 fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, ConfigError> {
     let mut counts = rules.paths.iter().map(|path| match path {
         PathRule::Prefix(prefix) => Some(prefix.matches('/').count()),
@@ -39,14 +39,14 @@ fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, Conf
         Some(count) => Ok(count),
         None => {
             let message = format!(
-                "{key} replaces the prefix that match.path names, and only prefixes of as many segments"
+                "{key} requires match.path to contain only prefixes, all with the same number of segments"
             );
-            flaw(of, message)
+            fail(of, message)
         }
     }
 }
 
-/// A path to put in place of a prefix.
+/// Validates the path that replaces a prefix.
 fn replacement(text: &Spanned<String>) -> Result<String, ConfigError> {
     let path = at(text, path::configured(&text.value).map_err(|e| format!("{:?}: {e}", text.value)))?;
     Ok(path.trim_end_matches('/').to_owned())
@@ -56,7 +56,7 @@ pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Co
     let of = &file.value;
     let prefix = match (of.strip_prefix.unwrap_or_default(), &of.replace_prefix) {
         (true, Some(_)) => {
-            return flaw(file.referenced, "stripPrefix and replacePrefix exclude each other; leave one out");
+            return fail(file.referenced, "stripPrefix and replacePrefix cannot be combined; remove one");
         }
         (true, None) => Some((prefix_segments(file.referenced, "stripPrefix", rules)?, String::new())),
         (false, Some(to)) => {
@@ -68,12 +68,12 @@ pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Co
     Ok(Rewrite { prefix, host })
 }
 
-/// A host that may have a port.
+/// Validates a host with an optional port.
 fn authority(text: &Spanned<String>) -> Result<String, ConfigError> {
     let good = text.value.parse::<http::uri::Authority>();
     match good.ok().filter(|a| !a.as_str().contains('@')) {
         Some(authority) => Ok(authority.to_string()),
-        None => flaw(text.referenced, format!("host {:?} is not host or host:port", text.value)),
+        None => fail(text.referenced, format!("host {:?} is not host or host:port", text.value)),
     }
 }
 
@@ -82,29 +82,31 @@ pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect,
     let code = of.status.as_ref().map_or(Ok(StatusCode::FOUND), |code| match code.value {
         301 | 302 | 303 | 307 | 308 => status(code, 301, 308),
         other => {
-            flaw(code.referenced, format!("a redirect has status 301, 302, 303, 307 or 308, not {other}"))
+            fail(code.referenced, format!("redirect status must be 301, 302, 303, 307 or 308, not {other}"))
         }
     })?;
     let parts = of.scheme.is_some() || of.host.is_some() || of.path.is_some() || of.prefix.is_some();
     match &of.to {
-        Some(to) if parts => {
-            flaw(to.referenced, "to is a whole URL; scheme, host, path and prefix change parts of one")
-        }
+        Some(to) if parts => fail(
+            to.referenced,
+            "to is a complete URL and cannot be combined with scheme, host, path or prefix",
+        ),
         Some(to) => redirect_to(to, code),
-        None if !parts => {
-            flaw(file.referenced, "a redirect says where: to, or some of scheme, host, path and prefix")
-        }
+        None if !parts => fail(
+            file.referenced,
+            "a redirect needs either to, or at least one of scheme, host, path and prefix",
+        ),
         None => {
             let scheme = of.scheme.as_ref().map(|scheme| match scheme.value.as_str() {
                 "http" | "https" => Ok(scheme.value.clone()),
-                other => flaw(scheme.referenced, format!("scheme is http or https, not {other:?}")),
+                other => fail(scheme.referenced, format!("scheme must be http or https, not {other:?}")),
             });
             let path = match (&of.path, &of.prefix) {
                 (Some(_), Some(prefix)) => {
-                    return flaw(prefix.referenced, "path and prefix exclude each other; leave one out");
+                    return fail(prefix.referenced, "path and prefix cannot be combined; remove one");
                 }
                 (Some(path), None) if !path.value.starts_with('/') => {
-                    return flaw(path.referenced, "a path begins with a slash");
+                    return fail(path.referenced, "a path must begin with a slash");
                 }
                 (Some(path), None) => RedirectPath::Whole(at(path, visible(&path.value))?),
                 (None, Some(to)) => {
@@ -123,7 +125,7 @@ fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, Con
     let uri =
         uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.authority().is_some());
     let Some(uri) = uri else {
-        return flaw(to.referenced, format!("{:?} is not a URL; write https://host/path", to.value));
+        return fail(to.referenced, format!("{:?} is not a URL; write https://host/path", to.value));
     };
     let authority = uri.authority().map(http::uri::Authority::as_str).unwrap_or_default();
     let rest = to.value.splitn(4, '/').nth(3).map(|rest| format!("/{rest}"));
@@ -132,11 +134,11 @@ fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, Con
     Ok(Redirect { status, scheme, host: Some(authority.to_owned()), path })
 }
 
-/// What can stand in a Location field as it is.
+/// Checks that `text` can be used in a Location header without escaping.
 fn visible(text: &str) -> Result<String, &'static str> {
     match text.bytes().all(|b| b.is_ascii_graphic()) {
         true => Ok(text.to_owned()),
-        false => Err("write spaces and letters beyond ASCII percent-encoded here"),
+        false => Err("spaces and non-ASCII characters must be percent-encoded here"),
     }
 }
 
@@ -149,9 +151,11 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
             let good =
                 HeaderValue::from_str(&value.0).ok().filter(|v| v.as_bytes().trim_ascii() == v.as_bytes());
             if good.is_none() {
-                return flaw(
+                return fail(
                     fields.referenced,
-                    format!("{name}: a header's value is one line of plain text, without space around it"),
+                    format!(
+                        "{name}: a header value must be one line of plain text without leading or trailing whitespace"
+                    ),
                 );
             }
             match sets {
@@ -169,15 +173,14 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
 }
 
 fn changeable<T>(of: &Spanned<T>, name: &str) -> Result<HeaderName, ConfigError> {
-    let known = at(of, HeaderName::try_from(name).map_err(|_| format!("{name:?} is no header's name")))?;
-    match OURS.contains(&known.as_str()) {
+    let known =
+        at(of, HeaderName::try_from(name).map_err(|_| format!("{name:?} is not a valid header name")))?;
+    match MANAGED_HEADERS.contains(&known.as_str()) {
         false => Ok(known),
-        true if known == "host" => flaw(of.referenced, "the host is changed by rewrite.host"),
-        true => flaw(
+        true if known == "host" => fail(of.referenced, "use rewrite.host to change the Host header"),
+        true => fail(
             of.referenced,
-            format!(
-                "{known} belongs to the connection or says where a request comes from; a route cannot change it"
-            ),
+            format!("a route cannot change {known}, because the balancer manages that header"),
         ),
     }
 }

@@ -1,36 +1,37 @@
-//! From `match` to rules: which requests a route is for.
+//! Compiles a route's `match` block into [`Rules`].
 
 use http::{HeaderName, Method};
 
 use super::super::schema::{MatchFile, PathFile, ValueFile};
-use super::{ConfigError, at, flaw, some};
+use super::{ConfigError, at, fail, non_empty};
 use crate::route::path;
 use crate::route::rules::{self, Host, PathRule, Rules, ValueRule};
 
-/// Compiles `file`.
 pub fn compile(file: &MatchFile) -> Result<Rules, ConfigError> {
     let mut rules = Rules::default();
     if let Some(hosts) = &file.host {
-        for text in some(hosts, &hosts.value.0)? {
+        for text in non_empty(hosts, &hosts.value.0)? {
             rules.hosts.push(at(hosts, Host::configured(text).map_err(|e| format!("host {text:?}: {e}")))?);
         }
     }
     if let Some(paths) = &file.path {
-        for path in some(paths, &paths.value.0)? {
+        for path in non_empty(paths, &paths.value.0)? {
             rules.paths.push(at(paths, path_rule(path))?);
         }
     }
     if let Some(methods) = &file.method {
-        for text in some(methods, &methods.value.0)? {
+        for text in non_empty(methods, &methods.value.0)? {
             rules.methods.push(at(methods, method(text))?);
         }
     }
     if let Some(fields) = &file.headers {
         for (name, value) in &fields.value {
-            let known =
-                at(fields, HeaderName::try_from(name).map_err(|_| format!("{name:?} is no header's name")))?;
+            let known = at(
+                fields,
+                HeaderName::try_from(name).map_err(|_| format!("{name:?} is not a valid header name")),
+            )?;
             if known == "host" {
-                return flaw(fields.referenced, "the host is matched by the key host");
+                return fail(fields.referenced, "use match.host to match the Host header");
             }
             rules.fields.push((known.as_str().to_owned(), at(fields, value_rule(name, value))?));
         }
@@ -62,7 +63,7 @@ fn value_rule(name: &str, file: &ValueFile) -> Result<ValueRule, String> {
 
 fn regex(pattern: &str) -> Result<regex::bytes::Regex, String> {
     rules::regex(pattern).map_err(|error| {
-        // Its last line says what is wrong; those before draw it.
+        // The last line of the error names the problem. The earlier lines only point at its position.
         let text = error.to_string();
         let what = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("regex {pattern:?}: {what}")
@@ -70,10 +71,11 @@ fn regex(pattern: &str) -> Result<regex::bytes::Regex, String> {
 }
 
 fn method(text: &str) -> Result<Method, String> {
-    let method = Method::from_bytes(text.as_bytes()).map_err(|_| format!("{text:?} is no method"))?;
+    let method =
+        Method::from_bytes(text.as_bytes()).map_err(|_| format!("{text:?} is not a valid method"))?;
     let upper = text.to_ascii_uppercase();
     match upper == text {
         true => Ok(method),
-        false => Err(format!("methods are told apart by case; did you mean {upper:?}?")),
+        false => Err(format!("methods are case-sensitive; did you mean {upper:?}?")),
     }
 }

@@ -9,16 +9,16 @@ fn config(text: &str) -> Result<Config, crate::config::Error> {
 }
 
 fn lines(text: &str, want: Expect) {
-    let config = config(text).expect("it is good");
+    let config = config(text).expect("the configuration is valid");
     let warnings = config.warnings.iter().map(|w| format!("warning: {w}"));
     want.assert_eq(&config.route_lines.iter().cloned().chain(warnings).collect::<Vec<_>>().join("\n"));
 }
 
 fn refused(text: &str, want: Expect) {
-    want.assert_eq(&config(text).expect_err("it must be refused").to_string());
+    want.assert_eq(&config(text).expect_err("the configuration is invalid").to_string());
 }
 
-/// One route with these lines.
+/// Expects an error for a single route with the given YAML lines.
 fn refused_route(lines: &str, want: Expect) {
     let body: String =
         lines.lines().map(|l| format!("    {}\n", l.strip_prefix("        ").unwrap_or(l))).collect();
@@ -26,7 +26,7 @@ fn refused_route(lines: &str, want: Expect) {
 }
 
 #[test]
-fn what_routes_come_to_is_told() {
+fn summary_describes_each_route() {
     lines(
         r#"
 routes:
@@ -63,12 +63,12 @@ routes:
             /up: /up -> respond 204
             /: everything -> all services, round_robin
             dead: /up -> web, round_robin
-            warning: route "dead" never takes a request: "/up" takes them all"#]],
+            warning: route "dead" is unreachable: "/up" matches all of its requests"#]],
     );
 }
 
 #[test]
-fn a_mirror_has_instances_of_its_own_and_a_share_that_can_be() {
+fn invalid_mirror_is_rejected() {
     let twice = "an instance could get both a request and its copy; mirror to another service, or name different versions here and in the route";
     for (route, mirror) in [
         ("service: a", "service: a, version: v2"),
@@ -85,24 +85,24 @@ fn a_mirror_has_instances_of_its_own_and_a_share_that_can_be() {
     );
     refused_route(
         "respond: { status: 200 }\nmirror: { service: b }",
-        expect!["c.yaml:4:13: mirror says nothing where no backend is asked"],
+        expect!["c.yaml:4:13: mirror has no effect on a route without a backend"],
     );
 }
 
 #[test]
-fn a_file_without_routes_leads_everywhere() {
-    let routes = config("port: 1").expect("it is good").routes;
+fn file_without_routes_has_catch_all_route() {
+    let routes = config("port: 1").expect("the configuration is valid").routes;
     assert!(!routes.has_matcher() && routes.all().len() == 1 && &*routes.get(0).name == "/");
-    let routes = config("routes: []").expect("it is good").routes;
+    let routes = config("routes: []").expect("the configuration is valid").routes;
     assert!(routes.has_matcher() && &*routes.get(routes.no_route_index()).name == "none");
 }
 
 #[test]
-fn unknown_keys_are_named_however_deep() {
+fn unknown_nested_keys_are_reported() {
     refused(
         "routes:\n  - nmae: x\n    service: a\n",
         expect![[
-            r#"c.yaml:2:5: unknown key "nmae"; known are name, match, service, version, split, redirect, respond, mirror, rewrite, requestHeaders, responseHeaders, strategy, hashOn, hashBalanceFactor, timeouts, retry, rateLimit, upgrades"#
+            r#"c.yaml:2:5: unknown key "nmae"; expected one of name, match, service, version, split, redirect, respond, mirror, rewrite, requestHeaders, responseHeaders, strategy, hashOn, hashBalanceFactor, timeouts, retry, rateLimit, upgrades"#
         ]],
     );
     refused(
@@ -137,105 +137,104 @@ fn unknown_keys_are_named_however_deep() {
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused_with_its_place() {
+fn invalid_routes_are_rejected_with_position() {
     refused_route(
         "match: { path: /a }",
         expect![[
-            r#"c.yaml:2:5: a route says what becomes of its requests: service ("*" for all instances), split, redirect or respond"#
+            r#"c.yaml:2:5: a route needs one of service ("*" for all instances), split, redirect or respond"#
         ]],
     );
     refused_route(
         "service: a\nredirect: { scheme: https }",
-        expect!["c.yaml:2:5: a route has only one of service, split, redirect and respond"],
+        expect!["c.yaml:2:5: a route can have only one of service, split, redirect and respond"],
     );
-    refused_route(
-        "version: v1\nrespond: { status: 200 }",
-        expect!["c.yaml:3:14: version says which instances of a service; name the service, too"],
-    );
+    refused_route("version: v1\nrespond: { status: 200 }", expect!["c.yaml:3:14: version requires service"]);
     refused_route(
         "split:\n  - service: a\n  - service: a\n",
-        expect![[r#"c.yaml:5:18: "a" stands twice in one split; add its weights up"#]],
+        expect![[r#"c.yaml:5:18: "a" appears twice in the split; merge the entries and add their weights"#]],
     );
     refused_route(
         "split: [{ service: a, weight: 0 }, { service: b, weight: 0 }]",
-        expect!["c.yaml:3:12: all weights are 0, so nobody would take a request; give one a weight"],
+        expect!["c.yaml:3:12: all weights are 0; give at least one target a positive weight"],
     );
-    refused_route("split: []", expect!["c.yaml:3:12: an empty list; leave the key out to take all"]);
+    refused_route("split: []", expect!["c.yaml:3:12: the list is empty; omit the key to match everything"]);
     refused_route(
         "match: { path: { regex: \"/a(\" } }\nservice: a",
         expect![[r#"c.yaml:3:20: regex "/a(": unclosed group"#]],
     );
     refused_route(
         "match: { path: a }\nservice: a",
-        expect![[r#"c.yaml:3:20: path "a": a path begins with a slash"#]],
+        expect![[r#"c.yaml:3:20: path "a": a path must begin with a slash"#]],
     );
     refused_route(
         "match: { path: \"/a/../b\" }\nservice: a",
         expect![[
-            r#"c.yaml:3:20: path "/a/../b": a path is written without repeated slashes and dot segments, which are resolved before"#
+            r#"c.yaml:3:20: path "/a/../b": a path cannot contain repeated slashes or dot segments, because requests are normalised before matching"#
         ]],
     );
     refused_route(
         "match: { path: \"/a%2fb\" }\nservice: a",
         expect![[
-            r#"c.yaml:3:20: path "/a%2fb": a path cannot have ; or \ or an encoded slash or percent sign, which servers read differently"#
+            r#"c.yaml:3:20: path "/a%2fb": a path cannot contain ; or \ or an encoded slash or percent sign, because servers interpret them differently"#
         ]],
     );
     refused_route(
         "match: { host: \"a.*.com\" }\nservice: a",
         expect![[
-            r#"c.yaml:3:20: host "a.*.com": a wildcard stands for whole labels in front: *.example.com"#
+            r#"c.yaml:3:20: host "a.*.com": a wildcard must be the whole first label, as in *.example.com"#
         ]],
     );
     refused_route(
         "match: { host: \"a.com:80\" }\nservice: a",
-        expect![[r#"c.yaml:3:20: host "a.com:80": a host is matched without its port"#]],
+        expect![[
+            r#"c.yaml:3:20: host "a.com:80": a host cannot have a port, because ports are ignored in matching"#
+        ]],
     );
     refused_route(
         "match: { host: [] }\nservice: a",
-        expect!["c.yaml:3:20: an empty list; leave the key out to take all"],
+        expect!["c.yaml:3:20: the list is empty; omit the key to match everything"],
     );
     refused_route(
         "match: { method: get }\nservice: a",
-        expect![[r#"c.yaml:3:22: methods are told apart by case; did you mean "GET"?"#]],
+        expect![[r#"c.yaml:3:22: methods are case-sensitive; did you mean "GET"?"#]],
     );
     refused_route(
         "match: { headers: { \"x y\": 1 } }\nservice: a",
-        expect![[r#"c.yaml:3:23: "x y" is no header's name"#]],
+        expect![[r#"c.yaml:3:23: "x y" is not a valid header name"#]],
     );
     refused_route(
         "match: { headers: { Host: a } }\nservice: a",
-        expect!["c.yaml:3:23: the host is matched by the key host"],
+        expect!["c.yaml:3:23: use match.host to match the Host header"],
     );
     refused_route(
         "match: { headers: { X: 1.0 } }\nservice: a",
-        expect!["c.yaml:3:28: 1 can be written in many ways; put it into quotes"],
+        expect!["c.yaml:3:28: the number 1 has several spellings; put it in quotes"],
     );
     refused_route(
         "service: a\nrewrite: { stripPrefix: true }",
         expect![
-            "c.yaml:4:14: stripPrefix replaces the prefix that match.path names, and only prefixes of as many segments"
+            "c.yaml:4:14: stripPrefix requires match.path to contain only prefixes, all with the same number of segments"
         ],
     );
     refused_route(
         "match: { path: [/a, /b/c] }\nservice: a\nrewrite: { replacePrefix: /x }",
         expect![
-            "c.yaml:5:31: replacePrefix replaces the prefix that match.path names, and only prefixes of as many segments"
+            "c.yaml:5:31: replacePrefix requires match.path to contain only prefixes, all with the same number of segments"
         ],
     );
     refused_route(
         "service: a\nrequestHeaders: { set: { Connection: close } }",
-        expect![
-            "c.yaml:4:28: connection belongs to the connection or says where a request comes from; a route cannot change it"
-        ],
+        expect!["c.yaml:4:28: a route cannot change connection, because the balancer manages that header"],
     );
     refused_route(
         "service: a\nrequestHeaders: { set: { Host: b } }",
-        expect!["c.yaml:4:28: the host is changed by rewrite.host"],
+        expect!["c.yaml:4:28: use rewrite.host to change the Host header"],
     );
     refused_route(
         "service: a\nresponseHeaders: { add: { X: \"a\\r\\nb\" } }",
-        expect!["c.yaml:4:29: X: a header's value is one line of plain text, without space around it"],
+        expect![
+            "c.yaml:4:29: X: a header value must be one line of plain text without leading or trailing whitespace"
+        ],
     );
     refused_route(
         "service: a\ntimeouts: { total: 0s }",
@@ -243,11 +242,11 @@ fn what_cannot_be_meant_is_refused_with_its_place() {
     );
     refused_route(
         "service: a\nretry: { attempts: 0 }",
-        expect!["c.yaml:4:24: attempts must be from 1 (no further one) to 10, not 0"],
+        expect!["c.yaml:4:24: attempts must be from 1 (no retries) to 10, not 0"],
     );
     refused_route(
         "service: a\nrateLimit: { requests: 0 }",
-        expect!["c.yaml:4:28: requests must be at least 1; to refuse all requests use respond"],
+        expect!["c.yaml:4:28: requests must be at least 1; to reject all requests, use respond"],
     );
     refused_route(
         "service: a\nrateLimit: { requests: 1, per: 48h }",
@@ -255,15 +254,15 @@ fn what_cannot_be_meant_is_refused_with_its_place() {
     );
     refused_route(
         "service: a\nrateLimit: { requests: 1, by: header }",
-        expect!["c.yaml:4:16: by: header needs the key header, its name"],
+        expect!["c.yaml:4:16: by: header requires the header key with the header's name"],
     );
     refused_route(
         "redirect: { status: 200, scheme: https }",
-        expect!["c.yaml:3:25: a redirect has status 301, 302, 303, 307 or 308, not 200"],
+        expect!["c.yaml:3:25: redirect status must be 301, 302, 303, 307 or 308, not 200"],
     );
     refused_route(
         "redirect: { status: 301 }",
-        expect!["c.yaml:3:15: a redirect says where: to, or some of scheme, host, path and prefix"],
+        expect!["c.yaml:3:15: a redirect needs either to, or at least one of scheme, host, path and prefix"],
     );
     refused_route(
         "redirect: { to: /x }",
@@ -271,21 +270,19 @@ fn what_cannot_be_meant_is_refused_with_its_place() {
     );
     refused_route(
         "redirect: { scheme: ftp }",
-        expect![[r#"c.yaml:3:25: scheme is http or https, not "ftp""#]],
+        expect![[r#"c.yaml:3:25: scheme must be http or https, not "ftp""#]],
     );
     refused_route(
         "redirect: { scheme: https }\nstrategy: random",
-        expect!["c.yaml:4:15: strategy says nothing where no backend is asked"],
+        expect!["c.yaml:4:15: strategy has no effect on a route without a backend"],
     );
     refused_route(
         "redirect: { scheme: https }\nhashOn: clientIp",
-        expect!["c.yaml:4:13: hashOn says nothing where no backend is asked"],
+        expect!["c.yaml:4:13: hashOn has no effect on a route without a backend"],
     );
     refused_route(
         "service: a\nhashOn: clientIp",
-        expect![
-            "c.yaml:4:13: hashOn is what consistent_hash goes by, and this route's strategy is round_robin"
-        ],
+        expect!["c.yaml:4:13: hashOn requires the consistent_hash strategy, but this route uses round_robin"],
     );
     refused_route(
         "service: a\nhashBalanceFactor: 80",
@@ -294,18 +291,18 @@ fn what_cannot_be_meant_is_refused_with_its_place() {
     refused_route(
         "service: a\nhashBalanceFactor: 125",
         expect![
-            "c.yaml:4:24: hashBalanceFactor is about hashed keys, and this route's strategy is round_robin"
+            "c.yaml:4:24: hashBalanceFactor requires consistent_hash or sticky_sessions, but this route uses round_robin"
         ],
     );
     refused_route("respond: { status: 99 }", expect!["c.yaml:3:24: status must be from 200 to 599, not 99"]);
     refused_route(
         "respond: { status: 204, body: x }",
-        expect!["c.yaml:3:14: a response of status 204 has no body"],
+        expect!["c.yaml:3:14: a response with status 204 cannot have a body"],
     );
     refused(
         "routes:\n  - match: { path: /a, method: GET }\n    service: a\n  - match: { path: /a }\n    service: b\n",
         expect![[
-            r#"c.yaml:4:5: two routes are called "/a"; give this one another name, which is its label in metrics"#
+            r#"c.yaml:4:5: duplicate route name "/a"; names label the metrics, so give this route another name"#
         ]],
     );
     refused(
@@ -314,12 +311,13 @@ fn what_cannot_be_meant_is_refused_with_its_place() {
     );
 }
 
-/// Whatever is said for all holds for a route with another strategy, too; what is not said is the strategy's own.
+/// A global `hashBalanceFactor` also applies to routes with another strategy. Without it, each strategy has its own
+/// default.
 #[test]
-fn a_bound_that_is_said_holds_for_every_strategy() {
+fn global_balance_factor_applies_to_every_strategy() {
     let routes = "routes:\n  - { service: a, strategy: sticky_sessions }\n  - { service: b, match: { path: /b }, strategy: consistent_hash }\n";
     let bounds = |more: &str| {
-        let config = config(&format!("{more}{routes}")).expect("it is good");
+        let config = config(&format!("{more}{routes}")).expect("the configuration is valid");
         [0, 1].map(|n| config.routes.get(n).load_balancing.balance_percent())
     };
     assert_eq!(bounds(""), [0, 150]);
@@ -329,7 +327,7 @@ fn a_bound_that_is_said_holds_for_every_strategy() {
 }
 
 #[test]
-fn a_route_may_hash_by_something_else_than_the_others() {
+fn route_overrides_hash_settings() {
     let config = config(
         "strategy: consistent_hash
 hashOn: cookie:cart
@@ -339,7 +337,7 @@ routes:
   - { service: b, match: { path: /b }, hashOn: 'header:X-User', hashBalanceFactor: 0 }
 ",
     )
-    .expect("it is good");
+    .expect("the configuration is valid");
     let hashing = [0, 1].map(|n| {
         let load_balancing = &config.routes.get(n).load_balancing;
         (load_balancing.hash_on.clone(), load_balancing.balance_percent())
@@ -348,10 +346,10 @@ routes:
 }
 
 #[test]
-fn what_is_tried_again_is_named() {
+fn retry_keys_are_applied() {
     let compiled = |keys: &str| {
         let file = format!("routes:\n  - {{ service: a, retry: {{ {keys} }} }}\n");
-        config(&file).expect("it is good").routes.get(0).retry
+        config(&file).expect("the configuration is valid").routes.get(0).retry
     };
     assert_eq!(compiled("attempts: 2"), Retry { attempts: 2, ..Retry::default() });
     assert_eq!(compiled("on: connect"), Retry { stale: false, broke: false, ..Retry::default() });
@@ -359,11 +357,11 @@ fn what_is_tried_again_is_named() {
 }
 
 #[test]
-fn upgrades_are_named() {
+fn upgrades_are_validated_and_applied() {
     let config = config(
         "routes:\n  - { service: a, upgrades: [WebSocket, chat/2] }\n  - { service: b, match: { path: /b }, upgrades: [] }\n  - { service: c, match: { path: /c } }\n",
     )
-    .expect("it is good");
+    .expect("the configuration is valid");
     let allowed = [0, 1, 2].map(|n| {
         ["websocket", "Chat/2", "other"]
             .map(|protocol| config.routes.get(n).allows_upgrade(protocol.as_bytes()))
@@ -372,18 +370,22 @@ fn upgrades_are_named() {
     refused_route(
         "service: a
         upgrades: H2C",
-        expect![[r#"c.yaml:4:15: upgrade "H2C" would let clients speak past all routes"#]],
+        expect![[
+            r#"c.yaml:4:15: upgrade "H2C" is not allowed, because it would let clients bypass routing"#
+        ]],
     );
     refused_route(
         "service: a
         upgrades: [web socket]",
-        expect![[r#"c.yaml:4:15: upgrade "web socket" is no protocol; write websocket, or name/version"#]],
+        expect![[
+            r#"c.yaml:4:15: upgrade "web socket" is not a valid protocol; write websocket or name/version"#
+        ]],
     );
 }
 
-/// It must not change with a release, or from balancer to balancer.
+/// Cookie names must be the same across releases and balancers.
 #[test]
-fn sessions_are_of_what_a_route_leads_to() {
+fn session_cookie_name_depends_on_target_services() {
     let config = config(
         "routes:
   - { service: a, match: { path: /1 } }
@@ -394,9 +396,9 @@ fn sessions_are_of_what_a_route_leads_to() {
   - { service: \"*\" }
 ",
     )
-    .expect("it is good");
+    .expect("the configuration is valid");
     let names: Vec<&str> = config.routes.all().iter().take(6).map(|route| &*route.session).collect();
-    // Whoever has a session keeps it when a new version gets its share.
+    // Versions and weights do not affect the name, so sessions survive a rollout.
     expect!["LBSESSION_3b637d1c LBSESSION_3b637d1c LBSESSION_5d76f683 LBSESSION_3b637d1c LBSESSION_3b637d1c LBSESSION"]
         .assert_eq(&names.join(" "));
 }

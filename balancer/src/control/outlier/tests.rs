@@ -10,35 +10,35 @@ fn five_failures_within_the_window_eject() {
     let (t0, policy) = (Instant::now(), Policy::default());
     let mut o = Outlier::new(&Policy::default(), t0);
     (0..4).for_each(|i| o.failure(t0 + s(i)));
-    assert!(!o.deserves_ejection(&policy));
+    assert!(!o.should_eject(&policy));
     o.failure(t0 + s(9));
-    assert!(o.deserves_ejection(&policy));
+    assert!(o.should_eject(&policy));
 }
 
-/// The original counted errors over any period: five in a week took a backend out.
+/// The legacy balancer had no window, so five errors in a week ejected a backend.
 #[test]
-fn failures_spread_over_more_than_the_window_do_not() {
+fn failures_outside_the_window_do_not_eject() {
     let (t0, policy) = (Instant::now(), Policy::default());
     let mut o = Outlier::new(&Policy::default(), t0);
     for i in 0..100 {
         o.failure(t0 + s(i * 3));
-        assert!(!o.deserves_ejection(&policy), "after {} failures", i + 1);
+        assert!(!o.should_eject(&policy), "after {} failures", i + 1);
     }
 }
 
 #[test]
-fn a_few_failures_among_very_many_requests_do_not() {
+fn low_failure_rate_does_not_eject() {
     let (t0, policy) = (Instant::now(), Policy::default());
     let mut o = Outlier::new(&Policy::default(), t0);
     o.requests(50_000, t0);
     (0..20).for_each(|_| o.failure(t0));
-    assert!(!o.deserves_ejection(&policy));
+    assert!(!o.should_eject(&policy));
     (0..480).for_each(|_| o.failure(t0));
-    assert!(o.deserves_ejection(&policy));
+    assert!(o.should_eject(&policy));
 }
 
 #[test]
-fn ejections_grow_to_a_maximum_and_are_forgiven() {
+fn ejection_time_grows_to_maximum_and_resets() {
     let (t0, policy) = (Instant::now(), Policy::default());
     let mut o = Outlier::new(&Policy::default(), t0);
     let mut now = t0;
@@ -55,22 +55,22 @@ fn ejections_grow_to_a_maximum_and_are_forgiven() {
 }
 
 #[test]
-fn the_cap_leaves_someone_in() {
+fn ejection_limit_leaves_one_endpoint() {
     let policy = Policy::default();
     let caps: Vec<_> = [0, 1, 2, 3, 4, 10].iter().map(|&n| policy.ejected_max(n)).collect();
     assert_eq!(caps, [0, 0, 1, 1, 2, 5]);
 }
 
 #[test]
-fn failures_can_be_left_to_others_to_judge() {
+fn window_rule_can_be_disabled() {
     let (t0, policy) = (Instant::now(), Policy { failures_min: None, ..Policy::default() });
     let mut o = Outlier::new(&policy, t0);
     (0..100).for_each(|_| o.failure(t0));
-    assert!(!o.deserves_ejection(&policy));
+    assert!(!o.should_eject(&policy));
 }
 
 proptest! {
-    /// Against a plain list of times, at the resolution of a bucket.
+    /// Compares the window with a plain list of timestamps, at bucket resolution.
     #[test]
     fn the_window_slides(steps in prop::collection::vec(0u64..4000, 1..200), window in 1u64..20) {
         let t0 = Instant::now();

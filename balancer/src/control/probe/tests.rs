@@ -1,4 +1,4 @@
-#![allow(clippy::unwrap_used)] // Tests may be blunt.
+#![allow(clippy::unwrap_used)] // A panic is how a test fails.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::control::record::{Change, Event, InstanceStatus, Record};
 use crate::control::state::{Policy, State};
 
-/// Nothing here takes as long, unless it hangs.
+/// Only a hanging probe takes this long.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
@@ -37,7 +37,7 @@ fn prober(method: Probe) -> Prober {
     Prober { timeout: PATIENCE, method, statuses: vec![200, 204] }
 }
 
-/// Answers every connection with these bytes once something came, or at once if nothing is to come.
+/// Starts a server that replies to every connection with `bytes`.
 async fn answering(bytes: &'static [u8]) -> (u16, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -51,13 +51,13 @@ async fn answering(bytes: &'static [u8]) -> (u16, tokio::task::JoinHandle<()>) {
     (port, task)
 }
 
-/// A port that nobody listens on.
+/// Returns a port without a listener.
 async fn closed() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
 #[tokio::test]
-async fn statuses_that_are_expected_pass_and_no_redirect_is_followed() {
+async fn configured_statuses_pass_and_redirects_are_not_followed() {
     let elsewhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let location = elsewhere.local_addr().unwrap();
     let redirect =
@@ -76,9 +76,8 @@ async fn statuses_that_are_expected_pass_and_no_redirect_is_followed() {
     assert!(followed.is_err(), "the redirect was followed");
 }
 
-/// A path cannot lead to another host.
 #[tokio::test]
-async fn a_probe_goes_to_the_instances_own_address_whatever_its_path_says() {
+async fn probe_path_cannot_change_the_host() {
     let (port, _server) = answering(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
     for path in ["//elsewhere.example/", "http://elsewhere.example/", "@elsewhere.example"] {
         let result = prober(Probe::Http).probe(&order(port, path, None)).await;
@@ -87,10 +86,10 @@ async fn a_probe_goes_to_the_instances_own_address_whatever_its_path_says() {
 }
 
 #[tokio::test]
-async fn a_connection_is_enough_where_that_is_asked_for_and_a_refused_one_is_told_apart() {
+async fn tcp_probe_only_connects_and_detects_refusal() {
     let (port, _server) = answering(b"not http").await;
     assert_eq!(prober(Probe::Tcp).probe(&order(port, "", None)).await, ProbeResult::Healthy);
-    // What the instance says goes first.
+    // The instance's probe type overrides the default.
     assert_eq!(prober(Probe::Http).probe(&order(port, "", Some(Probe::Tcp))).await, ProbeResult::Healthy);
     let result = prober(Probe::Tcp).probe(&order(port, "", Some(Probe::Http))).await;
     assert!(matches!(result, ProbeResult::Unhealthy(_)), "{result:?}");
@@ -101,7 +100,7 @@ async fn a_connection_is_enough_where_that_is_asked_for_and_a_refused_one_is_tol
 }
 
 #[tokio::test]
-async fn the_health_service_of_grpc_is_asked_for_the_instances_service() {
+async fn grpc_probe_checks_the_named_service() {
     let (reporter, service) = tonic_health::server::health_reporter();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -110,7 +109,7 @@ async fn the_health_service_of_grpc_is_asked_for_the_instances_service() {
     let _server = tokio::spawn(server.serve_with_incoming(incoming));
     let probe = async || prober(Probe::Grpc).probe(&order(port, "", None)).await;
     let unhealthy = |why: &str| ProbeResult::Unhealthy(why.to_owned());
-    assert_eq!(probe().await, unhealthy("no service \"shop.Cart\" there"));
+    assert_eq!(probe().await, unhealthy("health service reports unknown service \"shop.Cart\""));
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::Serving).await;
     assert_eq!(probe().await, ProbeResult::Healthy);
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::NotServing).await;
@@ -118,25 +117,25 @@ async fn the_health_service_of_grpc_is_asked_for_the_instances_service() {
 }
 
 #[tokio::test]
-async fn who_speaks_no_grpc_is_unhealthy() {
+async fn grpc_probe_fails_for_other_protocols() {
     let (port, _server) = answering(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
     let result = prober(Probe::Grpc).probe(&order(port, "", None)).await;
     assert!(matches!(result, ProbeResult::Unhealthy(_)), "{result:?}");
 }
 
 #[tokio::test]
-async fn silence_is_unhealthy_in_time() {
+async fn probe_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let prober = Prober { timeout: Duration::from_millis(50), ..prober(Probe::Http) };
     for method in [Probe::Http, Probe::Grpc] {
         let result = Arc::new(prober.clone()).probe(&order(port, "", Some(method))).await;
-        assert_eq!(result, ProbeResult::Unhealthy("no answer within 50ms".into()));
+        assert_eq!(result, ProbeResult::Unhealthy("no response within 50ms".into()));
     }
 }
 
 #[test]
-fn an_answer_cut_short_or_compressed_is_none() {
+fn truncated_or_compressed_grpc_response_is_rejected() {
     let whole = [0, 0, 0, 0, 2, 8, 1];
     assert_eq!(unframed(&whole), Some(HealthCheckResponse { status: SERVING }));
     assert_eq!(unframed(&[0, 0, 0, 0, 0]), Some(HealthCheckResponse { status: 0 }));

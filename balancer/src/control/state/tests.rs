@@ -5,20 +5,20 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, 
 
 use super::*;
 use crate::control::outlier;
-use crate::control::pools::FORMER_FOR;
+use crate::control::pools::FORMER_POOL_LIFETIME;
 use crate::control::record::InstanceStatus;
 use crate::pool::{Entry, Pool, RAMP_FULL};
 use crate::report::Failure;
 use crate::route::Selector;
 use crate::table::Services;
 
-/// A state driven by a script; every line is `AT_MS COMMAND ...`, and the answer is the pool after each line.
+/// Drives a [`State`] with a script. Each line is `AT_MS COMMAND ...`, and the output shows the pool after each line.
 ///
 ///     reset / put ID [URL] / drain ID / gone ID   changes of the catalog
-///     ok ID / bad ID / refused ID                 the answer to the latest probe order of ID
-///     fail ID KIND [TIMES]                        reports of the proxy
-///     reach ID                                    the proxy connects
-///     answer ID                                   the endpoint answers a request
+///     ok ID / bad ID / refused ID                 the result of the latest probe of ID
+///     fail ID KIND [TIMES]                        failure reports from a worker
+///     reach ID                                    a worker connects to the endpoint
+///     answer ID                                   the endpoint responds to a request
 ///     tick                                        only time passes
 struct Script {
     state: State,
@@ -73,7 +73,8 @@ impl Script {
         self.state.tick(now);
         let probes: Vec<String> =
             self.state.due(now, usize::MAX).into_iter().map(|o| self.order(o)).collect();
-        let notices: Vec<String> = self.state.take_notices().iter().map(|n| n.why.clone()).collect();
+        let health_changes: Vec<String> =
+            self.state.take_health_changes().iter().map(|n| n.why.clone()).collect();
         let mut out = format!("{line:<24} |");
         for e in self.state.table().entries() {
             out += &format!(" {}={}", e.endpoint.id, e.health.name());
@@ -81,8 +82,8 @@ impl Script {
         if !probes.is_empty() {
             out += &format!("; probe {}", probes.join(" "));
         }
-        if !notices.is_empty() {
-            out += &format!("; {}", notices.join(" & "));
+        if !health_changes.is_empty() {
+            out += &format!("; {}", health_changes.join(" & "));
         }
         out
     }
@@ -113,8 +114,8 @@ impl Script {
             ["refused", id] => self.answer(id, ProbeResult::Refused, now),
             ["fail", id, kind] => self.fail(id, kind, 1, now),
             ["fail", id, kind, times] => self.fail(id, kind, times.parse().expect("a number"), now),
-            ["reach", id] => self.state.members.by_id()[id].endpoint.record_connect(),
-            ["answer", id] => self.state.members.by_id()[id].endpoint.record_response(),
+            ["reach", id] => self.state.endpoints.by_id()[id].endpoint.record_connect(),
+            ["answer", id] => self.state.endpoints.by_id()[id].endpoint.record_response(),
             ["tick"] => {}
             _ => panic!("no such command: {words:?}"),
         }
@@ -140,7 +141,7 @@ impl Script {
             "gateway" => Failure::Gateway,
             _ => panic!("no such failure: {kind}"),
         };
-        let report = Report::new(&self.state.members.by_id()[id].endpoint, failure, now);
+        let report = Report::new(&self.state.endpoints.by_id()[id].endpoint, failure, now);
         for _ in 0..times {
             self.state.report(report, now);
         }
@@ -148,7 +149,7 @@ impl Script {
 }
 
 #[test]
-fn a_new_endpoint_is_probed_at_once_and_then_used() {
+fn new_endpoint_is_probed_immediately() {
     check(
         "
         0 put a
@@ -164,9 +165,9 @@ fn a_new_endpoint_is_probed_at_once_and_then_used() {
     );
 }
 
-/// All of a service that was deployed at once would else be probed at once for ever.
+/// Without jitter, instances that were deployed together would always be probed together.
 #[test]
-fn probes_of_those_who_came_together_drift_apart() {
+fn probe_intervals_are_jittered() {
     let policy = Policy::default();
     let interval = policy.interval.as_secs_f64();
     let mut script = Script::new(policy);
@@ -174,15 +175,15 @@ fn probes_of_those_who_came_together_drift_apart() {
         script.line(&format!("0 put e{n}"));
         script.line(&format!("0 ok e{n}"));
     }
-    let due = script.state.members.by_id().values().map(|member| member.probe_due - script.start);
+    let due = script.state.endpoints.by_id().values().map(|member| member.probe_due - script.start);
     let mut due: Vec<f64> = due.map(|after| after.as_secs_f64() / interval).collect();
     due.sort_by(f64::total_cmp);
-    assert!(0.9 <= due[0] && due[99] <= 1.1, "give or take a tenth: {due:?}");
+    assert!(0.9 <= due[0] && due[99] <= 1.1, "jitter must stay within 10%: {due:?}");
     assert!(due.windows(2).all(|pair| pair[1] - pair[0] < 0.05) && due[99] - due[0] > 0.15, "{due:?}");
 }
 
 #[test]
-fn one_failed_probe_is_not_enough_three_are() {
+fn three_failed_probes_take_endpoint_out() {
     check(
         "
         0 reset a b
@@ -223,7 +224,7 @@ fn one_failed_probe_is_not_enough_three_are() {
 }
 
 #[test]
-fn a_refused_request_takes_it_down_at_once_and_probes_bring_it_back_within_a_second() {
+fn refused_request_marks_down_and_probes_restore() {
     check(
         "
         0 put a
@@ -247,9 +248,9 @@ fn a_refused_request_takes_it_down_at_once_and_probes_bring_it_back_within_a_sec
     );
 }
 
-/// A single reset may have been a time-out of its own, and says so little that a probe decides; but that goes out at once.
+/// One reset may just be the endpoint's idle timeout, so an immediate probe decides.
 #[test]
-fn an_endpoint_that_resets_is_looked_at_at_once() {
+fn reset_triggers_immediate_probe() {
     check(
         "
         0 reset a b
@@ -275,9 +276,9 @@ fn an_endpoint_that_resets_is_looked_at_at_once() {
     );
 }
 
-/// Many at once are one, and whoever answers in between, if only a probe, is there.
+/// Simultaneous resets count once, and any response in between, even to a probe, restarts the count.
 #[test]
-fn the_second_reset_in_a_row_takes_it_down() {
+fn second_consecutive_reset_marks_down() {
     check(
         "
         0 put a
@@ -313,24 +314,24 @@ fn the_second_reset_in_a_row_takes_it_down() {
     );
 }
 
-/// What counts is when they happened, not when they are told of.
+/// The order of the events counts, not the order in which their reports arrive.
 #[test]
-fn an_answer_between_two_resets_counts_though_it_overtakes_the_first() {
+fn response_between_resets_counts_despite_late_report() {
     let mut script = Script::new(Policy::default());
     script.line("0 put a");
     script.line("1 ok a");
-    let (start, endpoint) = (script.start, script.state.members.by_id()["a"].endpoint.clone());
+    let (start, endpoint) = (script.start, script.state.endpoints.by_id()["a"].endpoint.clone());
     let at = |ms| start + Duration::from_millis(ms);
     let first = Report::new(&endpoint, Failure::Reset, at(1000));
     endpoint.record_response();
     script.state.report(first, at(1001));
     let second = Report::new(&endpoint, Failure::Reset, at(1002));
     script.state.report(second, at(1003));
-    assert_eq!(script.state.members.by_id()["a"].verdict, Verdict::Up);
+    assert_eq!(script.state.endpoints.by_id()["a"].verdict, Verdict::Up);
 }
 
 #[test]
-fn three_connects_in_vain_take_it_down() {
+fn three_connect_failures_mark_down() {
     check(
         "
         0 put a
@@ -347,7 +348,7 @@ fn three_connects_in_vain_take_it_down() {
 }
 
 #[test]
-fn connects_in_vain_count_only_in_a_row() {
+fn only_consecutive_connect_failures_count() {
     check(
         "
         0 put a
@@ -372,7 +373,7 @@ fn connects_in_vain_count_only_in_a_row() {
 }
 
 #[test]
-fn failing_requests_eject_for_a_while_but_never_the_last() {
+fn failures_eject_temporarily_but_never_the_last_endpoint() {
     check(
         "
         0 reset a b
@@ -399,8 +400,9 @@ fn failing_requests_eject_for_a_while_but_never_the_last() {
 }
 
 #[test]
-fn failures_in_a_row_eject_whatever_their_share() {
-    let outlier = outlier::Policy { failures_min: None, in_a_row_max: Some(3), ..outlier::Policy::default() };
+fn consecutive_failures_eject_regardless_of_rate() {
+    let outlier =
+        outlier::Policy { failures_min: None, consecutive_max: Some(3), ..outlier::Policy::default() };
     check_under(
         Policy { outlier, ..Policy::default() },
         "
@@ -425,10 +427,10 @@ fn failures_in_a_row_eject_whatever_their_share() {
     );
 }
 
-/// Whatever breaks many requests at once is told of by all of them, and most come after the ejection.
+/// One fault can fail many requests at once, and most of their reports arrive after the ejection.
 #[test]
-fn what_was_on_its_way_to_an_ejected_endpoint_ejects_it_no_second_time() {
-    let outlier = outlier::Policy { in_a_row_max: Some(5), ..outlier::Policy::default() };
+fn late_reports_do_not_eject_again() {
+    let outlier = outlier::Policy { consecutive_max: Some(5), ..outlier::Policy::default() };
     check_under(
         Policy { outlier, interval: Duration::from_secs(60), ..Policy::default() },
         "
@@ -453,9 +455,9 @@ fn what_was_on_its_way_to_an_ejected_endpoint_ejects_it_no_second_time() {
     );
 }
 
-/// It would else be the best there is where nobody is up, until it is probed again.
+/// Otherwise it would become unproven, and be preferred until its next probe whenever no endpoint is up.
 #[test]
-fn an_endpoint_that_went_down_while_it_was_ejected_stays_down() {
+fn endpoint_that_went_down_while_ejected_stays_down() {
     check_under(
         Policy { interval: Duration::from_secs(60), ..Policy::default() },
         "
@@ -476,9 +478,10 @@ fn an_endpoint_that_went_down_while_it_was_ejected_stays_down() {
     );
 }
 
-/// Each deploy of an instance that was failing is one, under the same id. It is sent nothing before it has passed a probe.
+/// Redeploying a failing instance creates a new incarnation with the same id. It gets no requests until it passes a
+/// probe.
 #[test]
-fn a_new_incarnation_does_not_rest_for_the_failures_of_the_one_before() {
+fn new_incarnation_does_not_inherit_ejection() {
     check(
         "
         0 reset a b
@@ -500,15 +503,15 @@ fn a_new_incarnation_does_not_rest_for_the_failures_of_the_one_before() {
     );
 }
 
-/// It may fail thousands of requests a second, and there may be thousands of others.
+/// An endpoint that cannot be ejected may fail thousands of requests per second, in a pool of thousands.
 #[test]
-fn who_else_is_there_is_not_counted_for_each_failure_of_one_that_cannot_be_spared() {
+fn ejection_limit_is_cached_between_changes() {
     let mut script = Script::new(Policy::default());
     for line in ["0 reset a b", "1 ok a", "1 ok b", "100 fail a broke 5", "200 fail b broke 5"] {
         script.line(line);
     }
-    // Nobody is told: whoever counts again finds that `b` can be spared.
-    script.state.members.change("a", |member| member.outlier.uneject());
+    // This change bypasses the cache. A recount would find that `b` can be ejected.
+    script.state.endpoints.change("a", |member| member.outlier.uneject());
     script.line("300 fail b broke 9");
     assert_eq!(script.state.ejections(), 1);
     script.line("400 put c");
@@ -516,9 +519,9 @@ fn who_else_is_there_is_not_counted_for_each_failure_of_one_that_cannot_be_spare
     assert_eq!(script.state.ejections(), 2);
 }
 
-/// As that of a canary whose share has ended: whatever began with the routes before may still be waiting.
+/// Requests that matched the previous routes, such as those of a finished canary, may still be queued.
 #[test]
-fn the_instances_of_routes_that_were_replaced_are_followed_for_a_while() {
+fn pools_of_replaced_routes_are_updated_for_a_while() {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
     state.set_routes(Arc::new(routes()), now);
     let reset =
@@ -534,11 +537,11 @@ fn the_instances_of_routes_that_were_replaced_are_followed_for_a_while() {
     let newer = state.table();
     assert_eq!(ids(0, &newer), ["i1", "i4", "i8"], "all");
     assert_eq!(ids(2, &newer), ["i4", "i8"], "one version of a service");
-    state.tick(now + FORMER_FOR);
+    state.tick(now + FORMER_POOL_LIFETIME);
     assert!(state.table().former.is_empty());
 }
 
-/// How many are up and how many are ejected in each pool of [`routes`], once requests have failed at `failing`.
+/// Returns the number of up and ejected endpoints in each pool of [`routes`] after requests have failed at `failing`.
 fn up_and_ejected(ids: &[u8], failing: &[&str]) -> Vec<(usize, usize)> {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
     let mut rng = fastrand::Rng::with_seed(1);
@@ -549,7 +552,7 @@ fn up_and_ejected(ids: &[u8], failing: &[&str]) -> Vec<(usize, usize)> {
         state.probed(&order.ticket, ProbeResult::Healthy, now, &mut rng);
     }
     for &id in failing {
-        let report = Report::new(&state.members.by_id()[id].endpoint, Failure::Aborted, now);
+        let report = Report::new(&state.endpoints.by_id()[id].endpoint, Failure::Aborted, now);
         (0..5).for_each(|_| state.report(report, now));
     }
     let count = |pool: &Pool, how: HealthStatus| pool.entries().iter().filter(|e| e.health == how).count();
@@ -557,21 +560,21 @@ fn up_and_ejected(ids: &[u8], failing: &[&str]) -> Vec<(usize, usize)> {
     state.table().pools.iter().map(both).collect()
 }
 
-/// Three are few among ten, and all there is of their service in their version.
+/// Three endpoints are few among ten, but they are the whole pool of their service and version.
 #[test]
-fn no_pool_loses_more_to_ejections_than_it_may() {
+fn ejection_limit_applies_per_pool() {
     let all: Vec<u8> = (0..10).collect();
     assert_eq!(up_and_ejected(&all, &["i0", "i4", "i8"]), [(9, 1), (4, 1), (2, 1), (0, 0)]);
 }
 
-/// A canary that fails goes on where its version is asked for: nobody else serves there. Others need not meet it.
+/// A failing canary still serves the route for its version, which has no alternative, but leaves the other pools.
 #[test]
-fn the_only_one_of_its_version_is_ejected_from_where_there_are_others() {
+fn sole_endpoint_of_a_version_is_ejected_from_other_pools() {
     assert_eq!(up_and_ejected(&[0, 2, 6], &["i0"]), [(2, 1), (2, 1), (0, 1), (0, 0)]);
 }
 
 #[test]
-fn an_endpoint_that_came_up_takes_its_share_step_by_step() {
+fn slow_start_ramps_up_in_steps() {
     let window = Duration::from_secs(20);
     let mut state = State::new(Policy { slow_start: window, ..Policy::default() });
     let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
@@ -580,12 +583,12 @@ fn an_endpoint_that_came_up_takes_its_share_step_by_step() {
     state.apply(Change::Reset { revision: 1, records }, start);
     let order = state.due(start, usize::MAX).remove(0);
     state.probed(&order.ticket, ProbeResult::Healthy, start, &mut rng);
-    let pool = state.take_table().expect("it changed").pools[0].clone();
-    assert_eq!(pool.entries()[0].ramp, 1, "before anybody looks at all");
+    let pool = state.take_table().expect("the table has changed").pools[0].clone();
+    assert_eq!(pool.entries()[0].ramp, 1, "the ramp starts before the first tick");
     let mut ramp = |ms| {
         state.tick(at(ms));
         let published = state.take_table().map(|t| t.pools[0].entries()[0].ramp);
-        let next = state.members.by_id()["a"].next_ramp(window).map(|next| (next - start).as_millis());
+        let next = state.endpoints.by_id()["a"].next_ramp(window).map(|next| (next - start).as_millis());
         (published, next)
     };
     assert_eq!(ramp(3999), (None, Some(4000)));
@@ -617,7 +620,7 @@ fn a_draining_endpoint_leaves_rotation_and_is_not_probed() {
 }
 
 #[test]
-fn an_empty_reset_is_doubted_a_reset_with_records_is_not() {
+fn only_an_empty_reset_keeps_stale_endpoints() {
     check(
         "
         0 reset a b
@@ -648,7 +651,7 @@ fn an_empty_reset_is_doubted_a_reset_with_records_is_not() {
 }
 
 #[test]
-fn a_new_url_is_a_new_endpoint_and_a_new_incarnation_is_looked_at() {
+fn new_url_replaces_endpoint_and_new_incarnation_is_probed() {
     check(
         "
         0 put a
@@ -669,7 +672,7 @@ fn a_new_url_is_a_new_endpoint_and_a_new_incarnation_is_looked_at() {
 }
 
 #[test]
-fn an_answer_that_came_too_late_says_nothing() {
+fn superseded_probe_result_is_ignored() {
     check(
         "
         0 put a
@@ -690,27 +693,27 @@ fn an_answer_that_came_too_late_says_nothing() {
 }
 
 #[test]
-fn load_and_key_survive_what_does_not_move_an_endpoint() {
+fn load_and_key_survive_record_updates() {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
     let put = |record| Change::Events { revision: 1, events: vec![Event::Put(record)] };
     state.apply(put(record("a", None)), now);
-    let first = state.take_table().expect("it changed").pools[0].entries()[0].endpoint.clone();
+    let first = state.take_table().expect("the table has changed").pools[0].entries()[0].endpoint.clone();
     let _held = first.begin();
     state.apply(put(Record { incarnation: 9, weight: 7, ..record("a", None) }), now);
-    let pool = state.take_table().expect("it changed").pools[0].clone();
+    let pool = state.take_table().expect("the table has changed").pools[0].clone();
     assert!(Arc::ptr_eq(&pool.entries()[0].endpoint, &first));
     assert_eq!((pool.entries()[0].weight, pool.entries()[0].endpoint.in_flight()), (7, 1));
     assert!(state.take_table().is_none());
 }
 
-/// An instance's own word goes first. Whoever is spoken to in something else from now on is another endpoint, and nobody else is.
+/// An instance's own protocol takes precedence. Only endpoints whose protocol changes are recreated.
 #[test]
-fn routes_say_what_services_are_spoken_to_in() {
+fn routes_set_the_upstream_protocol() {
     let (mut state, now) = (State::new(Policy::default()), Instant::now());
     let own = Record { protocol: Some(Protocol::Http1), ..record("own", None) };
     let other = Record { service: "other".into(), ..record("other", None) };
     state.apply(Change::Reset { revision: 1, records: vec![own, other, record("web", None)] }, now);
-    // All are doubted from here on, whatever is configured.
+    // The empty reset marks all endpoints as stale, and a protocol change must not clear that.
     state.apply(Change::Reset { revision: 2, records: Vec::new() }, now);
     let cases: [(&[(&str, Protocol)], &str); 3] = [
         (&[], "other#2 http1, own#1 http1, web#3 http1"),
@@ -722,34 +725,34 @@ fn routes_say_what_services_are_spoken_to_in() {
         let routes = Routes::over(vec![Selector::default()]).with_protocols(protocols.collect());
         state.set_routes(Arc::new(routes), now);
         let text = |e: &Endpoint| format!("{}#{} {}", e.id, e.key, e.protocol.name());
-        let told: Vec<String> = state.members.by_id().values().map(|m| text(&m.endpoint)).collect();
+        let told: Vec<String> = state.endpoints.by_id().values().map(|m| text(&m.endpoint)).collect();
         assert_eq!(told.join(", "), want);
-        assert!(state.members.by_id().values().all(|m| m.expires_at.is_some()));
+        assert!(state.endpoints.by_id().values().all(|m| m.expires_at.is_some()));
     }
     let orders = state.due(now, usize::MAX);
     let probes: BTreeMap<&str, _> = orders.iter().map(|o| (&*o.endpoint.id, o.method)).collect();
     assert_eq!(probes, BTreeMap::from([("other", None), ("own", None), ("web", Some(Probe::Grpc))]));
 }
 
-/// Those whose answers do not come must not keep the others from ever being asked.
+/// Endpoints whose probes hang must not starve the others.
 #[test]
-fn who_has_been_due_for_longest_is_probed_first() {
+fn most_overdue_endpoint_is_probed_first() {
     let (mut state, mut now) = (State::new(Policy::default()), Instant::now());
     let mut rng = fastrand::Rng::with_seed(1);
     let put = |id| Event::Put(record(id, None));
     state.apply(Change::Events { revision: 1, events: ["a", "b", "c"].map(put).to_vec() }, now);
-    let mut input = Vec::new();
+    let mut probed = Vec::new();
     for _ in 0..6 {
         let orders = state.due(now, 1);
         assert_eq!(orders.len(), 1);
-        input.push(orders[0].endpoint.id.to_string());
-        // As a black hole does; then it is due again after 300 ms.
+        probed.push(orders[0].endpoint.id.to_string());
+        // Simulate a probe timeout. The endpoint is due again after 300 ms.
         now += Duration::from_secs(2);
         state.probed(&orders[0].ticket, ProbeResult::Unhealthy("no answer".into()), now, &mut rng);
     }
-    input[..3].sort();
-    input[3..].sort();
-    assert_eq!(input.join(" "), "a b c a b c");
+    probed[..3].sort();
+    probed[3..].sort();
+    assert_eq!(probed.join(" "), "a b c a b c");
 }
 
 #[derive(Clone, Debug)]
@@ -774,7 +777,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// All, one service, one version of it, a service that is not there.
+/// Returns routes with selectors for all instances, one service, one version of it, and a missing service.
 fn routes() -> Routes {
     let selector = |service: Option<&str>, version: Option<&str>| Selector {
         service: service.map(Into::into),
@@ -784,7 +787,7 @@ fn routes() -> Routes {
     Routes::over(selectors.map(|(service, version)| selector(service, version)).to_vec())
 }
 
-/// An instance of two services, in one of two versions.
+/// Returns an instance in one of two services and one of two versions.
 fn placed(id: u8) -> Record {
     Record {
         service: format!("s{}", id % 2),
@@ -793,33 +796,36 @@ fn placed(id: u8) -> Record {
     }
 }
 
-/// What is built piece by piece is what would be built from all members at once.
-fn is_built_whole(state: &State, table: &Table) -> Result<(), proptest::test_runner::TestCaseError> {
+/// Checks that the incrementally built table equals one built from scratch.
+fn matches_full_rebuild(state: &State, table: &Table) -> Result<(), proptest::test_runner::TestCaseError> {
     let text = |entries: Vec<Entry>| format!("{entries:?}");
     for (selector, pool) in table.routes.selectors().iter().zip(&table.pools) {
-        let taken =
-            state.members.by_id().values().filter(|m| selector.matches(&m.record.service, &m.record.version));
+        let taken = state
+            .endpoints
+            .by_id()
+            .values()
+            .filter(|m| selector.matches(&m.record.service, &m.record.version));
         prop_assert_eq!(text(pool.entries().to_vec()), text(taken.map(EndpointState::entry).collect()));
     }
-    let mut everybody: Vec<Entry> = table.entries().cloned().collect();
-    everybody.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
+    let mut unfiltered: Vec<Entry> = table.entries().cloned().collect();
+    unfiltered.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
     prop_assert_eq!(
-        text(everybody),
-        text(state.members.by_id().values().map(EndpointState::entry).collect())
+        text(unfiltered),
+        text(state.endpoints.by_id().values().map(EndpointState::entry).collect())
     );
     Ok(())
 }
 
-/// Whoever was counted would be counted so again.
-fn is_counted_right(State { members, pools, policy, .. }: &mut State) -> bool {
+/// Checks that the cached ejection limits equal a recount.
+fn cache_matches_recount(State { endpoints, pools, policy, .. }: &mut State) -> bool {
     let mut afresh = Pools::new();
     afresh.set_routes(pools.routes().clone(), Instant::now());
-    let mut ids = members.by_id().keys();
-    ids.all(|id| pools.can_eject(id, members, policy) == afresh.can_eject(id, members, policy))
+    let mut ids = endpoints.by_id().keys();
+    ids.all(|id| pools.can_eject(id, endpoints, policy) == afresh.can_eject(id, endpoints, policy))
 }
 
-/// Whoever follows only the services that a table names misses nothing.
-fn names_what_differs(before: &Services, table: &Table) -> bool {
+/// Checks that [`Table::changed`] lists every service that differs.
+fn lists_all_changes(before: &Services, table: &Table) -> bool {
     let is_same = |name: &Arc<str>| match (before.get(name), table.services.get(name)) {
         (Some(was), Some(is)) => Arc::ptr_eq(was, is),
         _ => false,
@@ -828,11 +834,11 @@ fn names_what_differs(before: &Services, table: &Table) -> bool {
 }
 
 proptest! {
-    /// Against the plain list of what is registered and drains: whatever probes and requests say, the pool
-    /// holds exactly the registered, nobody who drains takes requests, and somebody does if anybody may. Who is
-    /// next is who would be found by looking at everybody.
+    /// Compares the state with a plain list of registered and draining instances. After any probes and reports, the
+    /// pool holds exactly the registered instances, no draining one gets requests, the rotation is not empty while one
+    /// is usable, and the next deadline matches a full scan.
     #[test]
-    fn the_pool_is_what_is_registered(ops in prop::collection::vec(op(), 1..120)) {
+    fn pool_matches_registered_instances(ops in prop::collection::vec(op(), 1..120)) {
         let slow_start = Duration::from_secs(2);
         let mut state = State::new(Policy { slow_start, ..Policy::default() });
         state.set_routes(Arc::new(routes()), Instant::now());
@@ -871,23 +877,23 @@ proptest! {
                 }
                 Op::Fail(id, kind) => {
                     let kinds = [Failure::Refused, Failure::Unreachable, Failure::Aborted, Failure::Reset];
-                    if let Some(member) = state.members.by_id().get(&name(id)) {
+                    if let Some(member) = state.endpoints.by_id().get(&name(id)) {
                         let report = Report::new(&member.endpoint, kinds[usize::from(kind)], now);
                         state.report(report, now);
                     }
                 }
                 Op::Wait(ms) => now += Duration::from_millis(ms),
             }
-            prop_assert!(is_counted_right(&mut state));
+            prop_assert!(cache_matches_recount(&mut state));
             state.tick(now);
-            let all = state.members.by_id().values().flat_map(|member| member.due(slow_start)).flatten();
-            prop_assert_eq!(state.members.next(), all.min());
+            let all = state.endpoints.by_id().values().flat_map(|member| member.due(slow_start)).flatten();
+            prop_assert_eq!(state.endpoints.next(), all.min());
             for order in state.due(now, usize::MAX) {
                 tickets.insert(order.endpoint.id.to_string(), order.ticket);
             }
             let table = state.table();
-            is_built_whole(&state, &table)?;
-            prop_assert!(names_what_differs(&before, &table));
+            matches_full_rebuild(&state, &table)?;
+            prop_assert!(lists_all_changes(&before, &table));
             before = table.services.clone();
             let pool = &table.pools[0];
             let ids: Vec<String> = pool.entries().iter().map(|e| e.endpoint.id.to_string()).collect();

@@ -24,7 +24,7 @@ fn record() -> Record {
 }
 
 #[test]
-fn what_was_saved_is_loaded() {
+fn saved_catalog_round_trips() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("deep"), "lb/1").unwrap();
     assert_eq!(store.load().unwrap(), None);
@@ -34,7 +34,7 @@ fn what_was_saved_is_loaded() {
 }
 
 #[test]
-fn damage_is_an_error_and_another_version_is_nothing() {
+fn corrupt_file_fails_and_other_version_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
     std::fs::write(&store.path, b"{\"version\":1,").unwrap();
@@ -44,9 +44,9 @@ fn damage_is_an_error_and_another_version_is_nothing() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// Files from before there were zones, versions and kinds of probes; and from when `http1` was written for whoever said nothing.
+/// Covers files without zone, version and probe type, and files that have `http1` for instances without a protocol.
 #[test]
-fn a_file_of_an_older_balancer_is_read() {
+fn older_formats_are_readable() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
     let record = |more: &str| {
@@ -64,9 +64,10 @@ fn a_file_of_an_older_balancer_is_read() {
     assert_eq!((loaded.probe, loaded.probe_service.as_str()), (None, ""));
 }
 
-/// It knows `http1` and `h2c`, and wrote the same of whoever says `grpc`: nothing moves when the registry is heard again.
+/// Older balancers accept only `http1` and `h2c`, and store `grpc` the same way, so no endpoint changes once they reach
+/// the registry.
 #[test]
-fn an_older_balancer_reads_what_is_written() {
+fn written_format_suits_older_balancers() {
     let instance = |protocol: Option<&str>| {
         let mut instance = flux::Instance::new("web", "a", 1).id(protocol.unwrap_or("silent"));
         instance.metadata.extend(protocol.map(|protocol| ("protocol".to_owned(), protocol.to_owned())));
@@ -76,7 +77,7 @@ fn an_older_balancer_reads_what_is_written() {
     let Change::Reset { revision, records } =
         discovery::change(flux::Update::Reset { revision: 7, instances })
     else {
-        panic!("a reset stays one")
+        panic!("a reset must convert to a reset")
     };
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();

@@ -3,8 +3,8 @@ use proptest::prelude::*;
 use super::super::rules::{ValueRule, regex};
 use super::*;
 
-/// `[METHOD,...] [host]path [name=value] [?name=value]`, where a host or path may be left out as `-`, a path that ends in
-/// `/**` is a prefix and one in tildes an expression.
+/// Parses `[METHOD,...] [host]path [name=value] [?name=value]`. `-` omits the host or path, a path ending in `/**` is a
+/// prefix, and one starting with `~` is a regex.
 fn rules(text: &str) -> Rules {
     let mut rules = Rules::default();
     for word in text.split_whitespace() {
@@ -18,7 +18,9 @@ fn rules(text: &str) -> Rules {
                 Some(prefix) => PathRule::Prefix(prefix.to_owned()),
                 None => PathRule::Exact(w.to_owned()),
             }),
-            w if w.starts_with('~') => rules.paths.push(PathRule::Regex(regex(&w[1..]).expect("a good one"))),
+            w if w.starts_with('~') => {
+                rules.paths.push(PathRule::Regex(regex(&w[1..]).expect("the regex is valid")))
+            }
             w if w.starts_with('?') => {
                 let (name, v) = w[1..].split_once('=').expect("name=value");
                 rules.query.push((name.to_owned(), value(v)));
@@ -36,8 +38,8 @@ fn rules(text: &str) -> Rules {
     rules
 }
 
-/// One request: `METHOD host target name=value...`.
-fn with_asked<R>(request: &str, then: impl FnOnce(&str, &MatchInput<'_>) -> R) -> R {
+/// Parses a request written as `METHOD host target name=value...` and passes it to `then`.
+fn with_input<R>(request: &str, then: impl FnOnce(&str, &MatchInput<'_>) -> R) -> R {
     let words: Vec<&str> = request.split_whitespace().collect();
     let method: http::Method = words[0].parse().expect("a method");
     let (path, query) = words[2].split_once('?').map_or((words[2], None), |(p, q)| (p, Some(q)));
@@ -52,14 +54,14 @@ fn check(table: &[&str], requests: &[(&str, Result<usize, MatchError>)]) {
     let all: Vec<Rules> = table.iter().map(|t| rules(t)).collect();
     let matcher = Matcher::new(all.clone());
     for (request, want) in requests {
-        let got = with_asked(request, |path, input| matcher.find(path, input));
+        let got = with_input(request, |path, input| matcher.find(path, input));
         assert_eq!(got, *want, "{request}");
-        let slow = with_asked(request, |path, input| naive(&all, path, input));
-        assert_eq!(slow, *want, "{request}, one after the other");
+        let slow = with_input(request, |path, input| naive(&all, path, input));
+        assert_eq!(slow, *want, "{request}, with the naive matcher");
     }
 }
 
-/// The rule in words, applied to every route.
+/// The reference implementation: applies the precedence rules to every route.
 fn naive(all: &[Rules], path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
     let read = path::read(path)?;
     let best = |path: &str| {
@@ -104,7 +106,7 @@ fn specificity(rules: &Rules, path: &str, input: &MatchInput<'_>) -> Option<Spec
 }
 
 #[test]
-fn the_most_specific_route_wins_whatever_the_order() {
+fn most_specific_route_wins_in_any_order() {
     check(
         &[
             "/**",
@@ -142,7 +144,7 @@ fn the_most_specific_route_wins_whatever_the_order() {
 }
 
 #[test]
-fn no_spelling_gets_around_a_route() {
+fn no_path_spelling_bypasses_a_route() {
     check(
         &["/**", "/admin/**", "/files/**"],
         &[
@@ -150,12 +152,12 @@ fn no_spelling_gets_around_a_route() {
             ("GET a //admin//x", Ok(1)),
             ("GET a /files/../admin", Ok(1)),
             ("GET a /adm%69n/%2e/x", Ok(1)),
-            ("GET a /admin/..%2f", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
-            ("GET a /files/..%2fadmin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
-            ("GET a /files/..;/admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
-            ("GET a /files/..\\admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Dots))),
-            ("GET a /../admin", Err(MatchError::AmbiguousPath(AmbiguousPath::Above))),
-            ("GET a /admin%00", Err(MatchError::AmbiguousPath(AmbiguousPath::Byte))),
+            ("GET a /admin/..%2f", Err(MatchError::AmbiguousPath(AmbiguousPath::DotSegments))),
+            ("GET a /files/..%2fadmin", Err(MatchError::AmbiguousPath(AmbiguousPath::DotSegments))),
+            ("GET a /files/..;/admin", Err(MatchError::AmbiguousPath(AmbiguousPath::DotSegments))),
+            ("GET a /files/..\\admin", Err(MatchError::AmbiguousPath(AmbiguousPath::DotSegments))),
+            ("GET a /../admin", Err(MatchError::AmbiguousPath(AmbiguousPath::AboveRoot))),
+            ("GET a /admin%00", Err(MatchError::AmbiguousPath(AmbiguousPath::ForbiddenByte))),
             ("GET a /admin%2fx", Err(MatchError::Ambiguous)),
             ("GET a /%2fadmin", Err(MatchError::Ambiguous)),
             ("GET a /%252fadmin", Err(MatchError::Ambiguous)),
@@ -169,7 +171,7 @@ fn no_spelling_gets_around_a_route() {
 }
 
 #[test]
-fn without_a_route_there_is_none() {
+fn unmatched_request_has_no_route() {
     check(
         &["x.example /a/**"],
         &[("GET y /a", Err(MatchError::None)), ("GET x.example /b", Err(MatchError::None))],
@@ -180,7 +182,7 @@ fn without_a_route_there_is_none() {
 }
 
 #[test]
-fn routes_that_never_match_are_named() {
+fn shadowed_routes_are_reported() {
     let shadowed = |table: &[&str]| Matcher::new(table.iter().map(|t| rules(t)).collect()).shadowed();
     assert_eq!(shadowed(&["/a/**", "/a/**"]), [(1, 0)]);
     assert_eq!(shadowed(&["/a/** GET", "/a/** GET", "/a/** GET POST"]), [(1, 0)]);
@@ -192,12 +194,12 @@ fn routes_that_never_match_are_named() {
 }
 
 #[test]
-fn a_long_path_costs_no_more_than_the_longest_prefix() {
+fn lookups_are_bounded_by_longest_prefix() {
     let matcher = Matcher::new(vec![rules("/a/b/**"), rules("/**")]);
     let long = format!("GET h {}", "/a".repeat(30_000));
-    assert_eq!(with_asked(&long, |path, input| matcher.find(path, input)), Ok(1));
-    let borders: Vec<usize> = matcher.any.borders("/a/b/c/d/e").collect();
-    assert_eq!(borders, [4, 2, 0]);
+    assert_eq!(with_input(&long, |path, input| matcher.find(path, input)), Ok(1));
+    let prefix_ends: Vec<usize> = matcher.any.prefix_ends("/a/b/c/d/e").collect();
+    assert_eq!(prefix_ends, [4, 2, 0]);
 }
 
 fn rule() -> impl Strategy<Value = String> {
@@ -233,9 +235,8 @@ fn request() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
-    /// The compiled table says what looking at every route says.
     #[test]
-    fn the_table_agrees_with_looking_at_every_route(
+    fn matcher_agrees_with_naive_implementation(
         table in prop::collection::vec(rule(), 0..10),
         requests in prop::collection::vec(request(), 1..12),
     ) {
@@ -243,10 +244,10 @@ proptest! {
         let matcher = Matcher::new(all.clone());
         let shadowed = matcher.shadowed();
         for request in requests {
-            let (fast, slow) = with_asked(&request, |p, a| (matcher.find(p, a), naive(&all, p, a)));
+            let (fast, slow) = with_input(&request, |p, a| (matcher.find(p, a), naive(&all, p, a)));
             prop_assert_eq!(fast, slow, "{} in {:?}", request, table);
             if let Ok(found) = fast {
-                prop_assert!(shadowed.iter().all(|(dead, _)| *dead != found), "{} is said to be dead in {:?}", found, table);
+                prop_assert!(shadowed.iter().all(|(dead, _)| *dead != found), "{} matched but is reported as shadowed in {:?}", found, table);
             }
         }
     }

@@ -3,11 +3,11 @@ use proptest::prelude::*;
 use super::*;
 
 fn normal(path: &str) -> String {
-    read(path).expect("it can be read").normal.into_owned()
+    read(path).expect("the path is valid").normal.into_owned()
 }
 
 #[test]
-fn spellings_of_one_path_have_one_form() {
+fn equivalent_spellings_normalise_alike() {
     for (path, form) in [
         ("/", "/"),
         ("/a/b", "/a/b"),
@@ -30,7 +30,7 @@ fn spellings_of_one_path_have_one_form() {
 }
 
 #[test]
-fn what_hides_dot_segments_is_not_read() {
+fn hidden_dot_segments_are_rejected() {
     for path in [
         "/admin/..%2f",
         "/a/..%2Fadmin",
@@ -44,7 +44,7 @@ fn what_hides_dot_segments_is_not_read() {
         "/a/.;x/b",
         "/a//../b",
         "/a\\..\\b",
-        // What is gone back over is read in several ways.
+        // The segment that `..` removes is ambiguous.
         "/x/;/../admin",
         "/x/%3b/../admin",
         "/x/%2f/../admin",
@@ -53,19 +53,19 @@ fn what_hides_dot_segments_is_not_read() {
         "/a\\b/../c",
         "/a%5cb/../c",
     ] {
-        assert_eq!(read(path), Err(AmbiguousPath::Dots), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::DotSegments), "{path}");
     }
     for path in ["/..", "/../a", "/a/../..", "/%2e%2e/a", "/./../a"] {
-        assert_eq!(read(path), Err(AmbiguousPath::Above), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::AboveRoot), "{path}");
     }
     for path in ["/a%00", "/admin%2500", "/%c0%aeadmin", "/%C0%AF"] {
-        assert_eq!(read(path), Err(AmbiguousPath::Byte), "{path}");
+        assert_eq!(read(path), Err(AmbiguousPath::ForbiddenByte), "{path}");
     }
 }
 
 #[test]
-fn other_readings_are_told() {
-    let others = |path: &str| read(path).expect("it can be read").others;
+fn alternative_interpretations_are_listed() {
+    let others = |path: &str| read(path).expect("the path is valid").others;
     assert_eq!(others("/a/b%20c"), [""; 0]);
     assert_eq!(others("/a%2fb"), ["/a/b"]);
     assert_eq!(others("/a%252fb"), ["/a%2fb", "/a/b"]);
@@ -76,7 +76,7 @@ fn other_readings_are_told() {
 }
 
 #[test]
-fn what_is_left_of_a_path_stays_as_it_was_sent() {
+fn rest_keeps_original_encoding() {
     for (path, segments, left) in [
         ("/api/a%20b", 1, "/a%20b"),
         ("/api/%61/", 1, "/%61/"),
@@ -91,7 +91,7 @@ fn what_is_left_of_a_path_stays_as_it_was_sent() {
 }
 
 #[test]
-fn configured_paths_are_plain() {
+fn configured_paths_must_be_unambiguous() {
     assert_eq!(configured("/a/b"), Ok("/a/b".into()));
     assert_eq!(configured("/m%c3%BCller und"), Ok("/m%C3%BCller%20und".into()));
     assert_eq!(configured("/müller"), configured("/m%c3%bcller"));
@@ -108,9 +108,9 @@ fn piece() -> impl Strategy<Value = &'static str> {
 }
 
 proptest! {
-    /// Whatever comes: the form is stable, and its own only one. What is cut off a path is what its form says.
+    /// For any input, normalising is idempotent, and `rest` agrees with the normal form.
     #[test]
-    fn the_form_is_stable(pieces in prop::collection::vec(piece(), 0..12)) {
+    fn normal_form_is_stable(pieces in prop::collection::vec(piece(), 0..12)) {
         let path = format!("/{}", pieces.concat());
         if let Ok(read_once) = read(&path) {
             let again = read(&read_once.normal);

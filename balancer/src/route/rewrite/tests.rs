@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_prefix_is_stripped_or_replaced_and_the_rest_stays_as_sent() {
+fn prefix_rewrite_keeps_rest_as_sent() {
     let strip = Rewrite { prefix: Some((1, String::new())), host: None };
     let replace = Rewrite { prefix: Some((2, "/v2".into())), host: None };
     for (rewrite, target, want) in [
@@ -21,7 +21,7 @@ fn a_prefix_is_stripped_or_replaced_and_the_rest_stays_as_sent() {
 }
 
 #[test]
-fn a_redirect_keeps_what_it_does_not_name() {
+fn redirect_keeps_unspecified_parts() {
     let redirect = |scheme: Option<&str>, host: Option<&str>, path| Redirect {
         status: StatusCode::FOUND,
         scheme: scheme.map(str::to_owned),
@@ -51,7 +51,7 @@ fn a_redirect_keeps_what_it_does_not_name() {
 }
 
 #[test]
-fn edits_drop_and_write() {
+fn header_edits_remove_and_add() {
     let mut edits = HeaderEdits::default();
     assert!(edits.is_empty());
     edits.set("X-One", "1");

@@ -1,0 +1,63 @@
+//! The state that the admin API reads and acts on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use tokio_util::sync::CancellationToken;
+
+use crate::control::DiscoveryStatus;
+use crate::metrics::Metrics;
+use crate::reload::Reloader;
+use crate::table::Table;
+
+/// Handles to the parts of the balancer that the admin API exposes.
+pub struct Admin {
+    /// The name of this balancer.
+    pub name: String,
+    /// The latest routing table.
+    pub table: Arc<ArcSwap<Table>>,
+    /// The state of the registry watch.
+    pub discovery: DiscoveryStatus,
+    /// The metrics of the process.
+    pub metrics: Arc<Metrics>,
+    /// Cancelled when the workers start to accept connections.
+    pub open: CancellationToken,
+    /// The start time of the process.
+    pub started: Instant,
+    /// Reloads the configuration.
+    pub reloader: Arc<Reloader>,
+    /// Cancelling this token starts a graceful shutdown, as SIGTERM does.
+    pub drain: CancellationToken,
+    /// The time that requests in flight get to finish during a shutdown.
+    pub drain_grace: Duration,
+    /// Whether a shutdown has started.
+    pub draining: AtomicBool,
+}
+
+impl Admin {
+    /// Renders all metrics in the Prometheus text format.
+    pub fn exposition(&self) -> String {
+        self.metrics.render(&self.table.load(), self.discovery.age())
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the balancer is not ready, or `None` if it is ready.
+    pub(super) fn not_ready_reason(&self) -> Option<String> {
+        if self.is_draining() {
+            return Some("draining".to_owned());
+        }
+        if !self.discovery.is_known() {
+            return Some(format!("no catalog yet; last tried registry {}", self.discovery.status().endpoint));
+        }
+        (!self.open.is_cancelled()).then(|| "waiting for the first health checks".to_owned())
+    }
+
+    pub(super) fn age_ms(&self) -> Option<u64> {
+        self.discovery.age().map(|age| age.as_millis() as u64)
+    }
+}

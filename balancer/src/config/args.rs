@@ -1,0 +1,94 @@
+//! The command line. Doc comments in this file become the `--help` text.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use crate::picker::Strategy;
+
+/// HTTP load balancer driven by the service registry
+///
+/// Sends requests to the registered instances that pass their health check. Reads config.yaml in the working directory
+/// if it exists. Flags override the file.
+#[derive(clap::Parser, Clone, Debug, Default)]
+#[command(name = "balancer", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+pub struct Args {
+    #[command(subcommand)]
+    pub(super) command: Option<Command>,
+
+    #[command(flatten)]
+    pub(super) flags: Flags,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  balancer --registry http://10.0.0.1:8081,http://10.0.0.2:8081
+  balancer --config config.yaml --port 8070 --admin 127.0.0.1:8061
+  balancer check config.yaml
+
+Status:
+  curl http://127.0.0.1:8060/readyz          readiness
+  curl http://127.0.0.1:8060/v1/endpoints    the state of each endpoint, with the reason
+
+SIGTERM finishes requests in flight, then exits with 0. A second SIGTERM exits immediately.
+Other exit codes: 78 invalid configuration, 2 invalid arguments, 1 any other error.";
+
+#[derive(clap::Subcommand, Clone, Debug)]
+pub enum Command {
+    /// Validate a configuration file and print the effective configuration
+    Check {
+        /// Configuration file to validate
+        file: PathBuf,
+    },
+}
+
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct Flags {
+    /// Configuration file [default: config.yaml, if it exists]
+    #[arg(long, env = "BALANCER_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
+
+    /// Port to listen on for requests [default: 8080]
+    #[arg(long, env = "BALANCER_PORT")]
+    pub port: Option<u16>,
+
+    /// Address to listen on for requests [default: 0.0.0.0]
+    #[arg(long, env = "BALANCER_HOST", value_name = "IP")]
+    pub host: Option<IpAddr>,
+
+    /// Address of the admin server; keep it off untrusted networks [default: 127.0.0.1:8060]
+    #[arg(long, env = "BALANCER_ADMIN", value_name = "IP:PORT")]
+    pub admin: Option<SocketAddr>,
+
+    /// Registry nodes; list several for failover [default: http://127.0.0.1:8081]
+    #[arg(long, env = "BALANCER_REGISTRY", value_name = "URL[,URL...]", value_delimiter = ',')]
+    pub registry: Option<Vec<String>>,
+
+    /// Load-balancing strategy [default: round_robin]
+    #[arg(long, env = "BALANCER_STRATEGY", value_enum)]
+    pub strategy: Option<Strategy>,
+
+    /// Worker threads [default: one per core, at least 2]
+    #[arg(long, env = "BALANCER_WORKERS", value_name = "N")]
+    pub workers: Option<usize>,
+
+    /// Name of this balancer, for logs and the registry [default: balancer]
+    #[arg(long, env = "BALANCER_NAME")]
+    pub name: Option<String>,
+
+    /// Write one JSON line per request to stdout or a file; SIGHUP reopens the file [default: off]
+    #[arg(long, env = "BALANCER_ACCESS_LOG", value_name = "off|stdout|FILE")]
+    pub access_log: Option<String>,
+
+    /// Zone of this balancer; endpoints in this zone are preferred
+    #[arg(long, env = "BALANCER_ZONE")]
+    pub zone: Option<String>,
+
+    /// Secret that signs sticky-session cookies; use the same one on all balancers. Prefer the environment variable,
+    /// because other users can see flags
+    #[arg(long, env = "BALANCER_STICKY_SECRET", value_name = "SECRET", hide_env_values = true)]
+    pub sticky_secret: Option<String>,
+
+    /// Directory that caches the endpoints, so that the balancer can restart while the registry is down
+    #[arg(long, env = "BALANCER_STATE_DIR", value_name = "DIR")]
+    pub state_dir: Option<PathBuf>,
+}

@@ -1,0 +1,88 @@
+//! Describes routes as text: default names, and the lines that `balancer check` prints.
+
+use http::Method;
+
+use super::NAME_BYTES_MAX;
+use crate::route::limit::RateLimitKey;
+use crate::route::rules::{Host, PathRule, Rules, ValueRule};
+use crate::route::{Action, Mirror, Route, Selector, Target};
+
+/// Returns the default name of a route: its first host followed by its first path.
+pub fn pattern(rules: &Rules) -> String {
+    let host = rules.hosts.first().map_or(String::new(), |host| match host {
+        Host::Exact(name) => name.clone(),
+        Host::Wildcard(name) => format!("*.{name}"),
+    });
+    let path = rules.paths.first().map_or("/".to_owned(), |path| match path {
+        PathRule::Exact(path) => path.clone(),
+        PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
+        PathRule::Prefix(path) => path.clone(),
+        PathRule::Regex(regex) => format!("~{}", source(regex.as_str())),
+    });
+    let mut whole = format!("{host}{path}");
+    while whole.len() > NAME_BYTES_MAX {
+        whole.pop();
+    }
+    whole
+}
+
+/// Returns a regex as it was configured, without the added anchors.
+fn source(compiled: &str) -> &str {
+    compiled.strip_prefix(r"\A(?:").and_then(|rest| rest.strip_suffix(r")\z")).unwrap_or(compiled)
+}
+
+/// Returns a one-line summary of a route.
+pub fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
+    let mut conditions: Vec<String> = rules.methods.iter().map(Method::to_string).collect();
+    let value = |name: &str, rule: &ValueRule| match rule {
+        ValueRule::Present => name.to_owned(),
+        ValueRule::Exact(text) => format!("{name}={text}"),
+        ValueRule::Regex(regex) => format!("{name}~{}", source(regex.as_str())),
+    };
+    conditions.extend(
+        rules.hosts.iter().map(|host| pattern(&Rules { hosts: vec![host.clone()], ..Rules::default() })),
+    );
+    conditions.extend(rules.paths.iter().map(|path| match path {
+        PathRule::Exact(path) => format!("={path}"),
+        path => pattern(&Rules { paths: vec![path.clone()], ..Rules::default() }),
+    }));
+    conditions.extend(rules.fields.iter().map(|(name, rule)| value(name, rule)));
+    conditions.extend(rules.query.iter().map(|(name, rule)| format!("?{}", value(name, rule))));
+    if conditions.is_empty() {
+        conditions.push("everything".to_owned());
+    }
+    let does = match &route.action {
+        Action::Forward(targets) => {
+            let shares: Vec<String> =
+                targets.iter().map(|t| share(t, targets.len(), &selectors[t.selector])).collect();
+            format!("{}, {}", shares.join(" + "), route.load_balancing.strategy.name())
+        }
+        Action::Redirect(redirect) => format!("redirect {}", redirect.status.as_u16()),
+        Action::Respond(answer) => format!("respond {}", answer.status.as_u16()),
+        Action::NoRoute => "nothing".to_owned(),
+    };
+    let rate = route.rate.as_ref().map_or(String::new(), |rate| {
+        let (per, by) = (humantime::format_duration(rate.limit.per), &rate.limit.by);
+        let by = match by {
+            RateLimitKey::Route => "in total".to_owned(),
+            RateLimitKey::Client => "per client".to_owned(),
+            RateLimitKey::Field(name) => format!("per {name}"),
+        };
+        format!(", {} requests in {per} {by}", rate.limit.requests)
+    });
+    let mirror = route.mirror.map_or(String::new(), |Mirror { selector, percent }| {
+        format!(", {percent} % copied to {}", instances(&selectors[selector]))
+    });
+    format!("{}: {} -> {does}{mirror}{rate}", route.name, conditions.join(" "))
+}
+
+fn share(target: &Target, of: usize, selector: &Selector) -> String {
+    let weight = if of > 1 { format!(" ({})", target.weight) } else { String::new() };
+    format!("{}{weight}", instances(selector))
+}
+
+fn instances(selector: &Selector) -> String {
+    let service = selector.service.as_deref().unwrap_or("all services");
+    let version = selector.version.as_deref().map_or(String::new(), |v| format!(" {v}"));
+    format!("{service}{version}")
+}

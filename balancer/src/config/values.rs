@@ -1,0 +1,92 @@
+//! Scalar value types of the configuration file that need their own parsing.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use crate::control::record::Probe;
+use crate::picker::HashOn;
+use crate::pool::Protocol;
+
+#[derive(Deserialize, Debug)]
+#[serde(untagged, expecting = "expected a URL, a comma-separated list of them, or a list")]
+pub enum OneOrMany {
+    One(String),
+    Many(Vec<String>),
+}
+
+/// The legacy `serviceRegistryType` key. It is validated and then ignored: every node serves both protocols, and flux
+/// chooses one.
+#[derive(Debug)]
+pub struct RegistryType;
+
+impl<'de> Deserialize<'de> for RegistryType {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        match text.to_ascii_lowercase().as_str() {
+            "http" | "grpc" => Ok(RegistryType),
+            _ => Err(serde::de::Error::custom(format!(
+                "serviceRegistryType must be http or grpc, not {text:?}"
+            ))),
+        }
+    }
+}
+
+/// A value of `protocols`: `http1`, `h2c` or `grpc`, case-insensitive.
+#[derive(Debug, Clone, Copy)]
+pub struct ProtocolName(pub Protocol);
+
+impl<'de> Deserialize<'de> for ProtocolName {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Protocol::from_name(&text).map(ProtocolName).ok_or_else(|| {
+            serde::de::Error::custom(format!("protocol must be http1, h2c or grpc, not {text:?}"))
+        })
+    }
+}
+
+/// A duration in Go syntax.
+#[derive(Debug, Clone, Copy)]
+pub struct GoDuration(pub Duration);
+
+impl<'de> Deserialize<'de> for GoDuration {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        super::duration::parse(&text).map(GoDuration).map_err(serde::de::Error::custom)
+    }
+}
+
+/// `hashOn`: `clientIp`, `header:NAME` or `cookie:NAME`.
+#[derive(Debug, Clone)]
+pub struct HashKey(pub HashOn);
+
+impl<'de> Deserialize<'de> for HashKey {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let non_empty = |name: &str| Some(name.trim().to_owned()).filter(|name| !name.is_empty());
+        let on = match text.split_once(':') {
+            None if text == "clientIp" => Some(HashOn::ClientIp),
+            Some(("header", name)) => non_empty(name).map(|name| HashOn::Header(name.to_ascii_lowercase())),
+            Some(("cookie", name)) => non_empty(name).map(HashOn::Cookie),
+            _ => None,
+        };
+        on.map(HashKey).ok_or_else(|| {
+            serde::de::Error::custom(format!(
+                "hashOn must be clientIp, header:NAME or cookie:NAME, not {text:?}"
+            ))
+        })
+    }
+}
+
+/// `healthCheckType`: `http`, `tcp` or `grpc`, case-insensitive.
+#[derive(Debug, Clone, Copy)]
+pub struct ProbeKind(pub Probe);
+
+impl<'de> Deserialize<'de> for ProbeKind {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Probe::from_name(&text).map(ProbeKind).ok_or_else(|| {
+            serde::de::Error::custom(format!("healthCheckType must be http, tcp or grpc, not {text:?}"))
+        })
+    }
+}

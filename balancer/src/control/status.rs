@@ -1,0 +1,50 @@
+//! The state of discovery, as readiness checks and the admin API see it.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{SetOnce, watch};
+
+/// A cloneable view of the registry watch: whether a catalog is available, and how old it is.
+#[derive(Clone)]
+pub struct DiscoveryStatus {
+    /// Set once the first catalog from the registry is published.
+    pub(super) received: Arc<SetOnce<()>>,
+    /// When the cached catalog was loaded, and its age at that time.
+    pub(super) restored: Arc<OnceLock<(Instant, Duration)>>,
+    /// Set once every endpoint of the catalog has been probed.
+    pub(super) probed: Arc<SetOnce<()>>,
+    pub(super) status: watch::Receiver<flux::WatchStatus>,
+}
+
+impl DiscoveryStatus {
+    /// Whether a catalog has been received from the registry or restored from disk. Until then, all pools are empty.
+    pub fn is_known(&self) -> bool {
+        self.received.initialized() || self.restored.get().is_some()
+    }
+
+    /// Waits until a catalog is available.
+    pub async fn known(&self) {
+        if !self.is_known() {
+            self.received.wait().await;
+        }
+    }
+
+    /// Waits until the published table first contains no endpoint that awaits its first probe.
+    pub async fn probed(&self) {
+        self.probed.wait().await;
+    }
+
+    /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.
+    pub fn age(&self) -> Option<Duration> {
+        if self.received.initialized() {
+            return Some(self.status.borrow().last_heard.elapsed());
+        }
+        self.restored.get().map(|(loaded, age)| *age + loaded.elapsed())
+    }
+
+    /// Returns the state of the connection to the registry.
+    pub fn status(&self) -> flux::WatchStatus {
+        self.status.borrow().clone()
+    }
+}

@@ -1,0 +1,229 @@
+//! Creates, renders and removes the series that belong to a backend, service or route.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use prometheus::TextEncoder;
+use prometheus::core::{Collector, Metric};
+
+use super::local::{LocalSeries, LocalSeriesSet};
+use super::traffic::Traffic;
+use super::{Metrics, NO_BACKEND};
+use crate::pool::{Entry, HealthStatus, Pool};
+use crate::route::{Route, Routes};
+use crate::table::{Services, Table};
+
+/// The methods that get their own label value.
+const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT"];
+
+/// Records the series of each backend and service, so that they can be removed with it.
+#[derive(Default)]
+pub struct Series {
+    backends: HashMap<String, Backend>,
+    /// The worker-local parts of `balancer_upstream_seconds`, by service.
+    upstream: HashMap<String, LocalSeriesSet>,
+    /// The services of the last table passed to [`Metrics::follow`].
+    services: Services,
+    /// The routes of that table, or `None` before the first table.
+    routes: Option<Arc<Routes>>,
+    /// The totals of removed series.
+    gone: Traffic,
+}
+
+impl Series {
+    pub fn new() -> Series {
+        Series { backends: HashMap::from([(NO_BACKEND.to_owned(), Backend::default())]), ..Series::default() }
+    }
+
+    /// Adds all worker-local counts to the shared series.
+    fn flush(&self) {
+        let requests = self.backends.values().map(|backend| &backend.locals);
+        requests.chain(self.upstream.values()).for_each(LocalSeriesSet::flush);
+    }
+}
+
+#[derive(Default)]
+struct Backend {
+    authority: String,
+    /// The route, strategy, method and status of each request series.
+    requests: Vec<(Arc<str>, &'static str, &'static str, String)>,
+    /// The worker-local parts of those series.
+    locals: LocalSeriesSet,
+}
+
+impl Metrics {
+    /// Tracks the backends that `table` adds, and removes the series of those that it drops. Only changed services are
+    /// examined.
+    pub fn follow(&self, table: &Table) {
+        let mut series = self.series();
+        self.follow_routes(&mut series, &table.routes);
+        let before = std::mem::replace(&mut series.services, table.services.clone());
+        let pools = |of: &Services| table.changed.iter().filter_map(|name| of.get(name)).cloned().collect();
+        let (stale, fresh): (Vec<Arc<Pool>>, Vec<Arc<Pool>>) = (pools(&before), pools(&table.services));
+        // An instance that moved to another service keeps its series.
+        let current: HashSet<&str> =
+            fresh.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id).collect();
+        let stale = stale.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id);
+        for id in stale.filter(|id| !current.contains(id)) {
+            if id == NO_BACKEND {
+                // An instance may have the id `none`. Keep the request series, which also count requests without a
+                // backend.
+                let authority =
+                    series.backends.get_mut(id).map(|backend| std::mem::take(&mut backend.authority));
+                self.remove_gauges(id, &authority.unwrap_or_default());
+            } else if let Some(backend) = series.backends.remove(id) {
+                self.remove(id, backend, &mut series.gone);
+            }
+        }
+        for name in table.changed.iter().filter(|name| !table.services.contains_key(*name)) {
+            series.upstream.remove(&**name);
+            // This fails only if the service never received a request.
+            let _ = self.upstream.remove_label_values(&[name]);
+        }
+        for entry in fresh.iter().flat_map(|pool| pool.entries()) {
+            let backend = series.backends.entry(entry.endpoint.id.to_string()).or_default();
+            if *backend.authority != *entry.endpoint.authority {
+                self.remove_gauges(&entry.endpoint.id, &backend.authority);
+                backend.authority = entry.endpoint.authority.to_string();
+            }
+        }
+        self.pool_revision.set(table.revision as i64);
+    }
+
+    /// Removes the series of routes that no longer exist.
+    fn follow_routes(&self, series: &mut Series, routes: &Arc<Routes>) {
+        if series.routes.as_ref().is_some_and(|before| Arc::ptr_eq(before, routes)) {
+            return;
+        }
+        series.routes = Some(routes.clone());
+        let current: HashSet<(&str, &str)> =
+            routes.all().iter().map(|r| (&*r.name, r.load_balancing.strategy.name())).collect();
+        for (id, backend) in &mut series.backends {
+            backend.locals.flush();
+            backend.requests.retain(|(route, strategy, method, status)| {
+                let stays = current.contains(&(&**route, *strategy));
+                if !stays {
+                    let labels = [&**route, *method, status.as_str(), id.as_str(), *strategy];
+                    self.remove_requests(&labels, &mut series.gone);
+                }
+                stays
+            });
+        }
+        series.gone.by_route.retain(|name, _| routes.all().iter().any(|r| *r.name == **name));
+    }
+
+    /// Returns a worker-local series for requests with these labels, or `None` if the backend or route is gone. This
+    /// takes a lock, so cache the result.
+    pub fn request(
+        &self,
+        route: &Route,
+        method: usize,
+        status: u16,
+        backend: &str,
+    ) -> Option<Arc<LocalSeries>> {
+        let (method, status) = (method_name(method), status.to_string());
+        let strategy = route.load_balancing.strategy.name();
+        let labels = [&*route.name, method, &status, backend, strategy];
+        let mut series = self.series();
+        if series.routes.as_ref().is_some_and(|routes| !is_routed(routes, &route.name, strategy)) {
+            return None;
+        }
+        let known = series.backends.get_mut(backend)?;
+        let total = self.requests.with_label_values(&labels);
+        let local = known.locals.add(&self.request_duration.with_label_values(&labels), Some(total));
+        let entry = (route.name.clone(), strategy, method, status);
+        if !known.requests.contains(&entry) {
+            known.requests.push(entry);
+        }
+        Some(local)
+    }
+
+    /// Returns a worker-local series for the response times of `service`, or `None` if it is gone. This takes a lock,
+    /// so cache the result.
+    pub fn upstream(&self, service: &str) -> Option<Arc<LocalSeries>> {
+        let mut series = self.series();
+        series.services.contains_key(service).then(|| {
+            let locals = series.upstream.entry(service.to_owned()).or_default();
+            locals.add(&self.upstream.with_label_values(&[service]), None)
+        })
+    }
+
+    /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format.
+    pub fn render(&self, table: &Table, age: Option<Duration>) -> String {
+        for health in HealthStatus::ALL {
+            let count = table.entries().filter(|e| e.health == health).count();
+            self.endpoints.with_label_values(&[health.name()]).set(count as i64);
+        }
+        self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
+        let series = self.series();
+        // `table` may already be outdated. Do not recreate the series of a backend that a newer table removed.
+        let is_tracked = |e: &&Entry| {
+            let known = series.backends.get(&*e.endpoint.id);
+            known.is_some_and(|backend| *backend.authority == *e.endpoint.authority)
+        };
+        for entry in table.entries().filter(is_tracked) {
+            let labels = [&*entry.endpoint.authority, &*entry.endpoint.id];
+            self.backend_status.with_label_values(&labels).set(i64::from(entry.health == HealthStatus::Up));
+            self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
+        }
+        series.flush();
+        drop(series);
+        let mut out = String::new();
+        let families = self.registry.gather();
+        if let Err(error) = TextEncoder::new().encode_utf8(&families, &mut out) {
+            tracing::warn!(%error, "cannot render metrics");
+        }
+        out
+    }
+
+    /// Returns the totals of all requests since startup.
+    pub fn traffic(&self) -> Traffic {
+        let series = self.series();
+        series.flush();
+        let mut traffic = series.gone.clone();
+        traffic.add_all(&self.request_duration.collect());
+        traffic
+    }
+
+    fn remove(&self, id: &str, backend: Backend, gone: &mut Traffic) {
+        self.remove_gauges(id, &backend.authority);
+        backend.locals.flush();
+        for (route, strategy, method, status) in backend.requests {
+            self.remove_requests(&[&*route, method, status.as_str(), id, strategy], gone);
+        }
+    }
+
+    fn remove_requests(&self, labels: &[&str; 5], gone: &mut Traffic) {
+        if let Ok(duration) = self.request_duration.get_metric_with_label_values(labels) {
+            gone.add(&duration.metric());
+        }
+        // These calls fail only if the series is already absent.
+        let _ = self.request_duration.remove_label_values(labels);
+        let _ = self.requests.remove_label_values(labels);
+    }
+
+    fn remove_gauges(&self, id: &str, authority: &str) {
+        let _ = self.backend_status.remove_label_values(&[authority, id]);
+        let _ = self.backend_active.remove_label_values(&[authority, id]);
+    }
+
+    fn series(&self) -> MutexGuard<'_, Series> {
+        // The data is consistent after every statement, so a poisoned lock is safe to use.
+        self.series.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether there is a route of this name and strategy.
+fn is_routed(routes: &Routes, name: &str, strategy: &str) -> bool {
+    routes.all().iter().any(|r| *r.name == *name && r.load_balancing.strategy.name() == strategy)
+}
+
+/// Returns the index of `method` for [`Metrics::request`]. All unknown methods share one index.
+pub fn method_index(method: &http::Method) -> usize {
+    METHODS.iter().position(|m| *m == method.as_str()).unwrap_or(METHODS.len())
+}
+
+fn method_name(index: usize) -> &'static str {
+    METHODS.get(index).copied().unwrap_or("OTHER")
+}

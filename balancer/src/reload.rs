@@ -1,0 +1,169 @@
+//! Reloads the configuration on SIGHUP, when the file changes, or on request of the admin API.
+//!
+//! A reload is all or nothing. The whole file is validated as at startup, new addresses are bound, and then the routes are
+//! swapped atomically. An invalid file or an address that cannot be bound changes nothing. Changed keys that need a
+//! restart are reported.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::config::listeners::Listener;
+use crate::config::{Config, Error, FileStamp, Limits, Loaded, Source};
+use crate::metrics::Metrics;
+use crate::picker::Strategy;
+use crate::route::Routes;
+
+/// How often the file is checked for changes. Polling costs one system call. Unlike inotify, it keeps working when the
+/// file is renamed or a symlink is swapped, as editors and Kubernetes do.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The result of a successful reload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Outcome {
+    /// Whether the file differs from the one loaded before.
+    pub changed: bool,
+    /// The number of configurations loaded so far, including this one.
+    pub generation: u64,
+    /// Changed keys that keep their old values until a restart.
+    pub needs_restart: Vec<&'static str>,
+    /// Settings that are valid but probably unintended.
+    pub warnings: Vec<String>,
+}
+
+/// Replaces the set of listeners. If it fails, the listeners are unchanged.
+pub type ApplyListeners = Box<dyn Fn(&[Listener]) -> Result<(), Error> + Send + Sync>;
+
+/// Reads the configuration file again and applies the settings that can change at run time.
+pub struct Reloader {
+    source: Source,
+    routes: watch::Sender<Arc<Routes>>,
+    apply_listeners: ApplyListeners,
+    metrics: Arc<Metrics>,
+    /// The startup values of the settings that need a restart.
+    startup_settings: Vec<(&'static str, String)>,
+    stamp: Option<FileStamp>,
+    state: Mutex<State>,
+}
+
+struct State {
+    text: String,
+    outcome: Outcome,
+    strategy: Strategy,
+}
+
+impl Reloader {
+    /// Starts from `loaded`. Each reload passes its listeners to `apply_listeners` and sends its routes to `routes`.
+    pub fn new(
+        loaded: &Loaded,
+        routes: watch::Sender<Arc<Routes>>,
+        apply_listeners: ApplyListeners,
+        metrics: Arc<Metrics>,
+    ) -> Reloader {
+        let (config, source, text) = (&loaded.config, loaded.source.clone(), loaded.text.clone());
+        metrics.config_generation.set(1);
+        let warnings = config.warnings.clone();
+        let outcome = Outcome { changed: false, generation: 1, needs_restart: Vec::new(), warnings };
+        let state = Mutex::new(State { text, outcome, strategy: config.load_balancing.strategy });
+        let startup_settings = restart_only_settings(config);
+        Reloader { source, routes, apply_listeners, metrics, startup_settings, stamp: loaded.stamp, state }
+    }
+
+    /// Returns the current default strategy, which applies to routes that set none.
+    pub fn strategy(&self) -> Strategy {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).strategy
+    }
+
+    /// Reloads the configuration. On failure, logs the error and keeps the current configuration.
+    pub fn reload(&self) -> Result<Outcome, Error> {
+        let result = self.try_reload();
+        let label = match &result {
+            Ok(outcome) if outcome.changed => "done",
+            Ok(_) => "unchanged",
+            Err(error) => {
+                warn!(%error, "cannot reload the configuration; keeping the previous one");
+                "failed"
+            }
+        };
+        self.metrics.config_reloads.with_label_values(&[label]).inc();
+        result
+    }
+
+    fn try_reload(&self) -> Result<Outcome, Error> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = self.source.read()?;
+        if text == state.text {
+            return Ok(Outcome { changed: false, ..state.outcome.clone() });
+        }
+        let mut config = self.source.resolve(&text)?;
+        (self.apply_listeners)(&config.listeners)?;
+        if let Some(routes) = Arc::get_mut(&mut config.routes) {
+            routes.inherit(&self.routes.borrow());
+        }
+        let settings = restart_only_settings(&config);
+        let changed = self.startup_settings.iter().zip(&settings).filter(|(old, new)| old != new);
+        let needs_restart: Vec<&'static str> = changed.map(|(old, _)| old.0).collect();
+        let generation = state.outcome.generation + 1;
+        self.routes.send_replace(config.routes.clone());
+        self.metrics.config_generation.set(generation as i64);
+        info!(generation, routes = config.route_lines.len(), "configuration reloaded");
+        if !needs_restart.is_empty() {
+            warn!(keys = needs_restart.join(", "), "these changes need a restart");
+        }
+        for warning in &config.warnings {
+            warn!("{warning}");
+        }
+        let outcome = Outcome { changed: true, generation, needs_restart, warnings: config.warnings };
+        *state = State { text, outcome: outcome.clone(), strategy: config.load_balancing.strategy };
+        Ok(outcome)
+    }
+
+    /// Polls the file, and reloads once it has changed and then stayed the same for one interval. Never returns.
+    pub async fn watch(&self) {
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        let (mut loaded, mut pending) = (self.stamp, None);
+        loop {
+            ticks.tick().await;
+            // The file can be missing briefly while it is replaced.
+            let Some(current) = self.source.stamp() else { continue };
+            if loaded == Some(current) {
+                pending = None;
+            } else if pending == Some(current) {
+                (loaded, pending) = (Some(current), None);
+                // `reload` logs its own errors.
+                let _ = self.reload();
+            } else {
+                pending = Some(current);
+            }
+        }
+    }
+}
+
+/// Returns the settings that cannot change at run time, as pairs of name and value. The names appear in the admin API.
+fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
+    // This field is configured under `outlierDetection`, so it is reported with that key.
+    let gateway_failures = config.limits.gateway_failures;
+    let limits = Limits { gateway_failures: false, ..config.limits.clone() };
+    vec![
+        ("name", config.name.clone()),
+        ("admin", config.admin.to_string()),
+        ("serviceRegistryURL", config.registry.join(",")),
+        ("workers", config.workers.to_string()),
+        ("ioUring", config.io_uring.to_string()),
+        ("stateDir", format!("{:?}", config.state_dir)),
+        (
+            "health checks, outlierDetection, zones or slowStart",
+            format!(
+                "{:?}{:?}{:?}{:?}{gateway_failures}",
+                config.health, config.probe_timeout, config.probe_method, config.probe_statuses
+            ),
+        ),
+        ("connection limits and time-outs, maxConnections or drainGrace", format!("{limits:?}")),
+        ("accessLog", format!("{:?}", config.access_log)),
+        ("debugHeaders or serverTiming", format!("{:?}", config.debug_config)),
+        ("tracing", format!("{:?}", config.tracing)),
+    ]
+}

@@ -1,0 +1,52 @@
+//! Applies changes of the listener configuration and of certificate files while the balancer runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::config::Error;
+use crate::metrics::Metrics;
+use crate::net::listeners::Listeners;
+use crate::reload::ApplyListeners;
+
+/// How often certificate files are checked for changes.
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the callback that opens and closes listeners on reload. It fails once `stop_accepting` is cancelled.
+pub fn updater(listeners: Arc<Listeners>, stop_accepting: CancellationToken) -> ApplyListeners {
+    Box::new(move |wanted| {
+        if stop_accepting.is_cancelled() {
+            // The workers would not accept on a new address, and the replacement process could not bind it.
+            return Err(Error::Value("cannot reload while the balancer is draining".into()));
+        }
+        let changed = listeners.change(wanted);
+        let changed = changed.map_err(|e| Error::Value(format!("{:#}", anyhow::Error::from(e))))?;
+        changed.opened.iter().for_each(|url| info!(%url, "listener opened"));
+        changed.closed.iter().for_each(|url| info!(%url, "listener closed"));
+        Ok(())
+    })
+}
+
+/// Reloads certificates when their files change. Never returns.
+pub async fn reload_certificates(listeners: Arc<Listeners>, metrics: Arc<Metrics>) {
+    let mut ticks = tokio::time::interval(CERTIFICATE_POLL_INTERVAL);
+    loop {
+        ticks.tick().await;
+        for certificates in listeners.certificates() {
+            let result = match certificates.reload_if_changed() {
+                None => continue,
+                Some(Ok(())) => {
+                    info!("certificates reloaded");
+                    "done"
+                }
+                Some(Err(error)) => {
+                    warn!(%error, "cannot load the changed certificate; keeping the previous one");
+                    "failed"
+                }
+            };
+            metrics.tls_reloads.with_label_values(&[result]).inc();
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Builds the parts of the balancer, connects them and starts them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use arc_swap::ArcSwap;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::listeners;
+use super::shutdown::Running;
+use super::signals::{Signals, on_hangup};
+use super::telemetry::Exporters;
+use super::workers::Workers;
+use crate::admin::{self, Admin};
+use crate::config::{Config, Limits, Loaded};
+use crate::control::probe::Prober;
+use crate::control::store::Store;
+use crate::control::{Control, DiscoveryStatus, Parts};
+use crate::http::Shared;
+use crate::metrics::Metrics;
+use crate::net::listeners::Listeners;
+use crate::pool::PendingQueue;
+use crate::reload::{ApplyListeners, Reloader};
+use crate::report::{self, Reporter};
+use crate::route::Routes;
+use crate::server;
+use crate::table::Table;
+use crate::tasks::Tasks;
+use crate::telemetry::exposition::Exposition;
+
+/// File descriptors reserved for listeners, health checks, the registry client and the admin server.
+const FILES_RESERVED: usize = 256;
+
+/// How long new connections wait for the first catalog. Without a catalog every request would fail, although this
+/// balancer could serve it a moment later. After this time, requests are rejected until a catalog arrives.
+const FIRST_CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long new connections then wait for the first health checks, so that the first healthy endpoint does not receive
+/// all traffic. Healthy endpoints respond within milliseconds; the limit keeps a dead host from delaying startup.
+const FIRST_PROBES_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The state that the control task and the workers both use.
+struct Common {
+    table: Arc<ArcSwap<Table>>,
+    pending_queue: Arc<PendingQueue>,
+    metrics: Arc<Metrics>,
+}
+
+/// Binds the listeners and starts the workers and all background tasks.
+pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
+    let config = &loaded.config;
+    let signals = Signals::new()?;
+    let limits = fit_open_file_limit(config.limits.clone());
+    let listeners = Arc::new(Listeners::new(config.workers));
+    listeners.change(&config.listeners)?;
+    let admin_listener = TcpListener::bind(config.admin)
+        .await
+        .with_context(|| format!("cannot listen on {} for admin", config.admin))?;
+    let admin_address = admin_listener.local_addr()?;
+
+    let tasks = Tasks::default();
+    let [stop_accepting, abort_requests, stop_control] = std::array::from_fn(|_| CancellationToken::new());
+    let common = Common {
+        table: Arc::new(ArcSwap::from_pointee(Table::empty(config.routes.clone()))),
+        pending_queue: Arc::default(),
+        metrics: Arc::new(Metrics::new()),
+    };
+    let apply_listeners = listeners::updater(listeners.clone(), stop_accepting.clone());
+    let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks)?;
+    let (control, reporter) = build_control(config, routes, &common)?;
+    let admin = build_admin(config, control.discovery_status(), reloader, &common);
+    let exporters = Exporters::start(config, &common.metrics, &tasks)?;
+    tasks.spawn(open_when_ready(admin.discovery.clone(), admin.open.clone()));
+
+    let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
+    let threads = server::spawn(&listeners, config.workers, &shared, &stop_accepting, &abort_requests)?;
+    let workers = Workers::new(threads);
+    let control = tasks.spawn(control.run(stop_control.clone()));
+    tasks.spawn(admin::serve(admin.clone(), admin_listener, tasks.clone()));
+    tasks.spawn(listeners::reload_certificates(listeners.clone(), common.metrics));
+    info!(
+        name = config.name,
+        http = %listeners.urls().join(","),
+        admin = %format_args!("http://{admin_address}"),
+        strategy = config.load_balancing.strategy.name(),
+        workers = config.workers,
+        registry = config.registry.join(","),
+        "listening"
+    );
+    Ok(Running {
+        signals,
+        admin,
+        workers,
+        control,
+        exporters,
+        tasks,
+        stop_accepting,
+        abort_requests,
+        stop_control,
+    })
+}
+
+/// Reloads the configuration on SIGHUP and when its file changes. The receiver yields the routes of each reload.
+fn start_reloader(
+    loaded: &Loaded,
+    apply_listeners: ApplyListeners,
+    common: &Common,
+    tasks: &Tasks,
+) -> std::io::Result<(Arc<Reloader>, watch::Receiver<Arc<Routes>>)> {
+    let (sender, routes) = watch::channel(loaded.config.routes.clone());
+    let reloader = Arc::new(Reloader::new(loaded, sender, apply_listeners, common.metrics.clone()));
+    let (for_signal, for_file) = (reloader.clone(), reloader.clone());
+    // `reload` logs its own errors.
+    tasks.spawn(on_hangup(move || drop(for_signal.reload()))?);
+    tasks.spawn(async move { for_file.watch().await });
+    Ok((reloader, routes))
+}
+
+fn build_control(
+    config: &Config,
+    routes: watch::Receiver<Arc<Routes>>,
+    common: &Common,
+) -> anyhow::Result<(Control, Reporter)> {
+    let (reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
+    let client = flux::Client::builder(config.registry.clone())
+        .name(config.name.clone())
+        .metrics(common.metrics.registry())
+        .build()
+        .context("invalid registry URLs")?;
+    let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
+    let control = Control::new(Parts {
+        policy: config.health.clone(),
+        watch: client.watch(None),
+        reports,
+        prober: Prober {
+            timeout: config.probe_timeout,
+            method: config.probe_method,
+            statuses: config.probe_statuses.clone(),
+        },
+        store: store.context("cannot use the state directory")?,
+        table: common.table.clone(),
+        routes,
+        pending_queue: common.pending_queue.clone(),
+        metrics: common.metrics.clone(),
+    });
+    Ok((control, reporter))
+}
+
+fn build_admin(
+    config: &Config,
+    discovery: DiscoveryStatus,
+    reloader: Arc<Reloader>,
+    common: &Common,
+) -> Arc<Admin> {
+    Arc::new(Admin {
+        open: CancellationToken::new(),
+        name: config.name.clone(),
+        table: common.table.clone(),
+        discovery,
+        metrics: common.metrics.clone(),
+        started: Instant::now(),
+        reloader,
+        drain: CancellationToken::new(),
+        drain_grace: config.limits.drain_grace,
+        draining: AtomicBool::new(false),
+    })
+}
+
+fn worker_state(
+    config: &Config,
+    limits: Limits,
+    reporter: Reporter,
+    admin: &Arc<Admin>,
+    exporters: &Exporters,
+    common: &Common,
+) -> Shared {
+    let (for_metrics, discovery) = (admin.clone(), admin.discovery.clone());
+    Shared {
+        open: admin.open.clone(),
+        table: common.table.clone(),
+        pending_queue: common.pending_queue.clone(),
+        limits,
+        reporter,
+        metrics: common.metrics.clone(),
+        exposition: Exposition::new(move || for_metrics.exposition()),
+        debug_config: config.debug_config,
+        age: Arc::new(move || discovery.age()),
+        access: exporters.access_log(),
+        tracer: exporters.tracer(),
+        io_uring: config.io_uring,
+    }
+}
+
+/// Cancels `open`, which lets the workers accept connections, once the first catalog has been health-checked or the
+/// startup timeouts have passed.
+async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
+    let _open_on_return = open.drop_guard();
+    if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.known()).await.is_err() {
+        return warn!(waited = ?FIRST_CATALOG_TIMEOUT, "no catalog yet; requests are rejected until one arrives");
+    }
+    let _ = tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()).await;
+}
+
+/// Raises the open file limit to its maximum, and caps client connections at half of the available descriptors, because
+/// each request may also need an upstream connection.
+///
+/// That is sufficient for HTTP/1. An HTTP/2 client can have 128 concurrent requests, each with its own upstream
+/// connection. With many such clients, descriptors run out before the cap is reached, and requests fail until some are
+/// closed.
+fn fit_open_file_limit(limits: Limits) -> Limits {
+    let files = flux_runtime::raise_open_files();
+    let connections = (files.saturating_sub(FILES_RESERVED) / 2).max(1);
+    if connections < limits.connections_max {
+        warn!(files, connections, "the open file limit lowers the maximum number of client connections");
+    }
+    Limits { connections_max: limits.connections_max.min(connections), ..limits }
+}
