@@ -13,7 +13,10 @@ pub struct ShutdownSignals {
 
 /// Installs handlers for SIGTERM and SIGINT, which then no longer terminate the process. Must be called within a tokio runtime.
 pub fn shutdown_signals() -> io::Result<ShutdownSignals> {
-    Ok(ShutdownSignals { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
+    Ok(ShutdownSignals {
+        terminate: signal(SignalKind::terminate())?,
+        interrupt: signal(SignalKind::interrupt())?,
+    })
 }
 
 impl ShutdownSignals {
