@@ -38,12 +38,12 @@ fn divergence_and_panic_in_log_are_violations() {
     check(
         ("flip", "node-1"),
         "INFO started\n\
-         ERROR this node takes itself out of service why=\"a majority of the voters holds another catalog than this node\"\n\
+         ERROR this node is entering quarantine why=\"a majority of the voters holds another catalog than this node\"\n\
          ERROR nodes disagree about the catalog: after log index 7\n\
          INFO nodes agree about the catalog again\n\
          thread 'main' panicked at src/main.rs:1:1:\n",
         expect![[r#"
-            S7: node-1: ERROR this node takes itself out of service why="a majority of the voters holds another catalog than this node"
+            S7: node-1: ERROR this node is entering quarantine why="a majority of the voters holds another catalog than this node"
             S7: node-1: ERROR nodes disagree about the catalog: after log index 7
             R4: node-1: thread 'main' panicked at src/main.rs:1:1:"#]],
     );

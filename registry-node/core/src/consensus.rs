@@ -1,7 +1,8 @@
-//! Consensus: replicates proposals, says who leads, orders reads, changes members. openraft stays in here.
+//! Consensus: replicates proposals, tracks the leader, orders reads and changes the membership. Only this module uses
+//! openraft.
 //!
-//! Every node takes every call: [`Consensus::propose`] and [`Consensus::wait_for_read_index`] go to the leader, here or
-//! over the peers' port, and keep trying until their deadline as long as it is certain that nothing happened.
+//! Any node accepts any call. [`Consensus::propose`] and [`Consensus::wait_for_read_index`] go to the leader, locally
+//! or over the peer port, and retry until their deadline as long as the previous attempt certainly had no effect.
 
 mod append_stream;
 mod bootstrap;
@@ -95,12 +96,12 @@ use crate::{
     watch::WatchableStore,
 };
 
-/// Between two attempts when nothing tells that the cluster has changed.
+/// Delay between two attempts if the leader does not change.
 const RETRY: Duration = Duration::from_millis(50);
-/// How long consensus may take to stop: what it has acknowledged is on disk already.
+/// Maximum wait for shutdown. Giving up is safe, because acknowledged entries are already on disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node's part in its cluster. Cheap to clone.
+/// A handle to this node's Raft instance. Cheap to clone.
 #[derive(Clone)]
 pub struct Consensus(Arc<Inner>);
 
@@ -109,9 +110,9 @@ struct Inner {
     store: Store,
     quarantine: Quarantine,
     id: u64,
-    /// How this node wants to be reached.
+    /// This node's advertised addresses.
     own: Address,
-    /// The newest that this program understands.
+    /// The newest feature level that this binary supports.
     feature_level: u32,
     cluster_id: Arc<str>,
     timers: Timers,
@@ -122,63 +123,63 @@ struct Inner {
     forwarder: Forwarder,
     peers: Peers,
     reads: Reads,
-    /// What this node's catalog hashed to, to compare.
+    /// This node's catalog hashes, for the corruption check.
     checkpoints: HashCheckpoints,
-    /// Why no snapshot was taken, each time that one was due and had no room.
+    /// Receives the reason each time a snapshot is skipped for lack of disk space.
     snapshot_disk_full: ordered_watch::Receiver<String>,
-    /// What an operator must look at.
+    /// An unresolved hash mismatch.
     alarm: Alarm,
-    /// Why this node takes no part any more.
+    /// The reason why this node has halted, if it has.
     halted: OnceLock<String>,
     started: Instant,
-    /// Milliseconds from `started` to when a leader was last heard of.
+    /// Milliseconds from `started` to the last contact with a leader.
     heard_ms: AtomicU64,
-    /// Where tasks run.
+    /// Tracks the background tasks.
     tracker: TaskTracker,
 }
 
-/// What a node is started with.
+/// The inputs of [`Consensus::start`].
 pub struct Parts<'a> {
-    /// Its configuration.
+    /// The node's configuration.
     pub config: &'a config::Config,
-    /// Its store.
+    /// The node's store.
     pub store: Store,
-    /// What was found in it.
+    /// The state recovered from the store.
     pub recovered: Recovered,
-    /// Where the catalog lives.
+    /// The catalog that entries are applied to.
     pub watchable: WatchableStore,
-    /// How the other nodes are reached.
+    /// Opens connections to peers.
     pub dial: Dial,
-    /// The peers' port, already open.
+    /// The peer server, already listening.
     pub server: &'a PeerServer,
-    /// Where tasks run.
+    /// Tracks the background tasks.
     pub tracker: &'a TaskTracker,
 }
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// It has no place in the cluster.
+    /// The node could not create or join a cluster.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// What it kept cannot be read.
+    /// The stored state cannot be decoded.
     #[error(
         "the store in {} is damaged: {what}. Keep the directory for inspection, and replace this node by a new one \
          with a new id: `registry-node --id NEW --join HOST:PEER_PORT`", .dir.display()
     )]
     Damaged {
-        /// The store.
+        /// The data directory.
         dir: std::path::PathBuf,
-        /// What is wrong with it.
+        /// A description of the corruption.
         what: String,
     },
-    /// Raft itself.
+    /// openraft failed to start.
     #[error("consensus cannot start: {0}")]
     Raft(String),
 }
 
 impl Consensus {
-    /// Finds or founds the cluster, then runs. Returns before a leader is known.
+    /// Creates, joins or resumes the cluster and starts Raft. Returns before a leader is known.
     pub async fn start(parts: Parts<'_>) -> Result<Self, StartError> {
         let Parts { config, store, recovered, watchable, dial, server, tracker } = parts;
         let damaged = |what: String| StartError::Damaged { dir: config.dir.clone(), what };
@@ -229,7 +230,7 @@ impl Consensus {
             heard_ms: AtomicU64::new(0),
             tracker: tracker.clone(),
         }));
-        // Snapshot and log may be a newer program's. No peer is heard before this.
+        // A newer binary may have written the snapshot and log. Check this before serving any peer.
         consensus.halt_if_outdated().await;
         consensus.answer_reads(questions);
         tracker.spawn(scoped(consensus.clone().catch_up()));
@@ -259,7 +260,7 @@ impl Consensus {
         self.0.raft.metrics().borrow_watched().running_state.is_err()
     }
 
-    /// Who leads.
+    /// Returns the current leader. A halted node reports none.
     pub fn leader_state(&self) -> LeaderState {
         match self.0.halted.get() {
             Some(_) => LeaderState::Nowhere,
@@ -267,40 +268,41 @@ impl Consensus {
         }
     }
 
-    /// Stops taking part until the process is started again: no vote, no lead, no answer but why. A leader hands over
-    /// first; while it does, Raft itself takes no write here and confirms no read.
+    /// Stops participating until the process restarts: the node does not vote or lead, and fails requests with `why`. A
+    /// leader transfers leadership first. During the transfer, Raft accepts no writes and confirms no reads on this
+    /// node.
     async fn halt(&self, why: String) {
-        let lead = self.leader_state(); // nobody's once this node has halted
+        let lead = self.leader_state(); // always `Nowhere` after the halt
         if self.0.halted.set(why.clone()).is_err() {
             return;
         }
-        tracing::error!(node = self.0.id, "this node takes no part any more: {why}");
+        tracing::error!(node = self.0.id, "this node has halted: {why}");
         if let LeaderState::Here { term } = lead {
-            let _ = self.transfer_in(term, None).await; // where nobody can take over, the others elect
+            let _ = self.transfer_in(term, None).await; // on failure, the other nodes hold an election
         }
         self.stop().await;
     }
 
-    /// Fails if this node takes no part any more.
+    /// Fails if this node has halted.
     pub fn check_not_halted(&self) -> Result<(), Error> {
         self.0.halted.get().map_or(Ok(()), |why| Err(Error::NotReady { why: why.clone() }))
     }
 
-    /// Fails in quarantine as well: whoever asks is better off elsewhere, and has to hear so at once.
+    /// Fails if this node has halted or is in quarantine, so that the client can try another node immediately.
     pub fn check_serving(&self) -> Result<(), Error> {
         self.0.quarantine.check()?;
         self.check_not_halted()
     }
 
-    /// Returns when the lead has changed, or after a moment, at the latest at the deadline.
+    /// Waits until the leader changes, a short retry delay passes or `deadline` is reached.
     pub async fn await_change(&self, deadline: Instant) {
         let mut lead = self.0.lead.clone();
         lead.mark_unchanged();
         changed_or(deadline.min(Instant::now() + RETRY), &mut lead).await;
     }
 
-    /// This node's term if it leads, has applied the first entry of its term, and has heard a quorum within the
-    /// longest election time-out: then no other node can lead.
+    /// Returns this node's term if it is the leader, has applied the first entry of its term, and has been acknowledged
+    /// by a quorum within the maximum election timeout. No other node can be the leader then.
     pub fn confirmed_term(&self) -> Option<u64> {
         let inner = &self.0;
         let LeaderState::Here { term } = self.leader_state() else { return None };
@@ -310,8 +312,9 @@ impl Consensus {
         (applied_own && self.quorum_age().is_some_and(|age| age < inner.timers.election_max)).then_some(term)
     }
 
-    /// Whether a call that began at `since` waits for a leader in vain: this node leads, and its quorum is silent for so long
-    /// that the others may have elected another, whom it would have heard of by now. Whoever asks is better off elsewhere.
+    /// Returns whether a call that began at `since` should stop waiting for a leader. That is the case if this node is
+    /// the leader, but has had no quorum for so long that the others may have elected a new leader that cannot reach
+    /// it. The client should try another node.
     pub fn is_isolated_leader(&self, since: Instant) -> bool {
         let Timers { heartbeat, election_max, .. } = self.0.timers;
         since.elapsed() >= 3 * heartbeat
@@ -319,8 +322,8 @@ impl Consensus {
             && self.quorum_age().is_some_and(|age| age >= 2 * election_max)
     }
 
-    /// Replicates a proposal wherever the leader is, and returns what it did. Tries until `deadline` while it is
-    /// certain that nothing has happened, unless it is in vain here.
+    /// Replicates a proposal through the leader and returns its effect. Retries until `deadline` while the proposal
+    /// certainly had no effect, unless this node is an isolated leader.
     pub async fn propose(&self, encoded: EncodedProposal, deadline: Instant) -> Result<Effect, Error> {
         let (since, bytes) = (Instant::now(), encoded.bytes.clone());
         let mut next = encoded;
@@ -339,15 +342,15 @@ impl Consensus {
         }
     }
 
-    /// Hands a proposal on to wherever the leader is, once, and returns at once: what became of it comes by
-    /// `reply`. [`Error::NoLeader`] means that it had no effect; a reply that is dropped, that the node stopped.
+    /// Submits a proposal to the leader once, without waiting. The outcome is sent to `reply`. [`Error::NoLeader`]
+    /// means that the proposal had no effect. A dropped reply means that the node stopped.
     pub fn submit(&self, encoded: EncodedProposal, deadline: Instant, reply: Reply) {
         let inner = &self.0;
         if let Err(error) = self.check_serving() {
             return reply.send(Err(error));
         }
         match *inner.lead.borrow() {
-            // What it took before keeps every place of the proposer until a quorum is heard again: nothing may wait behind it.
+            // Earlier proposals occupy every proposer slot until the quorum is back, so do not queue behind them.
             LeaderState::Here { .. }
                 if self.quorum_age().is_some_and(|age| age >= inner.timers.election_max) =>
             {
@@ -367,9 +370,9 @@ impl Consensus {
         answered(outcome).await
     }
 
-    /// The same for many at once; one outcome each, in order.
+    /// Replicates several proposals if this node leads. Returns one outcome for each, in order.
     async fn propose_all_here(&self, proposals: Vec<EncodedProposal>) -> Vec<Result<Effect, Error>> {
-        // Outcomes here would be those of a catalog that is wrong. Whoever sent them is not, and can wait for the next leader.
+        // A corrupt catalog would give wrong outcomes. The forwarding node is healthy and can wait for the next leader.
         if self.0.quarantine.is_on() {
             return vec![Err(Error::NoLeader); proposals.len()];
         }
@@ -385,7 +388,7 @@ impl Consensus {
         results
     }
 
-    /// Takes heartbeats to the leader if that is another node; false where a lease is lost.
+    /// Forwards heartbeats to the leader, if that is another node. Returns false for each lost lease.
     pub async fn forward_heartbeats(
         &self,
         beats: Vec<(InstanceId, Option<u64>)>,
@@ -394,7 +397,7 @@ impl Consensus {
         self.0.quarantine.check()?;
         match self.leader_state() {
             LeaderState::Elsewhere { id, address } => {
-                // A leader that hangs would keep them until the deadline, and short leases end before it.
+                // A hung leader would block the call until the deadline, and short leases would expire first.
                 self.until_leader_changes(self.0.peers.heartbeat(id, &address, &beats, deadline)).await
             }
             _ => Err(Error::NoLeader),
@@ -406,25 +409,25 @@ impl Consensus {
         self.0.cluster_id.clone()
     }
 
-    /// The longest election time-out.
+    /// The maximum election timeout.
     pub fn election_max(&self) -> Duration {
         self.0.timers.election_max
     }
 
-    /// Since a quorum answered this leader; none if none has yet.
+    /// Returns the time since a quorum last acknowledged this leader, or `None` if none has yet.
     fn quorum_age(&self) -> Option<Duration> {
         let metrics = self.0.raft.metrics();
         let age = quorum_silence(&metrics.borrow_watched())?;
-        // Heartbeats come at intervals: within two of them it is fresh.
+        // Heartbeats are periodic, so an age of up to two intervals counts as zero.
         Some(if age <= 2 * self.0.timers.heartbeat { Duration::ZERO } else { age })
     }
 
-    /// Notes that a leader was heard.
+    /// Records that a message from a leader has just arrived.
     fn record_leader_contact(&self) {
         self.0.heard_ms.store(self.0.started.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Takes a snapshot and returns the log index it reaches; [`Error::DiskFull`] if there is no room for one.
+    /// Takes a snapshot and returns its last log index. Fails with [`Error::DiskFull`] if there is no space for it.
     pub async fn snapshot(&self) -> Result<u64, Error> {
         let Inner { raft, applied, snapshot_disk_full, .. } = &*self.0;
         let mut snapshot_disk_full = snapshot_disk_full.clone();
@@ -432,14 +435,14 @@ impl Consensus {
         let wanted = (*applied.borrow()).map_or(0, |id| id.index);
         let deadline = Instant::now() + MEMBERSHIP_TIMEOUT;
         loop {
-            // Raft takes one at a time and forgets who asks meanwhile, and that one may not reach as far.
+            // Raft ignores the trigger while it builds a snapshot, and that snapshot may end before `wanted`.
             raft.trigger().snapshot().await.map_err(|e| Error::NotReady { why: e.to_string() })?;
             let reaches = |m: &RaftMetrics<Types>| m.snapshot.is_some_and(|s| s.index >= wanted);
             let metrics = raft.wait(Some(RETRY));
             let taken = tokio::select! {
                 biased;
                 taken = metrics.metrics(reaches, "snapshot") => taken,
-                // Only whoever takes it can tell: another one may have taken the last room since.
+                // Only the state machine can check the space: another snapshot may have used it up in the meantime.
                 Ok(()) = snapshot_disk_full.changed() => {
                     return Err(Error::DiskFull { why: snapshot_disk_full.borrow().clone() });
                 }
@@ -452,25 +455,25 @@ impl Consensus {
         }
     }
 
-    /// Stops, or gives up waiting for a disk that hangs.
+    /// Stops Raft. Gives up after a timeout, in case the disk hangs.
     pub async fn stop(&self) {
         let _ = tokio::time::timeout(STOP_TIMEOUT, self.0.raft.shutdown()).await;
     }
 
-    /// Returns when consensus has stopped by itself: then this node can only end.
+    /// Returns when Raft has stopped unexpectedly. The process must then exit.
     pub async fn failed(&self) {
-        // Whoever reports has gone then, even by a panic.
+        // The metrics sender is dropped when Raft stops, even after a panic.
         let mut metrics = self.0.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
         if self.0.halted.get().is_some() {
-            // It stopped on purpose and goes on saying why.
+            // A halted node keeps running in order to report the reason.
             std::future::pending::<()>().await;
         }
     }
 }
 
-/// Returns when there is a new value, at the latest at `until`: time, too, is a reason to look again. Once
-/// consensus has ended nobody tells any more, and whoever asked again at once would spin.
+/// Waits until `value` changes or `until` is reached. If the channel is closed, sleeps until `until` so that a retry
+/// loop does not spin.
 async fn changed_or<T>(until: Instant, value: &mut ordered_watch::Receiver<T>) {
     let changed = tokio::time::timeout_at(until, value.changed()).await;
     if let Ok(Err(ordered_watch::Closed)) = changed {
@@ -478,18 +481,18 @@ async fn changed_or<T>(until: Instant, value: &mut ordered_watch::Receiver<T>) {
     }
 }
 
-/// Who wants a proposal and why, stamped with this node's clock: for people, never for decisions.
+/// Builds a proposal's provenance: its author, reason and this node's wall-clock time. It is informational only.
 pub fn provenance(by: String, why: String) -> Arc<Provenance> {
     let at_ms = crate::sim_context::wall_ms();
     Arc::new(Provenance { by: by.into(), why: why.into(), at_ms })
 }
 
-/// A proposal's outcome; unknown if nobody is left to tell.
+/// Waits for a proposal's outcome, which is unknown if the sender was dropped.
 async fn answered(outcome: oneshot::Receiver<Outcome>) -> Outcome {
     outcome.await.unwrap_or_else(|_| Err(stopped()))
 }
 
-/// Mirrors what openraft knows of leadership.
+/// Publishes openraft's leader changes on `lead`.
 async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_watch::Sender<LeaderState>) {
     let mut metrics = raft.server_metrics();
     loop {
@@ -519,15 +522,15 @@ async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_wa
     }
 }
 
-/// Whether a store holds what consensus has put there: everything can be read, what is committed is there, and what
-/// is purged from the log is in the snapshot. Else applied entries are nowhere.
+/// Checks a recovered store: the metadata decodes, all committed entries are present, and the snapshot covers all
+/// purged entries. A failure means that applied entries may be lost.
 pub fn verify(found: &Recovered) -> Result<(), String> {
     codec::decode_stored("the vote", found.vote.as_deref(), codec::decode_vote)?;
     identity_in(found)?;
     let (purged, snapshot) = (found.purged.as_ref(), found.snapshot.as_ref());
-    codec::decode_stored("the purge mark", purged.map(|purged| &*purged.log_id), codec::decode_log_id)?;
+    codec::decode_stored("the purged log id", purged.map(|purged| &*purged.log_id), codec::decode_log_id)?;
     let meta = snapshot.map(|snapshot| &*snapshot.meta);
-    codec::decode_stored("the snapshot's description", meta, codec::decode_snapshot_meta)?;
+    codec::decode_stored("the snapshot metadata", meta, codec::decode_snapshot_meta)?;
     let reach = snapshot.map_or(0, |snapshot| snapshot.index + 1);
     if let Some(purged) = purged.filter(|purged| reach <= purged.index) {
         return Err(format!(
@@ -536,7 +539,7 @@ pub fn verify(found: &Recovered) -> Result<(), String> {
         ));
     }
     let committed =
-        codec::decode_stored("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
+        codec::decode_stored("the committed log id", found.committed.as_deref(), codec::decode_log_id)?;
     let end = found.log.end.max(reach);
     match committed {
         Some(committed) if committed.index >= end => Err(format!(
@@ -557,11 +560,11 @@ fn settings(config: &config::Config) -> Result<Config, StartError> {
         election_timeout_max: ms(timers.election_max),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every),
         max_in_snapshot_log_to_keep: config.log_keep,
-        // About a megabyte of full entries: one append must cross a slow link, and reach a slow disk, in its time.
+        // About 1 MB of full entries. An append must cross a slow link and reach a slow disk within its timeout.
         max_payload_entries: 16,
         purge_batch_size: 256.min(config.log_keep.max(1)),
-        // A leader that hears no quorum must not keep its followers from electing another: it falls silent for as
-        // long as the slowest of them takes, and the message that is on its way to it.
+        // A leader without a quorum must not keep its followers from electing another. It stops sending for long enough
+        // to cover the slowest follower's election timeout and any message still in flight.
         quorum_loss_probe_interval: Some(3 * ms(timers.election_max)),
         enable_pre_vote: Some(true),
         // A restarted leader must win an election first: its state may be behind.

@@ -53,7 +53,7 @@ async fn damaged_node_is_repaired_by_its_peers_and_votes_again() {
         let log = cluster.nodes[victim].log();
         // `jepsen-tests` recognizes a damaged node by the first of these messages.
         let messages =
-            ["the database is damaged and was set aside", "this node is in quarantine", "takes part again"];
+            ["the database is damaged and was set aside", "this node is in quarantine", "has left quarantine"];
         for words in messages {
             assert!(log.contains(words), "{words}: {log}");
         }
@@ -129,7 +129,7 @@ async fn damaged_node_does_not_help_elect_a_leader() {
     for node in &cluster.nodes {
         assert_eq!(count(&node.rest).await, 40, "{}", node.rest);
     }
-    assert!(cluster.nodes[victim].log().contains("takes part again"));
+    assert!(cluster.nodes[victim].log().contains("has left quarantine"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

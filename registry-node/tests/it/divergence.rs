@@ -95,7 +95,7 @@ async fn node_that_diverges_from_the_majority_is_quarantined() {
     assert!(String::from_utf8_lossy(&metrics.body).contains("\nregistry_alarm 1\n"));
     let log = cluster.nodes[diverged].log();
     // `jepsen-tests` recognizes a diverged node by the second of these messages.
-    for words in ["takes itself out of service", "a majority of the voters holds another catalog"] {
+    for words in ["is entering quarantine", "a majority of the voters holds another catalog"] {
         assert!(log.contains(words), "{words}: {log}");
     }
 

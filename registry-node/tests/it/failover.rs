@@ -179,7 +179,7 @@ async fn hands_over() -> bool {
     assert_eq!(cluster.nodes[leader].stop().await, Some(0));
     let log = cluster.nodes[leader].log();
     assert!(log.contains("stopping"), "{log}");
-    if log.contains("was not handed over") {
+    if log.contains("leadership transfer failed") {
         return false;
     }
     assert_eq!(call("POST", &format!("{base}/register"), &body("second")).await.status, 201);

@@ -29,7 +29,7 @@ async fn node_joins_is_promoted_and_cannot_rejoin_after_a_wipe() {
     assert_eq!(call("PUT", &format!("{first}/v1/instances/a"), &body).await.status, 201);
 
     let (status, early) = change(&cluster, "POST", "/4/promote", "").await;
-    assert!(status == 409 && early["detail"].to_string().contains("no member"), "{early}");
+    assert!(status == 409 && early["detail"].to_string().contains("not a member"), "{early}");
 
     let fourth = cluster.join(4);
     let node = &cluster.nodes[fourth];
@@ -59,7 +59,7 @@ async fn node_joins_is_promoted_and_cannot_rejoin_after_a_wipe() {
     cluster.nodes[fourth].spawn();
     assert_eq!(cluster.nodes[fourth].exit_code().await, Some(78), "{}", cluster.nodes[fourth].log());
     let log = cluster.nodes[fourth].log();
-    assert!(log.contains("node 4 has lost its memory") && log.contains("--join"), "{log}");
+    assert!(log.contains("node 4 has lost its data") && log.contains("--join"), "{log}");
 
     let (status, removed) = change(&cluster, "DELETE", "/4", "").await;
     assert_eq!(status, 200, "{removed}");
@@ -87,7 +87,7 @@ async fn wiped_majority_does_not_bootstrap_a_new_cluster() {
             let node = &cluster.nodes[node];
             let list = try_call("GET", &format!("{}/v1/services", node.rest), "").await;
             assert!(!list.is_ok_and(|list| list.status == 200), "a wiped node is serving: {}", node.log());
-            let message = "an empty node founds a cluster only when every member answers";
+            let message = "a new cluster is created only after every member has reported";
             waiting += usize::from(node.log()[logged..].contains(message));
         }
         waiting == WIPED.len()
@@ -97,7 +97,7 @@ async fn wiped_majority_does_not_bootstrap_a_new_cluster() {
     for node in WIPED {
         let node = &mut cluster.nodes[node];
         assert_eq!(node.exit_code().await, Some(78), "{}", node.log());
-        assert!(node.log().contains("has lost its memory"), "{}", node.log());
+        assert!(node.log().contains("has lost its data"), "{}", node.log());
     }
 }
 
@@ -208,7 +208,7 @@ async fn cluster_resizes_under_load_and_removed_nodes_stay_out() {
 
     cluster.nodes[fourth].spawn();
     until("the restarted node logs its removal", async || {
-        cluster.nodes[fourth].log().contains("takes no part any more")
+        cluster.nodes[fourth].log().contains("this node has halted")
     })
     .await;
     assert!(
@@ -239,7 +239,7 @@ async fn cluster_resizes_under_load_and_removed_nodes_stay_out() {
     cluster.nodes[fourth].wipe();
     cluster.nodes[fourth].spawn();
     assert_eq!(cluster.nodes[fourth].exit_code().await, Some(78), "{}", cluster.nodes[fourth].log());
-    assert!(cluster.nodes[fourth].log().contains("its id is spent"), "{}", cluster.nodes[fourth].log());
+    assert!(cluster.nodes[fourth].log().contains("its id cannot be reused"), "{}", cluster.nodes[fourth].log());
     cluster.nodes[fourth].kill();
     let again = json!({ "id": 4, "name": "again", "peer": "http://127.0.0.1:1", "grpc": "http://127.0.0.1:1", "rest": "http://127.0.0.1:1" });
     let (status, answer) = change(&cluster, "POST", "", &again.to_string()).await;

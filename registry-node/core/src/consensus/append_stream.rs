@@ -1,5 +1,5 @@
-//! A lasting stream of appends to one peer: a call of its own for each would be most of what a small one costs. And
-//! which appends are worth sending.
+//! A persistent stream of appends to one peer, and the coalescing of commit index updates. With one RPC per append, the
+//! RPC overhead would dominate the cost of small appends.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use tonic::{Response, Status, Streaming};
 
 use super::{peers::Wire, types::Types};
 
-/// Appends to one peer, one at a time. Whoever gives up waiting for an answer leaves no stream behind on which it
-/// could be taken for another one.
+/// Sends appends to one peer, one at a time. Cancelling an append drops the stream, so that a late response cannot be
+/// matched with the next request.
 #[derive(Default)]
 pub struct AppendStream {
     open: Option<Open>,
@@ -28,13 +28,13 @@ struct Open {
 }
 
 impl AppendStream {
-    /// The peer's answer to an append.
+    /// Sends an append and returns the peer's response.
     pub async fn append(
         &mut self,
         client: &mut RaftClient<Wire>,
         request: pb::AppendRequest,
     ) -> Result<Response<pb::AppendResponse>, Status> {
-        // A stream that has broken since the last answer says so only now. To append twice does no harm.
+        // A stream that broke while idle fails only now. Appends are idempotent, so retry on a new stream.
         if let Some(open) = self.open.take()
             && open.requests.send(request.clone()).await.is_ok()
             && let Ok(answer) = self.answer(open).await
@@ -42,28 +42,28 @@ impl AppendStream {
             return Ok(answer);
         }
         let (requests, waiting) = mpsc::channel(1);
-        // The first goes along with the call.
-        let _ = requests.try_send(request); // there is room, and `waiting` is here
+        // Queue the first request before opening the stream.
+        let _ = requests.try_send(request); // the channel is empty and open
         let answers = client.append(ReceiverStream::new(waiting)).await?.into_inner();
         self.answer(Open { requests, answers }).await
     }
 
-    /// The answer to what was sent last.
+    /// Waits for the response to the last request.
     async fn answer(&mut self, mut open: Open) -> Result<Response<pb::AppendResponse>, Status> {
         let answer = open.answers.message().await?;
-        let answer = answer.ok_or_else(|| Status::unavailable("the peer takes no appends any more"))?;
+        let answer = answer.ok_or_else(|| Status::unavailable("the peer closed the append stream"))?;
         self.open = Some(open);
         Ok(Response::new(answer))
     }
 }
 
-/// How long a commit mark waits for entries that take it along.
+/// How long a commit index update waits for entries that can carry it.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
-/// Entries follow each other so closely that it is worth waiting for the next.
+/// Commit index updates are delayed only if entries arrive less than this far apart.
 const CLOSE: Duration = Duration::from_millis(2);
 
-/// The same appends without those that only move the commit mark, where entries that carry it follow at once: under
-/// load every second one would be of that kind, and the entries would wait for its answer.
+/// Drops appends that only advance the commit index if entries that carry it follow immediately. Under load, every
+/// second append would be such an update, and entries would wait for its response.
 pub fn coalesce_commits<S>(
     appends: S,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static
@@ -76,7 +76,7 @@ where
 
 struct CommitCoalescer<S> {
     appends: stream::Fuse<S>,
-    /// When entries were sent last, and whether that was soon after those before.
+    /// When entries were last sent. `close` is set if that was within `CLOSE` of the previous entries.
     entries_at: Option<Instant>,
     close: bool,
 }
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use crate::consensus::types::{Entry, LeaderId, LogId, Vote};
 
-    /// Entries up to `last`, if it says so, and a commit mark.
+    /// Builds an append with a commit index and, optionally, one entry at index `last`.
     fn append(last: Option<u64>, commit: u64) -> AppendEntriesRequest<Types> {
         let id = |index| LogId { leader_id: LeaderId::new(1, 1), index };
         AppendEntriesRequest {
@@ -121,7 +121,7 @@ mod tests {
         }
     }
 
-    /// What is sent of appends that each come so many milliseconds after the one before, and when.
+    /// Coalesces appends, each given with its delay in ms. Returns (time, has entries, commit index) for each one sent.
     async fn sent(appends: Vec<(u64, AppendEntriesRequest<Types>)>) -> Vec<(u128, bool, u64)> {
         let start = Instant::now();
         let appends = stream::iter(appends).then(async |(after, append)| {
@@ -136,14 +136,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_mark_goes_with_the_entries_that_follow_at_once() {
+    async fn commit_update_is_merged_with_next_entries() {
         let steady = vec![
             (0, append(Some(1), 0)),
             (0, append(None, 1)),
             (1, append(Some(2), 1)),
             (0, append(None, 2)),
         ];
-        // The first mark does not know yet that entries are close; the second does, and none follow.
+        // The first update is sent before entries count as frequent. The second is sent because the stream ends.
         assert_eq!(sent(steady.clone()).await, [(0, true, 0), (0, false, 1), (1, true, 1), (1, false, 2)]);
         let busy = steady.into_iter().chain([
             (0, append(Some(3), 2)),
@@ -154,12 +154,12 @@ mod tests {
         assert_eq!(
             seen,
             [(0, true, 0), (0, false, 1), (1, true, 1), (1, true, 2), (2, false, 3), (6, true, 3)],
-            "a mark is held back for entries, and for a moment only"
+            "a commit index update waits for entries, but only briefly"
         );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn where_entries_are_rare_a_mark_goes_at_once() {
+    async fn commit_update_is_immediate_when_entries_are_rare() {
         let rare = vec![
             (0, append(Some(1), 0)),
             (5, append(Some(2), 0)),

@@ -1,10 +1,11 @@
-//! How a node comes by its place in a cluster.
+//! Creates a cluster, joins one, or resumes membership in one.
 //!
-//! A directory that knows its cluster says it. An empty one founds a cluster only together with all the others:
-//! the member with the lowest id asks every named peer, gives the new cluster an id once all have answered that
-//! they are empty too, has each of them keep that id, and only then begins. If any peer already runs, the empty
-//! directory was wiped: a node that had voted and forgot it could vote again, and two leaders could be elected.
-//! It must come back under a new id.
+//! A node with existing state uses its stored cluster id. Empty nodes create a cluster only if all members take part.
+//! The member with the lowest id, the founder, queries every listed peer. Once all have reported that they are empty,
+//! it generates a cluster id, has each peer store it, and only then initializes Raft.
+//!
+//! If a peer is already running, the empty directory was wiped. A node that has lost its vote could vote twice in one
+//! term and let two leaders be elected, so it must rejoin under a new id.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,31 +28,31 @@ use super::{
 };
 use crate::config::{Config, MEMBERS_MAX, Origin};
 
-/// Between two rounds of asking.
+/// Interval between two rounds of peer queries.
 const ROUND: Duration = Duration::from_millis(100);
-/// A peer answers this soon or not at all in this round.
+/// Timeout of one peer query.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// A joining node's question needs a round trip through the leader.
+/// Timeout of a join request, which needs a round trip to the leader.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a waiting node says what it waits for.
+/// Interval between log messages about missing peers.
 const REMIND: Duration = Duration::from_secs(5);
 
-/// Why a node has no place.
+/// Why a node cannot create or join a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory is another node's.
+    /// The directory belongs to another node.
     #[error("{} belongs to node {found}, and this is node {asked}: give each node its own --dir, or start it with --id {found}", .dir.display())]
     OtherNode {
         /// The directory.
         dir: std::path::PathBuf,
-        /// Whose it is.
+        /// The node id stored in the directory.
         found: u64,
-        /// Who was started.
+        /// The configured node id.
         asked: u64,
     },
-    /// The directory was emptied while the cluster went on.
+    /// The directory is empty, but the node is a member of a running cluster.
     #[error(
-        "{dir} is empty, but node {peer} says that cluster {cluster} is running: node {id} has lost its memory and must not \
+        "{dir} is empty, but node {peer} reports that cluster {cluster} is running: node {id} has lost its data and must not \
          vote again under its id. Replace it by a node with a new id: start `registry-node --id NEW --dir DIR --join {join}`, \
          then `registryctl --endpoints {rest} cluster replace {id} REST_URL_OF_NEW`", dir = .dir.display()
     )]
@@ -60,9 +61,9 @@ pub enum Error {
         dir: std::path::PathBuf,
         /// This node.
         id: u64,
-        /// Who knows better.
+        /// The peer that reported the running cluster.
         peer: u64,
-        /// The cluster it knows.
+        /// The id of that cluster.
         cluster: String,
         /// That peer's address.
         join: String,
@@ -74,53 +75,53 @@ pub enum Error {
     Removed {
         /// The cluster.
         cluster: String,
-        /// When, and why that is for ever.
+        /// The revision of the removal, and why the id cannot be reused.
         why: String,
     },
-    /// A peer keeps the id of a cluster that never began.
+    /// A peer has stored the id of another cluster, whose bootstrap never completed.
     #[error(
-        "node {peer} keeps the id of another cluster that never began ({cluster}): empty its directory and start it again"
+        "node {peer} has the id of another cluster ({cluster}) whose bootstrap never completed: empty its directory and start it again"
     )]
     Promised {
         /// The peer.
         peer: u64,
-        /// The id it keeps.
+        /// The cluster id that the peer has stored.
         cluster: String,
     },
     /// More members than a new cluster may have.
     #[error("--members names {0} nodes; {max} are allowed", max = MEMBERS_MAX)]
     TooMany(usize),
-    /// A peer says of itself what no member can.
+    /// A peer reported an invalid name or address.
     #[error("node {peer} cannot be a member: its {why}")]
     Unfit {
         /// The peer.
         peer: u64,
-        /// What it says.
+        /// The invalid field.
         why: Invalid,
     },
-    /// The cluster to be joined cannot take the node.
+    /// The join request failed.
     #[error("cannot join through {peer}: {why}")]
     Join {
-        /// The peer asked.
+        /// The address of the contacted peer.
         peer: String,
-        /// What it said.
+        /// The cause of the failure.
         why: String,
     },
-    /// The store.
-    #[error("cannot keep the cluster's id")]
+    /// The cluster id could not be written to the store.
+    #[error("cannot store the cluster id")]
     Io(#[from] std::io::Error),
 }
 
-/// A node's place.
+/// The result of [`bootstrap()`].
 #[derive(Debug)]
 pub struct Bootstrapped {
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: Arc<str>,
-    /// The members to begin with, if this node founds the cluster.
+    /// The initial members, if this node is the founder.
     pub found_with: Option<BTreeMap<u64, Address>>,
 }
 
-/// Finds the place, waiting for peers as long as it takes.
+/// Determines this node's cluster. Waits for peers without a time limit.
 pub async fn bootstrap(
     config: &Config,
     found: &Recovered,
@@ -150,7 +151,7 @@ pub async fn bootstrap(
     }
 }
 
-/// Takes the cluster's id from a member; the leader sends everything else once it has been told of this node.
+/// Fetches the cluster id from a member. The leader sends all other state once this node has been added.
 async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> Result<Bootstrapped, Error> {
     let refused = |why: String| Error::Join { peer: peer.into(), why };
     let mut client = client_at(dial, peer);
@@ -185,14 +186,14 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
     server.adopt(identity).await?;
     let (Config { id, .. }, at) = (config, &config.advertise);
     info!(
-        "joined cluster {}; tell it: registryctl --endpoints {} cluster join {} (then `cluster promote {id}`), or \
+        "joined cluster {}; to add this node, run: registryctl --endpoints {} cluster join {} (then `cluster promote {id}`), or \
          `cluster replace OLD {}`",
         answer.cluster_id, answer.rest, at.rest, at.rest
     );
     Ok(Bootstrapped { cluster_id: answer.cluster_id.into(), found_with: None })
 }
 
-/// The founder's part.
+/// Creates the cluster. Runs on the founder.
 async fn found_cluster(
     config: &Config,
     members: &BTreeMap<u64, String>,
@@ -228,7 +229,7 @@ async fn found_cluster(
     }
 }
 
-/// Everybody else's part: wait for the founder, unless the cluster turns out to be running.
+/// Waits for the founder to assign a cluster id. Fails if the cluster is already running.
 async fn await_founding(
     config: &Config,
     members: &BTreeMap<u64, String>,
@@ -297,7 +298,7 @@ async fn adopted_by_all(
         match tokio::time::timeout(ASK_TIMEOUT, client.adopt(request)).await {
             Ok(Ok(_)) => true,
             Ok(Err(status)) => {
-                warn!(peer = id, "the peer does not take part yet: {}", status.message());
+                warn!(peer = id, "the peer has not accepted the cluster id yet: {}", status.message());
                 false
             }
             Err(_) => false,
@@ -306,7 +307,7 @@ async fn adopted_by_all(
     join_all(asked).await.into_iter().all(|adopted| adopted)
 }
 
-/// Where all members are, as each says of itself.
+/// Collects and validates the addresses that the members advertise.
 fn addresses(config: &Config, answers: &[pb::IdentifyResponse]) -> Result<BTreeMap<u64, Address>, Error> {
     let mut addresses = BTreeMap::from([(config.id, Address::of(config))]);
     for pb::IdentifyResponse { node_id, name, peer, grpc, rest, .. } in answers.iter().cloned() {
@@ -317,7 +318,7 @@ fn addresses(config: &Config, answers: &[pb::IdentifyResponse]) -> Result<BTreeM
     Ok(addresses)
 }
 
-/// Says from time to time whom a node waits for.
+/// Periodically logs the peers that have not responded.
 struct Reminder(Instant);
 
 impl Reminder {
@@ -340,11 +341,11 @@ impl Reminder {
             .filter(|(id, _)| **id != config.id && answers.iter().all(|answer| answer.node_id != **id))
             .map(|(id, address)| format!("{id}={address}"))
             .collect();
-        info!(waiting_for = ?silent, "an empty node founds a cluster only when every member answers that it is empty too");
+        info!(waiting_for = ?silent, "waiting for peers: a new cluster is created only after every member has reported an empty directory");
     }
 }
 
-/// What a directory says of itself.
+/// Decodes the identity in a recovered store, if it has one.
 pub fn identity_in(found: &Recovered) -> Result<Option<Identity>, String> {
     codec::decode_stored("the node's identity", found.identity.as_deref(), codec::decode_identity)
 }

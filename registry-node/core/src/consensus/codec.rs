@@ -1,5 +1,5 @@
-//! What consensus puts on disk and between nodes: frozen structs in envelopes, and their way from and to
-//! openraft's types. openraft's own encodings are never used: they change between its versions.
+//! The disk and wire formats of consensus: frozen structs in envelopes, and their conversions to and from openraft's
+//! types. openraft's own encodings are never used, because they change between its versions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +16,8 @@ use super::types::{
     Address, Batch, EncodedProposal, Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote,
 };
 
-/// The version this program writes of every kind here. A newer one of what nodes send each other is the next feature level:
-/// see [`FEATURE_LEVEL`](registry_catalog::FEATURE_LEVEL).
+/// The envelope version written for every kind in this file. A new version of anything that nodes exchange requires a
+/// new feature level: see [`FEATURE_LEVEL`](registry_catalog::FEATURE_LEVEL).
 const VERSION: u16 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -44,7 +44,7 @@ struct AddressV1 {
 
 #[derive(Serialize, Deserialize)]
 struct MembershipV1 {
-    /// One set of voters, or two while they change.
+    /// One set of voters, or two in a joint configuration.
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeMap<u64, AddressV1>,
 }
@@ -64,13 +64,13 @@ struct SnapshotMetaV1 {
 #[derive(Serialize, Deserialize)]
 enum PayloadV1<'a> {
     Blank,
-    /// Sealed proposals.
+    /// Encoded proposals.
     #[serde(borrow)]
     Batch(Vec<Blob<'a>>),
     Membership(MembershipV1),
 }
 
-/// Bytes, as a `Vec<u8>` lies on disk. serde takes that one byte at a time, on every node for every command.
+/// Bytes with the same encoding as a `Vec<u8>`, which serde would process one byte at a time.
 struct Blob<'a>(&'a [u8]);
 
 impl Serialize for Blob<'_> {
@@ -112,7 +112,7 @@ struct IdentityV1 {
     node_id: u64,
 }
 
-/// Who this directory belongs to.
+/// The cluster and node that a data directory belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
@@ -122,7 +122,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A node's part in the cluster that another one names: a slot of the sidecar has to hold it.
+    /// Creates an identity from a cluster id sent by a peer. The id is validated so that it fits a manifest slot.
     pub fn told(cluster_id: String, node_id: u64) -> Result<Self, Invalid> {
         check_name("cluster_id", &cluster_id)?;
         Ok(Self { cluster_id, node_id })
@@ -135,7 +135,7 @@ fn open<'a, T: Deserialize<'a>>(bytes: &'a [u8], kind: Kind) -> Result<T, Error>
     envelope::decode(payload)
 }
 
-/// Reads what a store has kept, if it has; an error begins with `what` that was to be.
+/// Decodes an optional stored value. An error message is prefixed with `what`.
 pub fn decode_stored<T>(
     what: &str,
     bytes: Option<&[u8]>,
@@ -144,7 +144,7 @@ pub fn decode_stored<T>(
     bytes.map(decode).transpose().map_err(|error| format!("{what}: {error}"))
 }
 
-/// The entry as it lies on disk and travels; that of a batch is made once.
+/// Encodes an entry for the disk and the network. A batch caches its encoding.
 pub fn encode_entry(entry: &Entry) -> Bytes {
     let id = entry.log_id;
     let seal = |payload| envelope::seal(Kind::ENTRY, VERSION, &EntryV1 { id: (&id).into(), payload }).into();
@@ -157,7 +157,7 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
     }
 }
 
-/// Reads an entry, whose proposals share its bytes.
+/// Decodes an entry. Its proposals reference `bytes` without copying.
 pub fn decode_entry(bytes: &Bytes) -> Result<Entry, Error> {
     let entry: EntryV1<'_> = open(bytes, Kind::ENTRY)?;
     let log_id = entry.id.into();

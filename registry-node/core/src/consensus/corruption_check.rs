@@ -1,11 +1,10 @@
-//! Do all nodes hold the same catalog? Each notes what its own hashes to at certain log indices, and asks the others
-//! every second what theirs did.
+//! Checks that all nodes hold the same catalog. Each node records its catalog hash at regular log indices, and requests
+//! its peers' hashes every second.
 //!
-//! Applying is deterministic: at one index there is one hash. A node that differs was changed by something else
-//! than the log: memory that flipped a bit, damage that nothing noticed, a bug. Who stands against a majority of
-//! the voters knows that it is wrong, and goes into quarantine: it stops voting and answering, and its peers repair it
-//! at its next start. Where no majority agrees nobody can know who is right, and
-//! stopping would only take away what is left: then all say so and none stops.
+//! Applying entries is deterministic, so a mismatch at one index indicates a bit flip, undetected corruption or a bug.
+//! A node that differs from a majority of the voters enters quarantine: it stops voting and serving, and its peers
+//! repair it at its next start. If no majority agrees, the correct catalog is unknown and stopping would only reduce
+//! availability, so all nodes raise an alarm and keep running.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,25 +23,25 @@ use super::{
     status::Member,
 };
 
-/// Between two rounds of asking, and how long an answer may take.
+/// The interval between checks, and the timeout of each request.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// What the marks of all nodes say, from one node's place.
+/// The result of comparing all nodes' checkpoints, from one node's point of view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nobody differs where they can be compared.
+    /// All comparable hashes match.
     Agreed,
-    /// Somebody differs, and it is not known to be this node.
+    /// Hashes differ, but this node is not known to be wrong.
     Disputed(Difference),
-    /// A majority of the voters agrees on something else than this node.
+    /// A majority of the voters agrees on a hash that differs from this node's.
     Outvoted(Difference),
 }
 
-/// Who holds what at a log index.
+/// The differing hashes at one log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     index: u64,
-    /// The nodes behind each hash; at least two hashes.
+    /// The nodes that reported each hash. There are at least two hashes.
     groups: BTreeMap<u64, BTreeSet<u64>>,
 }
 
@@ -57,8 +56,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Compares the marks of node `own` with those of others. What outvotes it counts more than any other difference,
-/// a newer index more than an older one.
+/// Compares the checkpoints of node `own` with those of the other nodes. A mismatch that outvotes `own` takes
+/// precedence over any other, and a newer index over an older one.
 pub fn compare_hashes(
     own: u64,
     checkpoints: &BTreeMap<u64, Vec<HashCheckpoint>>,
@@ -116,7 +115,7 @@ impl CorruptionCheck {
             return;
         }
         if consensus.0.quarantine.is_on() {
-            // Once may not have been enough: the heir was slow, or there was none.
+            // Retry the transfer: the earlier target may have been slow, or there was none.
             consensus.hand_over().await;
         }
         let own = consensus.0.id;
@@ -127,7 +126,7 @@ impl CorruptionCheck {
             (*id, consensus.0.peers.catalog_marks(*id, peer, consensus.0.feature_level, deadline).await)
         });
         let mut checkpoints = BTreeMap::from([(own, consensus.checkpoints())]);
-        // By every member: none as long as one of them does not say.
+        // The level that every member supports, or `None` if a member did not respond.
         let mut understood = Some(consensus.0.feature_level);
         let mut with_space = BTreeSet::new();
         for (id, answer) in join_all(asked).await {
@@ -154,7 +153,7 @@ impl CorruptionCheck {
             Verdict::Outvoted(difference) => {
                 let why = format!("a majority of the voters holds another catalog than this node: {difference}");
                 if let Err(error) = consensus.quarantine(&why).await {
-                    tracing::error!(%error, "the database cannot be condemned: a restart would not repair it");
+                    tracing::error!(%error, "failed to mark the database as corrupt: a restart will not repair it");
                 }
             }
         }
@@ -195,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    /// One node a line, `ID: INDEX=HASH ...`; seen from node 1 where `voters` have a vote.
+    /// Checks the verdict of node 1. `nodes` has one line per node: `ID: INDEX=HASH ...`.
     fn check(voters: &[u64], nodes: &str, expected: Expect) {
         let checkpoint = |word: &str| {
             let (index, hash) = word.split_once('=').expect("INDEX=HASH");
@@ -218,14 +217,14 @@ mod tests {
     }
 
     #[test]
-    fn equal_hashes_agree_and_different_indices_say_nothing() {
+    fn equal_hashes_and_disjoint_indices_agree() {
         check(&[1, 2, 3], "1: 1024=a 2048=b\n2: 1024=a\n3: 2048=b 3072=c", expect!["agreed"]);
         check(&[1, 2, 3], "1: 1024=a\n2: 1025=b\n3:", expect!["agreed"]);
         check(&[1], "1: 1024=a", expect!["agreed"]);
     }
 
     #[test]
-    fn who_stands_against_a_majority_is_wrong() {
+    fn node_that_differs_from_majority_is_outvoted() {
         check(
             &[1, 2, 3],
             "1: 1024=a\n2: 1024=b\n3: 1024=b",
@@ -233,7 +232,7 @@ mod tests {
                 "outvoted: after log index 1024 the catalog hashes to 000000000000000a on {1}, 000000000000000b on {2, 3}"
             ],
         );
-        // An older index outvotes too: what differed once was never repaired by the log.
+        // A mismatch at an older index also counts, because the log never repairs a divergence.
         check(
             &[1, 2, 3],
             "1: 1024=a 2048=a\n2: 1024=b 2048=a\n3: 1024=b 2048=a",
@@ -252,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_against_it_no_node_stops() {
-        // Somebody else is wrong.
+    fn mismatch_without_opposing_majority_is_disputed() {
+        // Another node is wrong.
         check(
             &[1, 2, 3],
             "1: 1024=a\n2: 1024=a\n3: 1024=b",
@@ -261,7 +260,7 @@ mod tests {
                 "disputed: after log index 1024 the catalog hashes to 000000000000000a on {1, 2}, 000000000000000b on {3}"
             ],
         );
-        // One against one, the third away; three opinions; two of four.
+        // One against one with the third unreachable, three different hashes, and two against two.
         check(
             &[1, 2, 3],
             "1: 1024=a\n2: 1024=b",

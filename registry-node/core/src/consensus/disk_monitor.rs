@@ -11,19 +11,19 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::{Consensus, snapshot_trigger::SnapshotTrigger};
 use crate::config::Timers;
 
-/// Between two looks.
+/// Interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The log tells of it this often at most, while it lasts and if it comes back.
+/// Minimum interval between two warnings, whether the disk stays slow or becomes slow again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What is wrong with a disk of this pace, and what to do, if anything is.
+/// Returns a warning with recommended timeouts if the p99 fsync latency is too high.
 fn too_slow(p99: Option<Duration>, timers: &Timers) -> Option<String> {
     let p99 = p99.filter(|p99| *p99 >= timers.election_min / 3)?;
-    // Four barriers, in steps that people would choose.
+    // Allow for four fsyncs, rounded up to a multiple of 100 ms.
     let fit = (4 * p99.as_millis()).div_ceil(100) * 100;
     Some(format!(
-        "one in a hundred writes takes the disk {} ms or longer, too slow for election time-outs from {} ms on: leaders will be \
-         voted out for nothing. Find out what keeps the disk busy, or start every node with --election-min-ms {fit} \
+        "the disk is too slow: the p99 write latency is {} ms and the minimum election timeout is {} ms, which causes \
+         needless elections. Find out what keeps the disk busy, or start every node with --election-min-ms {fit} \
          --election-max-ms {}",
         p99.as_millis(),
         timers.election_min.as_millis(),
@@ -31,11 +31,11 @@ fn too_slow(p99: Option<Duration>, timers: &Timers) -> Option<String> {
     ))
 }
 
-/// What to say, and when it was last said.
+/// Limits the rate of slow disk warnings.
 #[derive(Debug, Default)]
 struct WarningLimiter {
     warned: Option<Instant>,
-    /// Whether the last that was said is that it is slow.
+    /// Whether the last notice was `Slow`.
     open: bool,
 }
 
@@ -62,7 +62,7 @@ impl WarningLimiter {
 }
 
 impl Consensus {
-    /// Why the disk is too slow for the election time-outs; none if it is not.
+    /// Returns a warning if the disk is too slow for the election timeouts.
     pub fn disk_slow(&self) -> Option<String> {
         too_slow(self.0.store.fsync_latency().p99(Instant::now()), &self.0.timers)
     }
@@ -108,24 +108,24 @@ mod tests {
         Timers { heartbeat: MS, election_min: Duration::from_millis(300), election_max: MS };
 
     #[test]
-    fn a_third_of_the_shortest_time_out_is_too_slow() {
+    fn third_of_election_timeout_is_too_slow() {
         assert_eq!(too_slow(None, &TIMERS), None);
         assert_eq!(too_slow(Some(99 * MS), &TIMERS), None);
-        let why = too_slow(Some(130 * MS), &TIMERS).expect("it is");
-        for part in ["130 ms", "from 300 ms on", "--election-min-ms 600", "--election-max-ms 1200"] {
+        let why = too_slow(Some(130 * MS), &TIMERS).expect("130 ms is too slow");
+        for part in ["130 ms", "timeout is 300 ms", "--election-min-ms 600", "--election-max-ms 1200"] {
             assert!(why.contains(part), "{part}: {why}");
         }
-        // With what it advises it is no longer too slow.
+        // The recommended timeout clears the warning.
         let advised = Timers { election_min: 600 * MS, ..TIMERS };
         assert_eq!(too_slow(Some(130 * MS), &advised), None);
     }
 
     #[test]
-    fn the_log_is_told_once_a_minute_at_most() {
+    fn warns_at_most_once_a_minute() {
         let (start, mut limiter) = (Instant::now(), WarningLimiter::default());
         let mut said = Vec::new();
         let script = [(0, false), (1, true), (2, true), (60, true), (61, true), (62, false), (63, false)];
-        // It comes and goes: no more often for that.
+        // Flapping does not cause more warnings.
         let flapping =
             [(64, true), (65, false), (66, true), (120, true), (121, true), (122, false), (300, true)];
         for (second, slow) in script.into_iter().chain(flapping) {

@@ -17,12 +17,12 @@ use super::{
     types::{LogId, Types},
 };
 
-/// Who had no room for what this leader sent last, and what it said.
+/// The followers that rejected this leader's last request for lack of disk space, with their error messages.
 #[derive(Default)]
 pub struct Refusals(Mutex<BTreeMap<u64, String>>);
 
 impl Refusals {
-    /// Notes what a follower answers to entries or to a snapshot. Not to a heartbeat: that needs no room.
+    /// Records a follower's response to entries or a snapshot. Not for heartbeats, which need no disk space.
     pub fn note<T>(&self, id: u64, answer: &Result<T, Status>) {
         match answer {
             Ok(_) => self.forget(id),
@@ -33,12 +33,12 @@ impl Refusals {
         }
     }
 
-    /// From now on a node counts as one with room, until it refuses something.
+    /// Treats a node as having space until its next rejection.
     pub fn forget(&self, id: u64) {
         self.all().remove(&id);
     }
 
-    /// Fails with [`Error::DiskFull`] while this node leads and the voters with room are no quorum.
+    /// Fails with [`Error::DiskFull`] while this node is the leader and the voters with space are not a quorum.
     pub fn check(&self, raft: &Raft<Types, StateMachine>) -> Result<(), Error> {
         let refusals = self.all();
         if refusals.is_empty() {
@@ -47,20 +47,20 @@ impl Refusals {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(replication) = &metrics.replication else { return Ok(()) };
-        // Whoever lacks nothing is sent nothing, and could not say that it has room again.
+        // An up-to-date follower receives no entries, so it could not report that it has space again.
         let lacks = |at: &Option<LogId>| at.map(|at| at.index) < metrics.last_log_index;
         let full = |id: &u64| refusals.contains_key(id) && replication.get(id).is_some_and(lacks);
-        // While voters change there are two sets, and a majority of each is needed.
+        // A joint configuration has two voter sets and needs a majority of each.
         let agree = |set: &BTreeSet<u64>| set.iter().filter(|&id| !full(id)).count() > set.len() / 2;
         if metrics.membership_config.get_joint_config().iter().all(agree) {
             return Ok(());
         }
         let voters = metrics.membership_config.voter_ids().filter(full);
         let said: Vec<String> = voters.map(|id| format!("Node {id}: {}", refusals[&id])).collect();
-        Err(Error::DiskFull { why: format!("too few voters have room for more. {}", said.join(". ")) })
+        Err(Error::DiskFull { why: format!("too few voters have free disk space. {}", said.join(". ")) })
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.0.lock().expect("no panic while it is held")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }

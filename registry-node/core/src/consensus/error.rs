@@ -2,40 +2,40 @@
 
 use tokio::sync::mpsc::error::TrySendError;
 
-/// Why consensus could not do what was asked.
+/// Why a consensus operation failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// This node cannot answer correctly now; nothing happened.
+    /// This node cannot serve the request now. The request had no effect.
     #[error("this node is not ready: {why}")]
     NotReady {
-        /// What it waits for.
+        /// The condition that the node is waiting for.
         why: String,
     },
-    /// No leader in time; nothing happened.
+    /// No leader was available in time. The request had no effect.
     #[error("the cluster has no leader")]
     NoLeader,
-    /// No answer in time; it may have happened.
+    /// No response arrived in time. The request may have taken effect.
     #[error("the outcome is unknown: {why}")]
     Unknown {
-        /// What went missing.
+        /// The cause.
         why: String,
     },
-    /// A queue is full; nothing happened.
+    /// A queue is full. The request had no effect.
     #[error("too many {what}")]
     Overloaded {
-        /// Of what.
+        /// A description of the queued items.
         what: String,
     },
-    /// The disk of the leader, of the node that was asked, or of too many voters is nearly full; nothing happened.
+    /// The disk of the leader, this node or too many voters is nearly full. The request had no effect.
     #[error("{why}")]
     DiskFull {
-        /// Where, how full, and what to do.
+        /// The affected disk, its free space and the remedy.
         why: String,
     },
-    /// It cannot be done as things are; nothing happened.
+    /// The request is not allowed in the current state and had no effect.
     #[error("refused: {why}")]
     Refused {
-        /// What stands in the way.
+        /// The reason.
         why: String,
     },
 }
@@ -48,7 +48,7 @@ pub(super) fn stopping() -> Error {
     Error::NotReady { why: "it is stopping".into() }
 }
 
-/// What a queue has not taken, and why.
+/// Returns the item that a queue rejected, and the matching error.
 pub(super) fn rejected_by_queue<T>(refused: TrySendError<T>, what: &str) -> (T, Error) {
     match refused {
         TrySendError::Full(one) => (one, Error::Overloaded { what: what.into() }),
@@ -56,10 +56,10 @@ pub(super) fn rejected_by_queue<T>(refused: TrySendError<T>, what: &str) -> (T, 
     }
 }
 
-/// What is said of a node whose id was removed.
+/// Builds the error message for a node whose id was removed.
 pub(super) fn removed_id_message(id: u64, revision: u64) -> String {
     format!(
-        "node {id} was removed at revision {revision}, and its id is spent: it may have voted for what a new node under \
-         it would not know of. Use an id that no member ever had"
+        "node {id} was removed at revision {revision}, and its id cannot be reused, because a new node would not have the \
+         old node's votes. Use an id that no member ever had"
     )
 }

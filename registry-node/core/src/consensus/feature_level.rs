@@ -1,10 +1,9 @@
-//! What may be replicated while the members run programs of several versions: nothing that one of them would not
-//! understand.
+//! Feature levels, which keep a cluster of mixed versions from replicating anything that a member does not support.
 //!
-//! Each node says what it understands with what the audit asks the others every second, and with what it answers. Once
-//! every member understands more than the cluster's level, the leader raises it, for good. From then on a program that
-//! understands less is refused by whomever it asks: it cannot join, and as a member it takes no part. It refuses itself,
-//! too: there may be no peer, or none that answers.
+//! Each node includes its supported level in the requests and responses of the corruption check, once a second. When
+//! every member supports a higher level than the cluster's, the leader raises the cluster's level permanently. Peers
+//! then reject an older binary: it cannot join, and it halts if it is a member. A node also checks its own level,
+//! because no peer may be reachable.
 
 use registry_catalog::{Catalog, Command, Proposal};
 use tokio::time::Instant;
@@ -17,8 +16,8 @@ use super::{
 };
 
 impl Consensus {
-    /// Raises the cluster's level to what all its members understand, if that is more and this node leads. What fails is
-    /// tried again after the next audit.
+    /// Raises the cluster's level to `understood`, the level that all members support, if that is higher and this node
+    /// is the leader. A failure is retried after the next corruption check.
     pub(super) async fn raise_level(&self, understood: u32, deadline: Instant) {
         let leads = matches!(self.leader_state(), LeaderState::Here { .. });
         if !leads || understood <= self.0.watchable.read(Catalog::feature_level) {
@@ -29,27 +28,27 @@ impl Consensus {
         match self.propose(EncodedProposal::new(Proposal { command, cause, origin: None }), deadline).await {
             Ok(_) => info!(feature_level = understood, "raised the cluster's feature level"),
             Err(error) => {
-                warn!(%error, feature_level = understood, "the cluster's feature level is not raised yet")
+                warn!(%error, feature_level = understood, "failed to raise the cluster's feature level, will retry")
             }
         }
     }
 
-    /// Takes no part any more if this program understands less than the cluster's level, as far as it has applied.
+    /// Halts this node if the binary does not support the cluster's level in the applied state.
     pub(super) async fn halt_if_outdated(&self) {
         if let Err(refused) = self.admit(self.0.id, self.0.feature_level) {
             self.halt(refused.message().to_owned()).await;
         }
     }
 
-    /// Refuses the node `from` if it understands less than the cluster's level.
+    /// Rejects node `from` if its supported level is below the cluster's.
     pub(super) fn admit(&self, from: u64, understood: u32) -> Result<(), Status> {
         let level = self.0.watchable.read(Catalog::feature_level);
         if understood >= level {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "the cluster has reached feature level {level}, and node {from} understands {understood}: start it with a \
-             newer program"
+            "the cluster has reached feature level {level}, and node {from} supports only {understood}: start it with a \
+             newer binary"
         )))
     }
 }

@@ -1,6 +1,6 @@
-//! Takes this node's proposals to the leader while that is another node: those that wait while calls are under way
-//! share the next one. A leader that hangs keeps what it was sent, whose outcome only it may know, and nothing else: once
-//! the lead has changed, what waits goes on without it.
+//! Forwards this node's proposals to a remote leader. Proposals that queue up during earlier calls are batched into the
+//! next call. A hung leader blocks only the proposals already sent to it, whose outcome is unknown. Queued proposals
+//! proceed as soon as the leader changes.
 
 use std::{pin::pin, sync::Arc};
 
@@ -19,15 +19,15 @@ use super::{
 };
 use crate::{ordered_watch, sim_context::scoped};
 
-/// What the leader may have to say of one proposal: a record of up to 24 KiB, who changed it, and room.
+/// Maximum size of one proposal's outcome: a record of up to 24 KiB, its provenance and a margin.
 const OUTCOME_BYTES_MAX: usize = 32 << 10;
-/// Proposals of one call. An answer that is too large would not come, and what was done would be unknown.
+/// Maximum proposals per call. An oversized response would be lost and leave their outcomes unknown.
 const BATCH_MAX: usize = MESSAGE_BYTES_MAX / OUTCOME_BYTES_MAX;
-/// Bytes of one call after which it takes no further proposal: well below the size of a message between nodes.
+/// A batch is closed at this size, which is well below the peer message limit.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Calls at once to one leader, which packs together what they carry. Each ends by its deadline.
+/// Maximum concurrent calls to one leader, which batches their proposals together. Each call ends by its deadline.
 pub const CALLS: usize = 8;
-/// Proposals that may wait; beyond it callers are told.
+/// Maximum queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16 << 10;
 
 struct Forward {
@@ -50,8 +50,8 @@ impl Forwarder {
         Self { queue }
     }
 
-    /// Takes a sealed proposal to the leader and answers by `reply`; [`Error::NoLeader`] if no other node leads.
-    /// Returns at once.
+    /// Queues an encoded proposal for the leader without waiting. The outcome is sent to `reply`, and is
+    /// [`Error::NoLeader`] if no other node is the leader.
     pub fn submit(&self, bytes: Bytes, deadline: Instant, reply: Reply) {
         if let Err(refused) = self.queue.try_send(Forward { bytes, deadline, reply }) {
             let (forward, error) = rejected_by_queue(refused, "proposals waiting for the leader");
@@ -73,7 +73,7 @@ async fn forward_all(
         let mut batch = Vec::new();
         let mut next = Some(first);
         while let Some(forward) = next {
-            // Whoever gave up was told that the outcome is unknown; nobody waits for it any more.
+            // Skip proposals whose callers have timed out. Their outcome was already reported as unknown.
             if !forward.reply.is_closed() {
                 bytes += forward.bytes.len();
                 batch.push(forward);
@@ -99,7 +99,7 @@ async fn forward_all(
 }
 
 async fn forward(peers: &Peers, lead: LeaderState, batch: Vec<Forward>) {
-    // Each caller keeps its own deadline; the call may last as long as one of them waits.
+    // Each caller enforces its own deadline, so the call uses the latest one.
     let deadline = batch.iter().map(|forward| forward.deadline).max().unwrap_or_else(Instant::now);
     let commands = batch.iter().map(|forward| forward.bytes.clone()).collect();
     let outcomes = match lead {

@@ -5,20 +5,21 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// A hash is kept at every index that this divides: often enough to find a difference soon, seldom enough that
-/// nodes that are busy and never at the same index still have marks in common.
+/// A hash is recorded at every multiple of this index. The interval is short enough to detect a mismatch soon, and long
+/// enough that busy nodes at different indices have checkpoints in common.
 pub const CHECKPOINT_INTERVAL: u64 = 1_024;
-/// Marks kept, and taken from a peer. A node that lags by more (65 536 entries) is compared once it is nearer.
+/// Maximum checkpoints kept, or accepted from a peer. A node that lags by over 65,536 entries is compared once it
+/// catches up.
 pub const CHECKPOINTS_MAX: usize = 64;
 
-/// What the catalog hashed to when `index` was the last log entry applied.
+/// The catalog hash after applying the log entry at `index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HashCheckpoint {
     pub index: u64,
     pub hash: u64,
 }
 
-/// This node's marks. Cheap to clone.
+/// This node's checkpoints. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct HashCheckpoints(Arc<Mutex<Checkpoints>>);
 
@@ -26,12 +27,12 @@ pub struct HashCheckpoints(Arc<Mutex<Checkpoints>>);
 struct Checkpoints {
     /// Ascending, at most [`CHECKPOINTS_MAX`] - 1.
     regular: VecDeque<HashCheckpoint>,
-    /// Nodes that are idle are all at one index: there they are compared at once.
+    /// The latest hash. Idle nodes are all at the same index, so they can be compared immediately.
     newest: Option<HashCheckpoint>,
 }
 
 impl HashCheckpoints {
-    /// Notes what the catalog hashes to after `index`.
+    /// Records the catalog hash after `index`.
     pub fn note(&self, index: u64, hash: u64) {
         let checkpoint = HashCheckpoint { index, hash };
         let mut state = self.state();
@@ -44,13 +45,13 @@ impl HashCheckpoints {
         }
     }
 
-    /// Forgets all: what was applied so far has been replaced by a snapshot that ends at `index`.
+    /// Replaces all checkpoints after installing a snapshot that ends at `index`.
     pub fn restart(&self, index: u64, hash: u64) {
         *self.state() =
             Checkpoints { regular: VecDeque::new(), newest: Some(HashCheckpoint { index, hash }) };
     }
 
-    /// All of them, ascending by index, at most [`CHECKPOINTS_MAX`].
+    /// Returns at most [`CHECKPOINTS_MAX`] checkpoints, in ascending order of index.
     pub fn all(&self) -> Vec<HashCheckpoint> {
         let state = self.state();
         let newest = state.newest.filter(|newest| state.regular.back() != Some(newest));
@@ -58,25 +59,25 @@ impl HashCheckpoints {
     }
 
     fn state(&self) -> MutexGuard<'_, Checkpoints> {
-        self.0.lock().expect("no panic while it is held")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 
-/// What a peer answers.
+/// A peer's response to a hash request.
 #[derive(Debug)]
 pub enum HashResponse {
-    /// What it says of itself.
+    /// The peer's hashes and capabilities.
     Hashes {
-        /// None if it hashes by another definition.
+        /// Empty if the peer uses another hash version.
         checkpoints: Vec<HashCheckpoint>,
-        /// The feature level that it understands.
+        /// The feature level that the peer supports.
         understands: u32,
-        /// Whether it has room to lead.
+        /// Whether the peer has enough disk space to be the leader.
         has_space: bool,
     },
-    /// It knows why this node may not take part: it was removed, or understands less than the cluster's feature level.
+    /// The peer rejected this node, which was removed or does not support the cluster's feature level.
     Refused(String),
-    /// Nothing.
+    /// The request failed or timed out.
     Silence,
 }
 
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_few_and_a_snapshot_replaces_them() {
+    fn checkpoints_are_bounded_and_reset_by_snapshot() {
         let checkpoints = HashCheckpoints::default();
         (1..=100 * CHECKPOINT_INTERVAL + 5).for_each(|index| checkpoints.note(index, index));
         let all = checkpoints.all();

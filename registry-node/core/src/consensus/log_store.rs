@@ -21,10 +21,10 @@ use super::{
     types::{Entry, LogId, Types, Vote},
 };
 
-/// Memory for the entries that are kept; a node's memory is for its catalog.
+/// Memory limit for cached entries. It is small, to leave memory for the catalog.
 const TAIL_BYTES: usize = 16 << 20;
-/// What an entry takes in memory, in multiples of its bytes on disk: those, on a leader each proposal's once more, and
-/// the records decoded, whose small strings and containers take thrice as much.
+/// An entry's size in memory as a multiple of its size on disk: 1 for the encoded entry, 1 for the encoded proposals on
+/// a leader, and 3 for the decoded records with their small strings and containers.
 const IN_MEMORY: usize = 5;
 
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub struct LogStore {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// What is known without asking the disk.
+/// The log state cached in memory.
 struct Shared {
     vote: Option<Vote>,
     committed: Option<LogId>,
@@ -42,7 +42,7 @@ struct Shared {
     tail: Tail,
 }
 
-/// The newest entries, without a gap, with the memory each takes.
+/// The newest entries, contiguous, each with its estimated size in memory.
 #[derive(Default)]
 struct Tail {
     entries: VecDeque<(Entry, usize)>,
@@ -50,13 +50,13 @@ struct Tail {
 }
 
 impl LogStore {
-    /// What was recovered must be decoded before anything runs: what cannot be decoded is damage.
+    /// Decodes the recovered state. An error means that the store is corrupt.
     pub async fn open(store: Store, found: &Recovered) -> Result<Self, String> {
         let vote = codec::decode_stored("the vote", found.vote.as_deref(), codec::decode_vote)?;
         let committed =
-            codec::decode_stored("the commit mark", found.committed.as_deref(), codec::decode_log_id)?;
+            codec::decode_stored("the committed log id", found.committed.as_deref(), codec::decode_log_id)?;
         let purged = found.purged.as_ref().map(|purged| &*purged.log_id);
-        let purged = codec::decode_stored("the purge mark", purged, codec::decode_log_id)?;
+        let purged = codec::decode_stored("the purged log id", purged, codec::decode_log_id)?;
         let mut last = purged;
         if !found.log.is_empty() {
             let bytes = store.read(found.log.end - 1..found.log.end).await.map_err(|e| e.to_string())?;
@@ -73,7 +73,7 @@ impl LogStore {
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().expect("no panic while it is held")
+        self.shared.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -148,8 +148,8 @@ impl RaftLogReader<Types> for LogStore {
         Ok(entries)
     }
 
-    /// The entries from `start` on, or none: what begins later, because the log has been purged meanwhile, would be
-    /// replicated with a gap.
+    /// Returns the entries from `start`, or none if `start` has been purged. Returning later entries would replicate a
+    /// gap.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.try_get_log_entries(start..end).await?;
         let whole = entries.first().is_some_and(|entry| entry.log_id.index == start);
@@ -173,7 +173,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    /// The vote is on disk before anyone is told of it.
+    /// Makes the vote durable before it is sent to any peer.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         if !failpoints::is(Bug::VoteNotPersisted) {
             self.store.put(Slot::Vote, codec::encode_vote(vote)).await?;
@@ -182,7 +182,7 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(())
     }
 
-    /// Rides with the next append: after a crash it may be older, never newer, than what was committed.
+    /// Written with the next append. After a crash, the stored value may be behind the commit index, but never ahead.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.shared().committed = Some(committed);

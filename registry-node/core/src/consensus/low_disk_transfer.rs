@@ -42,10 +42,10 @@ impl LowDiskTransfer {
         info!(
             node = consensus.0.id,
             heir = target,
-            "the disk is nearly full: handing the lead over to a node with room"
+            "the disk is nearly full: transferring leadership to a node with free space"
         );
         if let Err(error) = consensus.transfer(Some(target)).await {
-            warn!(%error, heir = target, "the lead was not handed over, and writes are refused for want of room");
+            warn!(%error, heir = target, "leadership transfer failed: writes are rejected because the disk is nearly full");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who is a member, and who leads next: the operator's changes, each refused where it would harm the cluster.
+//! Membership changes and leadership transfer. Changes that would harm the cluster are rejected.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,18 +22,18 @@ use crate::{config::MEMBERS_MAX, sim_context::scoped};
 
 /// How long a leader that stops waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Log entries that a learner may be behind and still be given a vote; replicated within a heartbeat or two.
+/// Maximum lag of a learner at promotion, in entries. This many replicate within one or two heartbeats.
 const PROMOTION_LAG_MAX: u64 = 100;
 /// How long a membership change may take: a learner may need a snapshot first.
 pub(super) const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
-/// A change of voters whose second step has not followed for so long was left by whoever began it.
+/// A joint configuration that lasts this long counts as abandoned.
 const ABANDONED_AFTER: Duration = Duration::from_secs(1);
 
 impl Consensus {
-    /// Adds a learner, whose address is valid. The leader only; refused for the id of a node that was removed, for that of a
-    /// member whose name or address is another, and by a cluster that is full. Who is a member already stays what it is.
+    /// Adds a learner, whose address must already be validated. Leader only. Fails if the id was removed, if it belongs
+    /// to a member with another name or address, or if the cluster is full. An existing member keeps its role.
     pub async fn add_learner(&self, member: Member) -> Result<(), Error> {
-        // What was removed before this call is known after it.
+        // Make sure that all earlier removals are applied.
         self.wait_for_read_index(Instant::now() + READ_INDEX_TIMEOUT).await?;
         if let Some(revision) = self.retired_at(member.id) {
             return Err(Error::Refused { why: removed_id_message(member.id, revision) });
@@ -41,7 +41,7 @@ impl Consensus {
         let members = self.members();
         match members.iter().find(|known| known.id == member.id) {
             Some(known) if *known != (Member { role: known.role, ..member.clone() }) => {
-                return Err(Error::Refused { why: settled(known) });
+                return Err(Error::Refused { why: existing_member_message(known) });
             }
             None if members.len() >= MEMBERS_MAX => {
                 let why = format!("the cluster is full with {MEMBERS_MAX} members: remove one first");
@@ -53,41 +53,41 @@ impl Consensus {
         self.change(false, ChangeMembers::AddNodes(BTreeMap::from([(member.id, address)]))).await
     }
 
-    /// Gives a learner a vote. The leader only; refused until it has nearly caught up: a voter that is behind or
-    /// away counts for the quorum, and taking it out again would need one.
+    /// Promotes a learner to voter. Leader only. Fails until the learner has nearly caught up: a lagging or unreachable
+    /// voter counts toward the quorum size, and removing it again would need a quorum.
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
         self.has_caught_up(id)?;
         let mut voters = self.voters();
         voters.insert(id);
-        self.would_work(&voters).await?;
+        self.check_quorum_reachable(&voters).await?;
         self.change(true, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
 
-    /// Takes a member out for good. The leader only; refused where those who are left could not decide anything.
+    /// Removes a member permanently. Leader only. Fails if the remaining voters would have no reachable quorum.
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
         let mut voters = self.voters();
         let (votes, only) = (voters.remove(&id), BTreeSet::from([id]));
         if !votes {
             return self.change(false, ChangeMembers::RemoveNodes(only)).await;
         }
-        self.would_work(&voters).await?;
+        self.check_quorum_reachable(&voters).await?;
         self.change(true, ChangeMembers::RemoveVoters(only)).await
     }
 
-    /// Has Raft change the members, and says what became of it.
+    /// Submits a membership change to Raft and maps its error.
     async fn change(&self, in_two_steps: bool, change: ChangeMembers<u64, Address>) -> Result<(), Error> {
-        // One that was taken out leads a moment longer.
+        // A removed leader stays the leader briefly.
         if !self.voters().contains(&self.0.id) {
             return Err(Error::NoLeader);
         }
-        // Nobody is retained: a removal that was left halfway ends with this.
+        // Do not retain removed voters as learners, so that this also completes an abandoned removal.
         let changed = self.0.raft.change_membership(change, false);
         let Ok(changed) = tokio::time::timeout(MEMBERSHIP_TIMEOUT, changed).await else {
             return Err(Error::Unknown { why: "the membership change takes longer than expected".into() });
         };
         let Err(error) = changed else { return Ok(()) };
         Err(match error.into_api_error() {
-            // Of a change in two steps the first may be done.
+            // The first of the two steps may have been committed.
             Some(ClientWriteError::ForwardToLeader(_)) if in_two_steps => {
                 Error::Unknown { why: "leadership was lost".into() }
             }
@@ -100,26 +100,26 @@ impl Consensus {
         })
     }
 
-    /// Completes changes of voters that were begun and left. Voters change in two steps, and between them a majority of
-    /// the old ones and of the new ones is needed for everything: for ever, had their leader died there. Runs until
-    /// this node stops.
+    /// Completes abandoned voter changes until this node stops. Voters change in two steps, and the joint configuration
+    /// between them needs a majority of both the old and the new voters. It would persist forever if the leader crashed
+    /// between the steps.
     pub(super) async fn complete_changes(self) {
         let mut before = None;
         while !self.stopped() {
             sleep(ABANDONED_AFTER).await;
             let halfway = self.halfway();
             if halfway.is_some() && halfway == before {
-                // Nobody to add: the second step alone. Who was to be removed is no member after it.
+                // An empty change performs only the second step, which also drops any node that was being removed.
                 match self.change(false, ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => tracing::info!("completed a change of voters that another leader had begun"),
-                    Err(error) => tracing::warn!(%error, "a change of voters is still halfway"),
+                    Err(error) => tracing::warn!(%error, "failed to complete an abandoned change of voters"),
                 }
             }
             before = halfway;
         }
     }
 
-    /// The log entry that began a change of voters, if this node leads and the change is not complete.
+    /// Returns the log id of the joint configuration, if there is one and this node is the leader.
     pub(super) fn halfway(&self) -> Option<LogId> {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -128,27 +128,27 @@ impl Consensus {
         changing.then(|| *membership.log_id()).flatten()
     }
 
-    /// The members with a vote; of two sets while they change, both.
+    /// Returns the voters. In a joint configuration, returns the union of both sets.
     pub(super) fn voters(&self) -> BTreeSet<u64> {
         self.0.raft.voter_ids().collect()
     }
 
-    /// The revision at which the node of this id was removed, if it was, as far as this node has applied.
+    /// Returns the revision at which node `id` was removed, according to the applied state.
     pub(super) fn retired_at(&self, id: u64) -> Option<u64> {
         let revision = self.0.watchable.read(|catalog| catalog.retired_node(id))?;
-        // Ids that are spent together with those before them may be those of members that never left.
+        // Old ids are retired as a range, which can include the ids of current members.
         let is_member = self.members().iter().any(|member| member.id == id);
         (!is_member).then_some(revision)
     }
 
-    /// Fails unless this node leads, and `id` answers it and has nearly all of its log.
+    /// Fails unless this node is the leader, and node `id` is reachable and has nearly all of the log.
     pub(super) fn has_caught_up(&self, id: u64) -> Result<(), Error> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref().ok_or(Error::NoLeader)?;
         let refused = |why: String| Err(Error::Refused { why });
         let Some(matched) = replication.get(&id) else {
-            return refused(format!("node {id} is no member: add it first"));
+            return refused(format!("node {id} is not a member: add it first"));
         };
         if matched.is_none() || !self.answering(&metrics).contains(&id) {
             return refused(format!("node {id} does not answer: start it first"));
@@ -162,9 +162,9 @@ impl Consensus {
         Ok(())
     }
 
-    /// Refuses a set of voters of which no majority answers: the change could never be completed or undone. A leader
-    /// that is new has heard nobody yet, so it listens for a while before it refuses.
-    async fn would_work(&self, voters: &BTreeSet<u64>) -> Result<(), Error> {
+    /// Rejects a voter set without a reachable majority, because the change could never be completed or undone. A new
+    /// leader has no responses yet, so this waits for one liveness window before it fails.
+    async fn check_quorum_reachable(&self, voters: &BTreeSet<u64>) -> Result<(), Error> {
         let deadline = Instant::now() + self.liveness_window();
         loop {
             let answering = {
@@ -180,8 +180,8 @@ impl Consensus {
             }
             if Instant::now() >= deadline {
                 let why = format!(
-                    "of the voters {voters:?} that this would leave only {answering:?} answer, and no majority could \
-                     decide anything any more: start the others first, or remove one that is away"
+                    "the change would leave the voters {voters:?}, of which only {answering:?} answer, so there would be \
+                     no majority: start the others first, or remove an unreachable voter"
                 );
                 return Err(Error::Refused { why });
             }
@@ -189,12 +189,12 @@ impl Consensus {
         }
     }
 
-    /// Who was not heard for so long does not answer.
+    /// A peer that has been silent for this long counts as unreachable.
     fn liveness_window(&self) -> Duration {
         2 * self.0.timers.election_max
     }
 
-    /// The nodes that this leader has heard lately, itself included.
+    /// Returns this leader and the nodes that have recently responded to it.
     fn answering(&self, metrics: &RaftMetrics<Types>) -> BTreeSet<u64> {
         let liveness_window = self.liveness_window();
         let heard = metrics.heartbeat.iter().flatten().filter_map(|(id, acked)| acked.map(|at| (*id, at)));
@@ -202,18 +202,18 @@ impl Consensus {
         fresh.map(|(id, _)| id).chain([self.0.id]).collect()
     }
 
-    /// Hands leadership over to a voter that answers, and waits until it is gone. The leader only.
+    /// Transfers leadership to a reachable voter and waits until this node has stepped down. Leader only.
     pub async fn transfer(&self, to: Option<u64>) -> Result<(), Error> {
         let LeaderState::Here { term } = self.leader_state() else { return Err(Error::NoLeader) };
         self.transfer_in(term, to).await
     }
 
-    /// The same for the leader of `term`, whether it takes part any more or not.
+    /// Like `transfer`, for the leader of `term`. Also works after the node has halted.
     pub(super) async fn transfer_in(&self, term: u64, to: Option<u64>) -> Result<(), Error> {
         let transfer_target = self.transfer_target(to)?;
         let trigger = self.0.raft.trigger();
         trigger.transfer_leader(transfer_target).await.map_err(|e| Error::Unknown { why: e.to_string() })?;
-        // Goes on if the caller gives up.
+        // Spawned so that it continues if the caller is cancelled.
         let handed_over =
             self.0.tracker.spawn(scoped(self.clone().await_successor(term, transfer_target))).await;
         match handed_over {
@@ -222,7 +222,7 @@ impl Consensus {
         }
     }
 
-    /// Who is to lead next: `to`, or who has most of the log.
+    /// Chooses the next leader: `to`, or else the reachable voter with the longest log.
     fn transfer_target(&self, to: Option<u64>) -> Result<u64, Error> {
         let refused = |why: String| Err(Error::Refused { why });
         let metrics = self.0.raft.metrics();
@@ -232,7 +232,7 @@ impl Consensus {
             metrics.membership_config.voter_ids().filter(|id| *id != self.0.id).collect();
         let answering = self.answering(&metrics);
         match to {
-            Some(to) if !others.contains(&to) => refused(format!("node {to} is no other voter")),
+            Some(to) if !others.contains(&to) => refused(format!("node {to} is not one of the other voters")),
             Some(to) if !answering.contains(&to) => {
                 refused(format!("node {to} does not answer: start it first"))
             }
@@ -248,10 +248,12 @@ impl Consensus {
         }
     }
 
-    /// Waits until another node leads; says whether one does. While openraft's leader hands over it proposes nothing
-    /// and sends no heartbeat, for ever if its heir cannot take over; and with the longest log of all it lets nobody
-    /// else be elected. So it steps down then: it votes for its heir in the next term, as if that had asked for it,
-    /// and takes part in elections again.
+    /// Waits until this node is no longer the leader of `term`, and returns false on timeout.
+    ///
+    /// During a transfer, openraft's leader proposes nothing and sends no heartbeats, indefinitely if the target cannot
+    /// take over. If its log is the longest, it also blocks the election of other nodes. On timeout it therefore steps
+    /// down by voting for the target in the next term, as if the target had requested it, and takes part in elections
+    /// again.
     async fn await_successor(self, term: u64, transfer_target: u64) -> bool {
         let mut lead = self.0.lead.clone();
         let gone = lead.wait_for(|lead| *lead != LeaderState::Here { term });
@@ -267,23 +269,23 @@ impl Consensus {
             leadership_transfer: true,
         };
         if let Err(error) = self.0.raft.vote(vote).await {
-            tracing::warn!(%error, "the lead is handed over, nobody has taken it, and it cannot be given up");
+            tracing::warn!(%error, "failed to step down after the leadership transfer timed out");
         }
         false
     }
 
-    /// Hands leadership over, if this node has it and another can take it.
+    /// Transfers leadership if this node is the leader and another voter is reachable.
     pub async fn hand_over(&self) {
         if matches!(self.leader_state(), LeaderState::Here { .. })
             && let Err(error) = self.transfer(None).await
         {
-            tracing::info!(%error, "leadership was not handed over: the others elect");
+            tracing::info!(%error, "leadership transfer failed: the other nodes will hold an election");
         }
     }
 }
 
-/// What is said of a member that is added again as another. openraft can replace an address, but its leader goes on
-/// calling the old one until the next is elected.
+/// Builds the error message for adding an existing member with another name or address. openraft can replace an
+/// address, but the leader keeps using the old one until the next election.
 fn settled(Member { id, name, peer, grpc, rest, .. }: &Member) -> String {
     format!(
         "node {id} is a member already, as {name:?} at {peer}, {grpc} and {rest}, and that cannot be changed: start it there \

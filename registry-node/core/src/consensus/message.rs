@@ -1,8 +1,8 @@
-//! What other nodes ask and answer, taken apart. Raft takes for granted what a peer of its own kind cannot get wrong, and
-//! ends where it finds otherwise: so all of it is checked here, and a peer that is broken or of another make is refused,
-//! with nothing changed. What it says may still be untrue; that is for Raft to tell.
+//! Validates peer requests and responses and converts them to openraft's types. openraft assumes well-formed messages
+//! and stops on a violation, so messages from a faulty or incompatible peer are rejected here, before any state
+//! changes. Raft itself decides whether a well-formed message is acceptable.
 //!
-//! Votes and log ids are turned into messages here as well.
+//! This module also converts votes and log ids to protobuf.
 
 use bytes::Bytes;
 use openraft::{
@@ -21,34 +21,34 @@ use super::{
     types::{Entry, LeaderId, LogId, SnapshotMeta, Types, Vote},
 };
 
-/// Terms and indices of peers stay below: Raft goes on counting from them.
+/// Exclusive limit on terms and indices from peers, so that Raft can increment them without overflow.
 const COUNT_MAX: u64 = 1 << 62;
 
 pub fn missing(what: &'static str) -> Status {
-    Status::invalid_argument(format!("the call has no {what}"))
+    Status::invalid_argument(format!("the message has no {what}"))
 }
 
 pub fn garbled(what: &str, error: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{what}: {error}"))
 }
 
-/// A leader's entries, or its heartbeat.
+/// Parses an append request, which carries entries or is a heartbeat.
 pub fn append(request: &pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Status> {
     let vote = leader_vote(request.vote.as_ref())?;
-    let prev_log_id = log_id("the entry before", request.prev.as_ref())?;
+    let prev_log_id = log_id("the previous entry", request.prev.as_ref())?;
     let entries: Vec<Entry> = request.entries.iter().map(entry).collect::<Result<_, _>>()?;
     let mut before = prev_log_id;
     for Entry { log_id, .. } in &entries {
         follows(before, *log_id)?;
         before = Some(*log_id);
     }
-    made_under(&vote, before)?;
-    let leader_commit = log_id("the commit mark", request.leader_commit.as_ref())?;
-    made_under(&vote, leader_commit)?;
+    check_not_newer_than_vote(&vote, before)?;
+    let leader_commit = log_id("the commit index", request.leader_commit.as_ref())?;
+    check_not_newer_than_vote(&vote, leader_commit)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// A follower's answer to what its leader has sent.
+/// Parses a follower's response to the append request `sent`.
 pub fn appended(
     sent: &AppendEntriesRequest<Types>,
     answer: &pb::AppendResponse,
@@ -58,110 +58,109 @@ pub fn appended(
         Answer::Partial(id) => {
             let mut known = sent.entries.iter().map(|entry| entry.log_id).chain(sent.prev_log_id);
             let taken = known.find(|known| to_log_id(known) == *id);
-            let taken = taken.ok_or_else(|| garbled("the last entry taken", "it was not sent"))?;
+            let taken = taken.ok_or_else(|| garbled("the last accepted entry", "it was not sent"))?;
             Ok(AppendEntriesResponse::PartialSuccess(Some(taken)))
         }
         Answer::Conflict(_) if sent.prev_log_id.is_none() => {
             Err(garbled("a conflict", "a log cannot differ before its first entry"))
         }
         Answer::Conflict(_) => Ok(AppendEntriesResponse::Conflict),
-        Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(a_vote(Some(vote))?)),
+        Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(parse_vote(Some(vote))?)),
     }
 }
 
-/// A candidate's question.
+/// Parses a vote request.
 pub fn vote(request: &pb::VoteRequest) -> Result<VoteRequest<Types>, Status> {
-    let vote = a_vote(request.vote.as_ref())?;
+    let vote = parse_vote(request.vote.as_ref())?;
     if vote.committed {
-        return Err(Status::invalid_argument("a candidate cannot have won before it asks"));
+        return Err(Status::invalid_argument("a candidate's vote must not be committed"));
     }
     let last_log_id = log_id("the last entry", request.last_log.as_ref())?;
-    made_under(&vote, last_log_id)?;
+    check_not_newer_than_vote(&vote, last_log_id)?;
     Ok(VoteRequest { vote, last_log_id, leadership_transfer: request.leadership_transfer })
 }
 
-/// A voter's answer to it.
+/// Parses a vote response.
 pub fn voted(answer: &pb::VoteResponse) -> Result<VoteResponse<Types>, Status> {
-    let vote = a_vote(answer.vote.as_ref())?;
+    let vote = parse_vote(answer.vote.as_ref())?;
     let last_log_id = log_id("the last entry", answer.last_log.as_ref())?;
     Ok(VoteResponse { vote, vote_granted: answer.granted, last_log_id })
 }
 
-/// A leader that steps aside.
+/// Parses a leadership transfer request.
 pub fn transfer(request: &pb::TransferLeaderRequest) -> Result<TransferLeaderRequest<Types>, Status> {
     let vote = leader_vote(request.from_leader.as_ref())?;
     let last_log_id = log_id("the last entry", request.last_log.as_ref())?;
-    made_under(&vote, last_log_id)?;
+    check_not_newer_than_vote(&vote, last_log_id)?;
     Ok(TransferLeaderRequest::new(vote, request.to_node, last_log_id))
 }
 
-/// The beginning of a snapshot.
+/// Parses the metadata at the start of a snapshot stream.
 pub fn snapshot(meta: &pb::SnapshotMeta) -> Result<(Vote, SnapshotMeta), Status> {
     let vote = leader_vote(meta.vote.as_ref())?;
     let last_log_id = log_id("the snapshot's last entry", meta.last_log.as_ref())?;
-    made_under(&vote, last_log_id)?;
-    fits_an_entry("the membership", &meta.membership)?;
+    check_not_newer_than_vote(&vote, last_log_id)?;
+    check_entry_size("the membership", &meta.membership)?;
     let last_membership =
         codec::decode_stored_membership(&meta.membership).map_err(|e| garbled("the membership", e))?;
     if *last_membership.log_id() > last_log_id {
         return Err(Status::invalid_argument("the snapshot's membership is newer than the snapshot"));
     }
     if last_log_id.is_some() && last_membership.membership().voter_ids().next().is_none() {
-        return Err(Status::invalid_argument("the snapshot says that nobody votes"));
+        return Err(Status::invalid_argument("the snapshot's membership has no voters"));
     }
     Ok((vote, SnapshotMeta { last_log_id, last_membership }))
 }
 
-/// A follower's answer to all of it.
+/// Parses a follower's response to a snapshot.
 pub fn installed(answer: &pb::SnapshotAck) -> Result<SnapshotResponse<Types>, Status> {
-    a_vote(answer.vote.as_ref()).map(SnapshotResponse::new)
+    parse_vote(answer.vote.as_ref()).map(SnapshotResponse::new)
 }
 
-/// Refuses entries or a snapshot of a leader that has another entry where this node has `applied` one: what is
-/// applied cannot be taken back.
+/// Rejects log ids from a leader that conflict with the last `applied` entry, because applying cannot be undone.
 pub fn agrees(applied: Option<LogId>, told: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
     let Some(applied) = applied else { return Ok(()) };
     let contradicts = |told: &LogId| told.index.cmp(&applied.index) != told.cmp(&applied);
     match told.into_iter().find(contradicts) {
         Some(told) => Err(Status::failed_precondition(format!(
-            "this node has applied {applied}, and the call speaks of {told}: these are two histories"
+            "the logs have diverged: this node has applied {applied}, but the request refers to {told}"
         ))),
         None => Ok(()),
     }
 }
 
-fn a_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
+fn parse_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
     let vote = vote.ok_or_else(|| missing("vote"))?;
-    let leader = vote.leader.as_ref().ok_or_else(|| garbled("the vote", "it names no leader"))?;
-    countable("the vote's term", leader.term)?;
+    let leader = vote.leader.as_ref().ok_or_else(|| garbled("the vote", "the leader id is missing"))?;
+    check_range("the vote's term", leader.term)?;
     Ok(Vote { leader_id: from_leader(leader), committed: vote.committed })
 }
 
 fn leader_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
-    let vote = a_vote(vote)?;
+    let vote = parse_vote(vote)?;
     match vote.committed {
         true => Ok(vote),
         false => {
-            Err(Status::invalid_argument("the vote is that of a candidate, and only a leader asks this"))
+            Err(Status::invalid_argument("the request requires a leader's vote, but has a candidate's"))
         }
     }
 }
 
 fn log_id(what: &'static str, id: Option<&pb::LogId>) -> Result<Option<LogId>, Status> {
     let Some(id) = id else { return Ok(None) };
-    let leader = id.leader.as_ref().ok_or_else(|| garbled(what, "it names no leader"))?;
-    countable(what, id.index)?;
-    countable(what, leader.term)?;
+    let leader = id.leader.as_ref().ok_or_else(|| garbled(what, "the leader id is missing"))?;
+    check_range(what, id.index)?;
+    check_range(what, leader.term)?;
     Ok(Some(LogId { leader_id: from_leader(leader), index: id.index }))
 }
 
 fn entry(bytes: &Bytes) -> Result<Entry, Status> {
-    fits_an_entry("a log entry", bytes)?;
+    check_entry_size("a log entry", bytes)?;
     codec::decode_entry(bytes).map_err(|error| garbled("a log entry", error))
 }
 
-/// What is larger was never in a log: no frame holds it, and a store that is asked to keep it fails for good.
-fn fits_an_entry(what: &str, bytes: &[u8]) -> Result<(), Status> {
+/// Rejects data that is too large for a log frame. Writing it would fail the store permanently.
+fn check_entry_size(what: &str, bytes: &[u8]) -> Result<(), Status> {
     match bytes.len() {
         ..=ENTRY_BYTES_MAX => Ok(()),
         len => Err(garbled(what, format!("it has {len} bytes; {ENTRY_BYTES_MAX} are allowed"))),
@@ -175,11 +174,11 @@ fn follows(before: Option<LogId>, next: LogId) -> Result<(), Status> {
         let before = before.map_or_else(|| "nothing".to_owned(), |before| before.to_string());
         return Err(Status::invalid_argument(format!("log entry {next} cannot follow {before}")));
     }
-    countable("a log entry", next.index)
+    check_range("a log entry", next.index)
 }
 
-/// Nobody has an entry that was made after the vote it has.
-fn made_under(vote: &Vote, id: Option<LogId>) -> Result<(), Status> {
+/// Rejects a log id that is newer than the sender's vote, which no correct node can have.
+fn check_not_newer_than_vote(vote: &Vote, id: Option<LogId>) -> Result<(), Status> {
     let leader: LeaderId = vote.leader_id;
     match id.filter(|id| id.leader_id > leader) {
         Some(id) => {
@@ -189,7 +188,7 @@ fn made_under(vote: &Vote, id: Option<LogId>) -> Result<(), Status> {
     }
 }
 
-fn countable(what: &str, number: u64) -> Result<(), Status> {
+fn check_range(what: &str, number: u64) -> Result<(), Status> {
     match number < COUNT_MAX {
         true => Ok(()),
         false => Err(garbled(what, format!("{number} is out of range"))),

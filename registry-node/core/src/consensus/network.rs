@@ -1,5 +1,4 @@
-//! What Raft asks of the other nodes: openraft's clients, a deadline on every call, and what an answer changes here
-//! while this node leads.
+//! openraft's network layer: the clients for Raft RPCs, their timeouts, and the leader's handling of the responses.
 
 use std::{
     collections::BTreeSet,
@@ -37,21 +36,21 @@ use super::{
 };
 use crate::config::{Config, Timers};
 
-/// A snapshot of which a peer takes no further chunk for so long is begun anew. The whole takes as long as it takes.
+/// A snapshot transfer restarts if the peer accepts no chunk for this long. The total duration is not limited.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
-/// A peer that has it all writes it to its disk before it answers. So many bytes in a second are expected of the slowest.
+/// The slowest expected disk speed, in bytes per second. A peer writes the snapshot to disk before it responds.
 const INSTALLED_PER_SECOND: u64 = 1 << 20;
 
-/// Makes openraft's clients; they share the lasting channels. Cheap to clone.
+/// Creates openraft's clients, which share persistent channels. Cheap to clone.
 #[derive(Clone)]
 pub struct Network(Arc<Inner>);
 
 struct Inner {
     timers: Timers,
     peers: Peers,
-    /// Ours, for what a peer's answer must change here when we lead.
+    /// The local Raft instance, which a leader updates from its peers' responses.
     raft: OnceLock<Raft<Types, StateMachine>>,
-    /// Peers that may fall back behind what they had acknowledged, because they said that they lost it.
+    /// Peers that reported a lost log, and whose matched index may therefore decrease.
     reverting: Mutex<BTreeSet<u64>>,
     refusals: Refusals,
 }
@@ -62,12 +61,12 @@ impl Network {
         Self(Arc::new(Inner { timers: config.timers, peers, raft, reverting, refusals }))
     }
 
-    /// From now on peers that have lost their log can be repaired from here.
+    /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
     pub fn leads_with(&self, raft: Raft<Types, StateMachine>) {
         assert!(self.0.raft.set(raft).is_ok(), "consensus starts once");
     }
 
-    /// Fails with [`Error::DiskFull`] while nothing can be committed from here because too few voters have room.
+    /// Fails with [`Error::DiskFull`] while too few voters have disk space for this leader to commit.
     pub fn check_quorum_space(&self) -> Result<(), Error> {
         self.0.raft.get().map_or(Ok(()), |raft| self.0.refusals.check(raft))
     }
@@ -84,39 +83,39 @@ impl Network {
         }
     }
 
-    /// A peer has lost entries that it had acknowledged: without leave openraft takes that for a broken promise
-    /// and never sends them again. Must be known before openraft sees the conflict.
-    async fn let_revert(&self, id: u64) {
+    /// Allows the log of a peer that has lost acknowledged entries to revert. Otherwise openraft treats the loss as a
+    /// protocol violation and never resends them. Must be called before openraft sees the conflict.
+    async fn allow_revert(&self, id: u64) {
         let Some(raft) = self.0.raft.get() else { return };
         if matches!(raft.trigger().allow_next_revert(&id, true).await, Ok(Ok(())))
-            && self.0.reverting.lock().expect("no panic while it is held").insert(id)
+            && self.0.reverting.lock().expect("the lock is not poisoned").insert(id)
         {
-            tracing::warn!(peer = id, "the peer has lost its log and is repaired from here");
+            tracing::warn!(peer = id, "the peer has lost its log: repairing it");
         }
     }
 
-    /// The peer takes entries again: the leave ends.
+    /// Withdraws the permission to revert once the peer accepts entries again.
     async fn end_revert(&self, id: u64) {
-        let ended = self.0.reverting.lock().expect("no panic while it is held").remove(&id);
+        let ended = self.0.reverting.lock().expect("the lock is not poisoned").remove(&id);
         if let Some(raft) = self.0.raft.get().filter(|_| ended) {
-            let _ = raft.trigger().allow_next_revert(&id, false).await; // not leading any more: there is no leave
+            let _ = raft.trigger().allow_next_revert(&id, false).await; // fails only on a former leader
         }
     }
 
-    /// Whether this node's log does not reach back to `index` any more. A stream of entries that was begun before
-    /// would wait for them for ever: once it has failed, openraft sends a snapshot.
+    /// Returns whether `index` has been purged from this node's log. A replication stream that started before the purge
+    /// would wait for the entry forever. Failing the stream makes openraft send a snapshot.
     fn has_purged(&self, index: u64) -> bool {
         let purged = |raft: &Raft<Types, StateMachine>| raft.data_metrics().borrow_watched().purged;
         self.0.raft.get().and_then(purged).is_some_and(|purged| purged.index >= index)
     }
 
-    /// Returns once a quorum has answered this leader lately, or within `patience` fails. `since` counts as its
-    /// last answer if there was none.
+    /// Waits until a quorum has recently acknowledged this leader, and fails after `timeout`. If no quorum has yet,
+    /// `since` counts as the last acknowledgement.
     ///
-    /// To a follower whatever its leader sends is a sign of life, be it entries that nobody acknowledges or the mark of
-    /// what is committed: one of them in the silence in which the others would elect, and a leader that is heard and
-    /// hears nothing is not replaced. Heartbeats openraft holds back by itself.
-    async fn hear_quorum(&self, since: Instant, patience: Duration) -> Result<(), RPCError<Types>> {
+    /// Every append, even one that only carries the commit index, resets a follower's election timer. A leader that can
+    /// send but not receive must therefore stop sending, or it is never replaced. openraft already suppresses
+    /// heartbeats.
+    async fn wait_for_quorum(&self, since: Instant, timeout: Duration) -> Result<(), RPCError<Types>> {
         let Some(raft) = self.0.raft.get() else { return Ok(()) };
         let mut metrics = raft.metrics();
         let heard = async {
@@ -128,12 +127,12 @@ impl Network {
                 }
             }
         };
-        let silent = |_| RPCError::Network(NetworkError::from_string("no quorum has answered lately"));
-        tokio::time::timeout(patience, heard).await.map_err(silent)
+        let silent = |_| RPCError::Network(NetworkError::from_string("no recent response from a quorum"));
+        tokio::time::timeout(timeout, heard).await.map_err(silent)
     }
 }
 
-/// Since a quorum answered this leader; none if none has yet.
+/// Returns the time since a quorum last acknowledged this leader, or `None` if none has yet.
 pub fn quorum_silence(metrics: &RaftMetrics<Types>) -> Option<Duration> {
     if metrics.membership_config.voter_ids().eq([metrics.id]) {
         return Some(Duration::ZERO); // it is a quorum by itself
@@ -145,7 +144,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, address: &Address) -> Link {
-        // Every election begins with this, and what was said before it may be long past.
+        // Called after every election. A rejection from an earlier term may be out of date.
         self.0.refusals.forget(target);
         self.link(target, address, Purpose::Log)
     }
@@ -159,7 +158,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// What became of appends, in their order.
+/// The results of a stream of appends, in order.
 type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
 
 /// openraft's client of one peer for one purpose.
@@ -170,13 +169,13 @@ pub struct Link {
     network: Network,
     id: u64,
     purpose: Purpose,
-    /// When the peer last answered an append, or since when it could have.
+    /// The time of the last append response, or of this link's creation.
     answered: Instant,
 }
 
 impl Link {
-    /// An append with entries waits for the follower's disk, however busy; a heartbeat must not.
-    fn patience(&self, option: &RPCOption) -> Duration {
+    /// Returns the RPC timeout. It is longer for log appends, which wait for the follower's disk.
+    fn timeout(&self, option: &RPCOption) -> Duration {
         match self.purpose {
             Purpose::Log => option.hard_ttl().max(2 * self.network.0.timers.election_max),
             _ => option.hard_ttl(),
@@ -195,15 +194,16 @@ impl Link {
             last_log: request.last_log_id.as_ref().map(to_log_id),
             leadership_transfer: request.leadership_transfer,
         };
-        let patience = self.patience(&option);
+        let timeout = self.timeout(&option);
         let answer = match pre {
-            true => within(patience, self.client.pre_vote(request)).await?,
-            false => within(patience, self.client.vote(request)).await?,
+            true => within(timeout, self.client.pre_vote(request)).await?,
+            false => within(timeout, self.client.vote(request)).await?,
         };
-        let mut answer = message::voted(&answer).map_err(garbled)?;
+        let mut answer = message::voted(&answer).map_err(malformed_response)?;
         if pre && !answer.vote_granted {
-            // openraft takes the vote of a leader that refuses for a newer one than its own vote for that leader, and
-            // gives up the round before the others have answered: who always answers first would prevent elections.
+            // openraft treats the committed vote of a rejecting leader as newer than its own vote for that leader, and
+            // aborts the round before the other nodes respond. A leader that always responds first would prevent
+            // elections.
             answer.vote.committed = false;
         }
         Ok(answer)
@@ -218,14 +218,14 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let (patience, replicates) = (self.patience(&option), !request.entries.is_empty());
+        let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
         if self.purpose == Purpose::Log {
             let next = request.prev_log_id.as_ref().map_or(0, |id| id.index + 1);
             if !replicates && self.network.has_purged(next) {
-                return Err(RPCError::Network(NetworkError::from_string("what comes next has been purged")));
+                return Err(RPCError::Network(NetworkError::from_string("the next entry has been purged")));
             }
             if self.answered.elapsed() >= self.network.0.timers.election_max {
-                self.network.hear_quorum(self.answered, patience).await?;
+                self.network.wait_for_quorum(self.answered, timeout).await?;
             }
         }
         let call = pb::AppendRequest {
@@ -242,12 +242,12 @@ impl RaftNetworkV2<Types> for Link {
             }
             answer
         };
-        let answer = within(patience, sent).await?;
+        let answer = within(timeout, sent).await?;
         self.answered = Instant::now();
-        let appended = message::appended(&request, &answer).map_err(garbled)?;
+        let appended = message::appended(&request, &answer).map_err(malformed_response)?;
         match answer.result {
             Some(Answer::Success(_)) if replicates => self.network.end_revert(self.id).await,
-            Some(Answer::Conflict(conflict)) if conflict.log_lost => self.network.let_revert(self.id).await,
+            Some(Answer::Conflict(conflict)) if conflict.log_lost => self.network.allow_revert(self.id).await,
             _ => {}
         }
         Ok(appended)
@@ -297,10 +297,10 @@ impl RaftNetworkV2<Types> for Link {
         };
         let (to, chunks) = mpsc::channel(1);
         let too_late = async {
-            hand_over(meta, snapshot.snapshot, to).await?;
-            let patience = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
-            tokio::time::sleep(patience).await;
-            Err(broken_off(format!("it is not installed after {patience:?}")))
+            send_snapshot(meta, snapshot.snapshot, to).await?;
+            let timeout = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
+            tokio::time::sleep(timeout).await;
+            Err(snapshot_error(format!("not installed within {timeout:?}")))
         };
         let answer = tokio::select! {
             biased;
@@ -311,7 +311,7 @@ impl RaftNetworkV2<Types> for Link {
         self.network.0.refusals.note(self.id, &answer);
         let refused = |status: Status| Unreachable::<Types>::from_string(status.to_string());
         let answer = answer.map_err(refused)?.into_inner();
-        message::installed(&answer).map_err(|error| broken_off(error.message()))
+        message::installed(&answer).map_err(|error| snapshot_error(error.message()))
     }
 
     async fn transfer_leader(
@@ -325,60 +325,60 @@ impl RaftNetworkV2<Types> for Link {
             to_node: *request.to_node_id(),
             last_log: request.last_log_id().map(to_log_id),
         };
-        within(self.patience(&option), self.client.transfer_leader(request)).await?;
+        within(self.timeout(&option), self.client.transfer_leader(request)).await?;
         Ok(Ok(()))
     }
 }
 
-/// A call of Raft's own, with its deadline. An unreachable peer is given a pause, others are tried again at once.
+/// Runs a Raft RPC with a timeout. openraft backs off after an error status and retries immediately after a timeout.
 async fn within<T>(
-    patience: Duration,
+    timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, RPCError<Types>> {
-    match tokio::time::timeout(patience, call).await {
+    match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(RPCError::Unreachable(Unreachable::from_string(status.to_string()))),
-        Err(_) => Err(RPCError::Network(NetworkError::from_string(format!("no answer within {patience:?}")))),
+        Err(_) => Err(RPCError::Network(NetworkError::from_string(format!("no answer within {timeout:?}")))),
     }
 }
 
-/// Hands a snapshot to a call, chunk by chunk as the peer takes them.
-async fn hand_over(
+/// Feeds a snapshot into the request stream, at the rate at which the peer accepts chunks.
+async fn send_snapshot(
     meta: pb::SnapshotMeta,
     payload: Payload,
     to: mpsc::Sender<pb::SnapshotChunk>,
 ) -> Result<(), StreamingError<Types>> {
-    // For a peer that is away, which does not take even this, nothing is read; for one that refuses it, hardly anything.
+    // Send the metadata first, so that the snapshot is not read for an unreachable peer, and rarely for one that
+    // rejects it.
     taken(&to, pb::SnapshotChunk { meta: Some(meta), ..Default::default() }).await?;
-    // The rest is read at once: over a slow link the next snapshot is there before the end of this one has gone, and takes
-    // its place on the disk.
+    // Read all chunks now. On a slow link, the next snapshot can replace this one on disk before the transfer ends.
     let (what, done) = (ErrorSubject::Snapshot(None), ErrorVerb::Read);
     let unreadable = |error| StorageError::<Types>::from_io_error(what, done, error);
     let chunks = payload.chunks().await.map_err(unreadable)?;
-    for data in chunks.ok_or_else(|| broken_off("a newer one has taken its place"))? {
+    for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))? {
         taken(&to, pb::SnapshotChunk { data, ..Default::default() }).await?;
     }
     taken(&to, pb::SnapshotChunk { last: true, ..Default::default() }).await
 }
 
-/// Returns when the peer has taken a chunk, or when the call has ended, which then says why.
+/// Sends a chunk and waits until it is consumed or the RPC has ended. The RPC reports its own error.
 async fn taken(
     to: &mpsc::Sender<pb::SnapshotChunk>,
     chunk: pb::SnapshotChunk,
 ) -> Result<(), StreamingError<Types>> {
     let taken = async {
         let _ = to.send(chunk).await;
-        let _ = to.reserve().await; // there is room for one: it has gone
+        let _ = to.reserve().await; // the capacity is 1, so the chunk has been consumed
     };
-    let still = |_| broken_off(format!("nothing of it was taken for {SNAPSHOT_TIMEOUT:?}"));
+    let still = |_| snapshot_error(format!("the peer accepted no chunk for {SNAPSHOT_TIMEOUT:?}"));
     tokio::time::timeout(SNAPSHOT_TIMEOUT, taken).await.map_err(still)
 }
 
-fn broken_off(why: impl std::fmt::Display) -> StreamingError<Types> {
+fn snapshot_error(why: impl std::fmt::Display) -> StreamingError<Types> {
     StreamingError::Network(NetworkError::from_string(format!("sending a snapshot: {why}")))
 }
 
-/// An answer that Raft must not see.
-fn garbled(error: Status) -> RPCError<Types> {
-    RPCError::Network(NetworkError::from_string(format!("the answer is garbled: {}", error.message())))
+/// The error for a malformed response, which must not reach Raft.
+fn malformed_response(error: Status) -> RPCError<Types> {
+    RPCError::Network(NetworkError::from_string(format!("malformed response: {}", error.message())))
 }

@@ -1,5 +1,5 @@
-//! A store that nobody runs, understood: who it belongs to, what its log says, what that makes of the catalog; and
-//! the store of a cluster that begins again with what one node still has.
+//! Offline access to a stopped node's store: decodes its identity and log, rebuilds its catalog, and writes the store
+//! of a new cluster from one surviving node's data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,43 +19,43 @@ use super::{
 };
 use crate::metrics::Metrics;
 
-/// Names an entry.
+/// The id of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryId {
     /// The term of the leader that made it.
     pub term: u64,
     /// That leader.
     pub leader: u64,
-    /// Its place in the log.
+    /// Its log index.
     pub index: u64,
 }
 
-/// A member, as the log has it.
+/// A member as recorded in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// Its id.
     pub id: u64,
     /// Whether it votes.
     pub voter: bool,
-    /// Where it is.
+    /// Its addresses.
     pub address: Address,
 }
 
 /// What an entry holds.
 #[derive(Debug)]
 pub enum Content {
-    /// The first of a leader's term.
+    /// The first entry of a leader's term.
     Blank,
-    /// The members from here on.
+    /// A new membership.
     Members(Vec<Peer>),
-    /// Commands, each with what it did, where the catalog before it is known.
+    /// Commands, each with its result if the preceding catalog state is known.
     Commands(Vec<(Proposal, Option<Applied>)>),
 }
 
 /// An entry of the log.
 #[derive(Debug)]
 pub struct LogEntry {
-    /// Its name.
+    /// Its id.
     pub entry_id: EntryId,
     /// What it holds.
     pub content: Content,
@@ -66,56 +66,56 @@ pub struct LogEntry {
 pub struct LastVote {
     /// The term.
     pub term: u64,
-    /// For whom.
+    /// The node that received the vote.
     pub node: u64,
-    /// Whether that one is known to have become the leader.
+    /// Whether that node is known to have become the leader.
     pub elected: bool,
 }
 
-/// A snapshot's outline.
+/// A summary of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotOutline {
     /// The last entry it holds.
     pub last: EntryId,
     /// The catalog's revision.
     pub revision: u64,
-    /// Its instances.
+    /// The number of instances.
     pub instances: usize,
-    /// Its size, and in how many chunks.
+    /// The total size in bytes.
     pub bytes: usize,
     /// The number of chunks.
     pub chunks: usize,
 }
 
-/// A store, understood as far as it can be.
+/// The decodable contents of a store, and the problems found in it.
 #[derive(Debug, Default)]
 pub struct StoreReport {
-    /// Whose it is.
+    /// The cluster and node that the store belongs to.
     pub identity: Option<Identity>,
     /// The last vote.
     pub vote: Option<LastVote>,
-    /// The last entry that this node knew to be committed; more may be.
+    /// The last entry recorded as committed. Later entries may also be committed.
     pub committed: Option<EntryId>,
-    /// Entries up to here are gone.
+    /// The last entry purged from the log.
     pub purged: Option<EntryId>,
     /// The newest snapshot.
     pub snapshot: Option<SnapshotOutline>,
-    /// All entries that are whole, in order.
+    /// All intact entries, in order.
     pub log: Vec<LogEntry>,
-    /// The members, by the newest word there is, committed or not.
+    /// The newest membership, committed or not.
     pub members: Vec<Peer>,
-    /// The catalog after the last entry that can be reached without a gap, and that entry. None if there is nothing to begin with.
+    /// The last entry reachable without a gap, and the catalog after it. `None` if there is no state to replay from.
     pub catalog: Option<(Option<EntryId>, Catalog)>,
-    /// Everything below this index was called durable once.
+    /// All entries below this index were recorded as durable.
     pub promised: Option<u64>,
-    /// Everything that is wrong, in the store and in what it holds.
+    /// All corruption found in the store and its contents.
     pub corruptions: Vec<Corruption>,
-    /// What is worth knowing and nothing wrong.
+    /// Findings that are not errors.
     pub notes: Vec<Corruption>,
 }
 
 impl StoreReport {
-    /// Understands what was found.
+    /// Decodes and cross-checks the result of an inspection.
     pub fn of(inspection: Inspection) -> Self {
         let Inspection { corruptions, notes, promised, .. } = inspection;
         let mut reading = Self { corruptions, notes, promised, ..Self::default() };
@@ -143,13 +143,13 @@ impl StoreReport {
         reading
     }
 
-    /// The last entry there is, in the log or under the snapshot.
+    /// Returns the last entry in the log or the snapshot.
     pub fn last(&self) -> Option<EntryId> {
         let logged = self.log.last().map(|entry| entry.entry_id);
         logged.max_by_index(self.snapshot.map(|snapshot| snapshot.last)).max_by_index(self.purged)
     }
 
-    /// The last entry that is certain to be committed: it was known to be, or a snapshot holds it.
+    /// Returns the last entry that is certainly committed: it is recorded as committed, or is in the snapshot.
     pub fn certain(&self) -> Option<EntryId> {
         self.committed.max_by_index(self.snapshot.map(|snapshot| snapshot.last))
     }
@@ -177,7 +177,7 @@ impl StoreReport {
         let location = format!("sled/snapshot up to entry {}", snapshot.index);
         let meta = match codec::decode_snapshot_meta(&snapshot.meta) {
             Ok(meta) => meta,
-            Err(error) => return self.add_corruption(location, format!("its description: {error}")),
+            Err(error) => return self.add_corruption(location, format!("invalid metadata: {error}")),
         };
         self.members = peers(meta.last_membership.membership());
         let catalog = match Catalog::from_chunks(&snapshot.chunks) {
@@ -208,7 +208,7 @@ impl StoreReport {
         if self.log.last().is_some_and(|last| last.entry_id.term > entry_id.term) {
             self.add_corruption(location, "its term is lower than that of the entry before it");
         }
-        // The catalog follows only without a gap.
+        // Apply the entry only if there is no gap before it.
         let follows = self.catalog.as_ref().is_some_and(|(at, _)| at.map_or(0, |at| at.index + 1) == index);
         let content = match entry.payload {
             EntryPayload::Blank => Content::Blank,
@@ -234,7 +234,7 @@ impl StoreReport {
         self.log.push(LogEntry { entry_id, content });
     }
 
-    /// What the parts say of each other.
+    /// Checks that the log, snapshot and metadata are consistent with each other.
     fn compare(&mut self) {
         let last = self.last().map(|entry_id| entry_id.index);
         if let Some(committed) =
@@ -282,23 +282,23 @@ fn peers(membership: &Membership) -> Vec<Peer> {
     membership.nodes().map(peer).collect()
 }
 
-/// What a cluster begins again with.
+/// The initial state for [`force_new_cluster`].
 #[derive(Debug, Clone)]
 pub struct NewCluster {
     /// The new cluster, and its only node.
     pub identity: Identity,
-    /// Where that node is.
+    /// The addresses of that node.
     pub address: Address,
     /// The last entry that the catalog holds: the new log follows it.
     pub last: EntryId,
-    /// Higher than any term that was.
+    /// A term higher than any in the old cluster.
     pub term: u64,
-    /// Everything that is known.
+    /// The recovered catalog.
     pub catalog: Catalog,
 }
 
-/// Writes the store of a cluster of one node into `dir`, which is empty. Everything is durable on return, and nobody
-/// has it open.
+/// Writes the store of a single-node cluster into the empty directory `dir`. On return, the store is durable and
+/// closed.
 pub fn force_new_cluster(dir: &Path, beginning: &NewCluster) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (store, _) = Store::open(dir, &super::verify, Arc::new(Metrics::new()), |_| ())

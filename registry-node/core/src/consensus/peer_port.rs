@@ -1,4 +1,4 @@
-//! Guards the peers' port: so many connections and no more, and none that says nothing.
+//! Accepts connections on the peer port, limits their number, and closes those that send nothing.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use tracing::{debug, warn};
 
 use crate::{config::Limits, protocol_detect::DetectedConnection};
 
-/// Between two attempts to accept when descriptors or memory are short: others have to let go first.
+/// Delay after a failed accept, so that file descriptors or memory can be released.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The connections on `listener` until `stop`, each once it has said that it speaks HTTP/2.
+/// Accepts connections until `stop` is cancelled, and yields each one once it is detected as HTTP/2.
 pub fn accept(
     listener: TcpListener,
     limits: &Limits,
@@ -34,18 +34,18 @@ pub fn accept(
             let stream = match accepted {
                 Ok((stream, _)) => stream,
                 Err(error) => {
-                    debug!(%error, "a peer's connection could not be accepted");
+                    debug!(%error, "failed to accept a peer connection");
                     sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
             let Ok(permit) = permits.clone().try_acquire_owned() else {
-                warn!(max, "too many connections on the peers' port: one is closed (--peer-connections-max)");
+                warn!(max, "too many connections on the peer port: closing the new one (--peer-connections-max)");
                 continue;
             };
             let (ready, stop) = (ready.clone(), stop.clone());
             tasks.spawn(async move {
-                let _ = stream.set_nodelay(true); // slower without, not wrong
+                let _ = stream.set_nodelay(true); // a failure only affects latency
                 let Ok(Ok(peer)) = timeout(patience, DetectedConnection::new(stream)).await else { return };
                 if peer.is_http2() {
                     stop.run_until_cancelled(ready.send(Ok(peer.with_permit(permit)))).await;

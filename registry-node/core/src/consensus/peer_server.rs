@@ -1,6 +1,6 @@
-//! The peers' port: what other nodes ask of this one. It opens before the node has a place in a cluster, and
-//! answers only who it is until then. Every call of a running cluster names the cluster and both nodes; one that
-//! is meant for another is refused before anything is looked at.
+//! The gRPC server for requests from other nodes. It starts before bootstrap, and serves only bootstrap requests until
+//! that completes. All other requests carry the ids of the cluster, sender and recipient. A request for another cluster
+//! or node is rejected before it is processed.
 
 use std::{
     io,
@@ -36,30 +36,30 @@ use super::{
 };
 use crate::config::{Config, Origin};
 
-/// Renews leases if this node leads; false where one is lost.
+/// Renews leases if this node is the leader. Returns false for each lost lease.
 pub type Renew = Box<
     dyn Fn(Vec<(InstanceId, Option<u64>)>) -> BoxFuture<'static, Result<Vec<bool>, super::error::Error>>
         + Send
         + Sync,
 >;
 
-/// How long the leader works on what a follower forwarded.
+/// Timeout on the leader for a request that a follower forwarded.
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a node that joins waits to hear whether its id is free.
+/// Timeout for checking whether a joining node's id is free.
 const KNOWS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Proposals and heartbeats of one forwarded call.
+/// Maximum proposals or heartbeats in one forwarded call.
 const FORWARDED_MAX: usize = 4_096;
-/// A snapshot is refused beyond this: no catalog within our limits is as large.
+/// Maximum size of a received snapshot. No catalog within the limits is this large.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
-/// Silence after which a connection is given up, as on the client ports.
+/// HTTP/2 keepalive settings, the same as on the client ports.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The peers' port. Cheap to clone.
+/// The server on the peer port. Cheap to clone.
 #[derive(Clone)]
 pub struct PeerServer(Arc<Inner>);
 
-/// The calls that nodes make to each other, as a service of gRPC.
+/// The gRPC service for calls between nodes.
 pub type PeerService = raft_server::RaftServer<PeerServer>;
 
 struct Inner {
@@ -86,7 +86,7 @@ impl PeerServer {
         }))
     }
 
-    /// Answers on `listener` until `stop`.
+    /// Serves on `listener` until `stop` is cancelled.
     pub fn serve(
         &self,
         listener: TcpListener,
@@ -103,58 +103,58 @@ impl PeerServer {
             .add_service(service);
         let incoming = peer_port::accept(listener, &self.0.config.limits, tracker, stop.clone());
         tracker.spawn(async move {
-            // Streams from peers never end by themselves: the tracker's owner ends the process.
+            // Peer streams never end on their own, so this task may run until the process exits.
             if let Err(error) = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned()).await {
-                tracing::error!(%error, "the peers' port has failed");
+                tracing::error!(%error, "the peer server has failed");
             }
         });
         Ok(address)
     }
 
-    /// What the port serves.
+    /// Returns the gRPC service.
     pub fn service(&self) -> PeerService {
         PeerService::new(self.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// From now on the calls of a running cluster are answered.
+    /// Starts serving the requests that need a running Raft instance.
     pub fn open(&self, consensus: Consensus) {
         assert!(self.0.consensus.set(consensus).is_ok(), "consensus starts once");
     }
 
-    /// From now on heartbeats that followers forward are renewed.
+    /// Starts serving the heartbeats that followers forward.
     pub fn open_leases(&self, renew: Renew) {
         assert!(self.0.renew.set(renew).is_ok(), "leases start once");
     }
 
     /// The cluster this node belongs to, if any.
     pub fn identity(&self) -> Option<Identity> {
-        self.0.identity.read().expect("no panic while it is held").clone()
+        self.0.identity.read().expect("the lock is not poisoned").clone()
     }
 
     /// Makes this node part of a cluster, durably.
     pub async fn adopt(&self, identity: Identity) -> io::Result<()> {
         self.0.store.put(Slot::Identity, codec::encode_identity(&identity)).await?;
-        *self.0.identity.write().expect("no panic while it is held") = Some(identity);
+        *self.0.identity.write().expect("the lock is not poisoned") = Some(identity);
         Ok(())
     }
 
-    /// Whether the asker's id is a member's, and when it was removed if it was. For one that joins it must be
-    /// certain: a node that lags could have missed that it was added.
+    /// Returns whether the sender's id belongs to a member, and the revision of its removal, if any. For a joining node
+    /// the read is linearizable, because a lagging node could have missed that the id was added.
     async fn knows(&self, asker: &pb::IdentifyRequest) -> Result<(bool, Option<u64>), Status> {
         let Some(consensus) = self.0.consensus.get() else { return Ok((false, None)) };
         if asker.joining {
             let read = consensus.wait_for_read_index(Instant::now() + KNOWS_TIMEOUT).await;
             read.map_err(|error| {
-                Status::unavailable(format!("whether your id is free cannot be said now: {error}"))
+                Status::unavailable(format!("cannot check now whether the node id is free: {error}"))
             })?;
         }
         let known = consensus.members().iter().any(|member| member.id == asker.from);
         Ok((known, consensus.retired_at(asker.from)))
     }
 
-    /// The node's part in the cluster that the caller names.
+    /// Returns the consensus handle if `header` addresses this cluster and this node.
     fn checked(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
         let header = header.ok_or_else(|| Status::invalid_argument("the call has no peer header"))?;
         let consensus = self
@@ -165,7 +165,7 @@ impl PeerServer {
         if header.cluster_id != *consensus.cluster_id() {
             let ours = consensus.cluster_id();
             return Err(Status::failed_precondition(format!(
-                "this node is of cluster {ours}, not of {:?}",
+                "this node belongs to cluster {ours}, not {:?}",
                 header.cluster_id
             )));
         }
@@ -178,8 +178,8 @@ impl PeerServer {
         Ok(consensus)
     }
 
-    /// The same where the caller may not be a node that was removed: it does not know, and must not disturb. What
-    /// replicates is left to Raft, whose leader is told by its term.
+    /// Like `checked`, but also rejects a removed node, which may be unaware of its removal and must not disrupt the
+    /// cluster. Replication requests skip this check, because Raft rejects a stale leader by its term.
     fn member(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
         let consensus = self.checked(header)?;
         let from = header.map_or(0, |header| header.from);
@@ -189,15 +189,14 @@ impl PeerServer {
         }
     }
 
-    /// The same for calls about votes: a node that may have lost entries must not help to elect anybody, itself
-    /// included.
+    /// Like `member`, but also fails in quarantine. A node that may have lost entries must not take part in elections.
     fn voting(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
         let consensus = self.member(header)?;
         consensus.0.quarantine.check().map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(consensus)
     }
 
-    /// Takes a leader's entries, or its heartbeat.
+    /// Handles an append request, which carries entries or is a heartbeat.
     async fn take(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
         let consensus = self.checked(request.header.as_ref())?;
         let append = message::append(&request)?;
@@ -205,7 +204,7 @@ impl PeerServer {
         let told = ends.map(|entry| entry.log_id).chain(append.prev_log_id).chain(append.leader_commit);
         consensus.shares_history(&append.vote, told)?;
         if !append.entries.is_empty() {
-            // An append that fails would end this node; one that is refused comes again.
+            // A failed append would stop this node, whereas the leader retries a rejected one.
             self.0.store.space().for_replication(0).map_err(full)?;
         }
         let answer = consensus.0.raft.append_entries(append).await.map_err(stopped)?;
@@ -228,8 +227,8 @@ impl PeerServer {
 }
 
 impl Consensus {
-    /// Refuses a leader that has another entry where this node has applied one. One that is deposed may: Raft tells
-    /// it so.
+    /// Rejects a leader whose log conflicts with an applied entry. A deposed leader may legitimately conflict, so its
+    /// request goes on to Raft, which responds with the higher vote.
     fn shares_history(&self, vote: &Vote, told: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
         let applied = *self.0.applied.borrow();
         message::agrees(applied, told).or_else(|refusal| {
@@ -238,9 +237,10 @@ impl Consensus {
         })
     }
 
-    /// This node's vote if it needs no snapshot up to `last`: its log reaches as far, and it has learned that all of it is
-    /// committed, or the leader is deposed. To install one would move openraft's place in the log back to `last`, which
-    /// ends a debug build and leaves a release waiting for entries that it has.
+    /// Returns this node's vote if it does not need a snapshot up to `last`. Either its log already contains `last`,
+    /// which is then marked as committed, or the sender is deposed. Installing the snapshot would move openraft's log
+    /// position back to `last`. A debug build would panic, and a release build would wait for entries that it already
+    /// has.
     async fn holds(&self, vote: Vote, last: Option<LogId>) -> Result<Option<Vote>, Status> {
         let told = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
         Ok(match self.0.raft.append_entries(told).await.map_err(stopped)? {
@@ -463,9 +463,9 @@ impl raft_server::Raft for PeerServer {
     }
 }
 
-/// A snapshot, up to the chunk that says it is the last. One that cannot be read must be refused here: openraft would end
-/// the node over it. It is restored as it comes, and after each chunk it is others' turn: the whole takes seconds, and a
-/// small machine has one thread for everything.
+/// Receives a snapshot up to the chunk marked as last. An undecodable snapshot must be rejected here, because it would
+/// make openraft stop the node. Each chunk is decoded on arrival, and then the task yields: decoding takes seconds in
+/// total, and a small machine has only one runtime thread.
 pub(super) async fn receive(
     stream: &mut (impl Stream<Item = Result<pb::SnapshotChunk, Status>> + Unpin),
     total_bytes: u64,

@@ -1,5 +1,6 @@
-//! The way to the other nodes: one lasting channel per peer and purpose, the cluster's id and both nodes' ids in each
-//! call. And what this node asks of them for its callers and for itself, with a deadline; what Raft asks is `network`.
+//! Connections to other nodes, with one persistent channel per peer and purpose. Each call carries the ids of the
+//! cluster, sender and recipient. This file also makes the forwarding and hash calls, each with a deadline. Raft's own
+//! RPCs are in `network`.
 
 use std::{
     collections::BTreeMap,
@@ -23,36 +24,36 @@ use super::{
 };
 use crate::config::Config;
 
-/// A peer that does not answer a connection attempt within this is away; peers are near.
+/// Timeout for connecting to a peer. It is short because peers are expected to be on a nearby network.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// HTTP/2 pings notice a connection that has silently died.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of one chunk message; a log append may hold several frames.
+/// Maximum size of a peer message: a snapshot chunk, or an append of several log frames.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// A way to one node's peer port: calls of gRPC go in, answers come out.
+/// A gRPC transport to one node's peer port.
 pub type Wire = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, WireError>;
 
-/// Opens a way to the node at a URL, without waiting for it.
+/// Creates a transport to the node at a URL, without waiting for the connection.
 pub type Dial = Arc<dyn Fn(&str) -> Wire + Send + Sync>;
 
-/// A call did not get through, or its answer did not.
+/// A transport error: the request or its response was lost.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct WireError(#[source] pub BoxError);
 
-/// A call that failed because no connection stood: nobody has seen it.
+/// A call failed because there was no connection, so the peer did not receive it.
 #[derive(Debug, thiserror::Error)]
 #[error("no connection")]
 pub struct NoConnection;
 
-/// How servers reach each other.
+/// Returns the TCP dialer that servers use.
 pub fn over_tcp() -> Dial {
     Arc::new(connect_lazily)
 }
 
-/// What a channel is for; each has its own, so that a snapshot never delays a heartbeat.
+/// The purpose of a channel. Each purpose has its own channel, so that a snapshot never delays a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     Log,
@@ -61,7 +62,7 @@ pub enum Purpose {
     Forward,
 }
 
-/// Lasting channels to the other nodes. Cheap to clone.
+/// Persistent channels to the other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Peers(Arc<Inner>);
 
@@ -79,10 +80,10 @@ impl Peers {
         Self(Arc::new(Inner { id: config.id, cluster_id, overrides, dial, channels: Mutex::default() }))
     }
 
-    /// A client for the peer at a URL, or where this node was told to reach it.
+    /// Returns a client for the URL `peer`, or for the override address configured for `id`.
     pub fn client(&self, id: u64, peer: &str, purpose: Purpose) -> RaftClient<Wire> {
         let url = self.0.overrides.get(&id).map_or_else(|| peer.to_owned(), |to| format!("http://{to}"));
-        let mut channels = self.0.channels.lock().expect("no panic while it is held");
+        let mut channels = self.0.channels.lock().expect("the lock is not poisoned");
         let known =
             channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());
         let channel = known.unwrap_or_else(|| {
@@ -93,12 +94,12 @@ impl Peers {
         client_on(channel)
     }
 
-    /// What every call to a peer begins with.
+    /// Returns the header for a call to node `to`.
     pub fn header(&self, to: u64) -> Option<pb::PeerHeader> {
         Some(pb::PeerHeader { cluster_id: self.0.cluster_id.to_string(), from: self.0.id, to })
     }
 
-    /// Hands proposals to the leader; one outcome each, in order.
+    /// Forwards proposals to the leader. Returns one outcome for each, in order.
     pub async fn propose(
         &self,
         id: u64,
@@ -113,14 +114,14 @@ impl Peers {
         Ok(outcomes.into_iter().map(|outcome| proposed(outcome.result)).collect())
     }
 
-    /// Asks the leader for a read point.
+    /// Requests a read index from the leader.
     pub async fn read_index(&self, id: u64, address: &Address, deadline: Instant) -> Result<u64, Error> {
         let request = pb::ReadIndexRequest { header: self.header(id) };
         let mut client = self.client(id, &address.peer, Purpose::Forward);
         Ok(by(deadline, client.read_index(request)).await?.index)
     }
 
-    /// Takes heartbeats to the leader.
+    /// Forwards heartbeats to the leader.
     pub async fn heartbeat(
         &self,
         id: u64,
@@ -138,7 +139,7 @@ impl Peers {
         complete(by(deadline, client.heartbeat(request)).await?.renewed, count)
     }
 
-    /// Asks a peer what its catalog hashed to, and tells it which feature level this program understands.
+    /// Requests a peer's catalog hashes, and sends it the feature level that this binary supports.
     pub async fn catalog_marks(
         &self,
         id: u64,
@@ -191,7 +192,7 @@ fn connect_lazily(url: &str) -> Wire {
     BoxCloneSyncService::new(channel.map_err(|error| WireError(error.into())))
 }
 
-/// A forwarded call with its deadline, and what its failure means.
+/// Runs a forwarded call with a deadline and maps its failure to an [`Error`].
 async fn by<T>(
     deadline: Instant,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
@@ -211,7 +212,7 @@ async fn by<T>(
     }
 }
 
-/// Whether a call failed before a connection stood: then nobody has seen it.
+/// Returns whether a call failed before it was connected, in which case the peer did not receive it.
 fn never_sent(status: &Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {
@@ -223,15 +224,15 @@ fn never_sent(status: &Status) -> bool {
     false
 }
 
-/// The leader's answers, if they are as many as it was asked for.
+/// Checks that the leader returned exactly `count` results.
 fn complete<T>(answers: Vec<T>, count: usize) -> Result<Vec<T>, Error> {
     match answers.len() == count {
         true => Ok(answers),
-        false => Err(Error::Unknown { why: "the leader's answer is too short".into() }),
+        false => Err(Error::Unknown { why: "the leader returned the wrong number of results".into() }),
     }
 }
 
-/// What the leader says became of one proposal.
+/// Decodes the leader's result for one proposal.
 fn proposed(result: Option<pb::propose_outcome::Result>) -> Result<Effect, Error> {
     match result {
         Some(pb::propose_outcome::Result::Outcome(effect)) => {
@@ -244,7 +245,7 @@ fn proposed(result: Option<pb::propose_outcome::Result>) -> Result<Effect, Error
     }
 }
 
-/// What a peer says went wrong, as it would have been here.
+/// Converts a peer's error to a local one.
 fn from_peer(error: pb::PeerError) -> Error {
     let why = error.message;
     match error.code.as_str() {
@@ -257,7 +258,7 @@ fn from_peer(error: pb::PeerError) -> Error {
     }
 }
 
-/// The other way round.
+/// Converts a local error for sending to a peer.
 pub fn to_peer(error: &Error) -> pb::PeerError {
     let (code, message) = match error {
         Error::NoLeader => ("NO_LEADER", String::new()),

@@ -1,4 +1,4 @@
-//! Packs the proposals that wait into one log entry, so that they share its round trip and its barrier.
+//! Batches queued proposals into one log entry, so that they share a round trip and an fsync.
 
 use std::sync::Arc;
 
@@ -18,30 +18,30 @@ use super::{
 };
 use crate::sim_context::scoped;
 
-/// Proposals of one entry, whichever bound comes first: a frame of the log holds 96 KiB.
+/// Limits on the count and size of the proposals in one entry. A log frame holds 96 KiB.
 const BATCH_MAX: usize = 2_048;
 const BATCH_BYTES_MAX: usize = 60 << 10;
-/// The largest proposal: a record of 16 KiB, its provenance and room.
+/// Maximum size of a proposal: a record of 16 KiB, its provenance and a margin.
 const PROPOSAL_BYTES_MAX: usize = 30 << 10;
-/// Entries on their way at once: enough to overlap disk and network, few enough that batches form.
+/// Maximum entries in flight: enough to overlap disk and network I/O, and few enough that batches form.
 const IN_FLIGHT: usize = 4;
-/// Proposals that may wait; beyond it callers are told.
+/// Maximum queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16 << 10;
 
-/// What became of a proposal.
+/// The result of a proposal.
 pub type Outcome = Result<Effect, Error>;
 
 /// Where the outcome of a proposal goes.
 #[derive(Debug)]
 pub enum Reply {
-    /// To a caller that waits for nothing else.
+    /// To a caller with a single proposal.
     One(oneshot::Sender<Outcome>),
-    /// To a caller with many on their way, which tells them apart by number. It bounds how many there are.
+    /// To a caller with many proposals in flight, identified by number. The caller must limit how many.
     Many(u64, mpsc::UnboundedSender<(u64, Outcome)>),
 }
 
 impl Reply {
-    /// Answers; whoever gave up wants nothing.
+    /// Sends the outcome. Does nothing if the receiver was dropped.
     pub fn send(self, outcome: Outcome) {
         match self {
             Self::One(reply) => drop(reply.send(outcome)),
@@ -49,7 +49,7 @@ impl Reply {
         }
     }
 
-    /// Whether nobody waits for the outcome any more.
+    /// Returns whether the receiver was dropped.
     pub fn is_closed(&self) -> bool {
         match self {
             Self::One(reply) => reply.is_closed(),
@@ -58,7 +58,7 @@ impl Reply {
     }
 }
 
-/// A handle to the packing task. Cheap to clone.
+/// A handle to the batching task. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<(EncodedProposal, Reply)>,
@@ -67,7 +67,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Starts the packing task.
+    /// Starts the batching task.
     pub fn start(
         raft: Raft<Types, StateMachine>,
         space: Space,
@@ -79,9 +79,11 @@ impl Proposer {
         Self { queue, space, network }
     }
 
-    /// Replicates a proposal and answers by `reply`; [`Error::NoLeader`] if this node does not lead,
-    /// [`Error::DiskFull`] if its disk has no room for more, which the store must not find out, or too few voters have,
-    /// for whom it would wait. Returns at once. A reply that is dropped unanswered means that the node stopped.
+    /// Queues a proposal for replication without waiting. The outcome is sent to `reply`, and a dropped reply means
+    /// that the node stopped.
+    ///
+    /// The outcome is [`Error::NoLeader`] if this node is not the leader. It is [`Error::DiskFull`] if the local disk
+    /// is nearly full, which would fail the store, or if too few voters have space, which would make the write hang.
     pub fn submit(&self, encoded: EncodedProposal, reply: Reply) {
         if let Err(error) = encoded.check() {
             return reply.send(Err(error));
@@ -114,7 +116,7 @@ async fn pack(
             return;
         };
         let slot = slots.clone().acquire_owned().await.expect("the semaphore is never closed");
-        // Whatever has arrived together is proposed together: the tasks that are about to propose go first.
+        // Let other runnable tasks queue their proposals, so that requests that arrived together share an entry.
         tokio::task::yield_now().await;
         let (mut batch, mut replies) = (Vec::new(), Vec::new());
         let mut bytes = 0;
@@ -124,7 +126,7 @@ async fn pack(
                 carried = Some((encoded, reply));
                 break;
             }
-            // Whoever gave up was told that the outcome is unknown; nobody waits for it any more.
+            // Skip proposals whose callers have timed out. Their outcome was already reported as unknown.
             if !reply.is_closed() {
                 bytes += encoded.weight();
                 batch.push(encoded);
@@ -139,7 +141,7 @@ async fn pack(
     }
 }
 
-/// Hands the entry to Raft in order; its outcome is awaited apart.
+/// Submits the entry to Raft, preserving order, and waits for its outcome in a separate task.
 async fn submit(
     raft: &Raft<Types, StateMachine>,
     batch: Batch,
@@ -169,31 +171,31 @@ async fn submit(
     }));
 }
 
-/// Room that the container of an entry needs for each proposal.
+/// Encoding overhead per proposal in an entry, in bytes.
 const PER_PROPOSAL: usize = 8;
 
 impl EncodedProposal {
-    /// A proposal and its bytes.
+    /// Encodes a proposal.
     pub fn new(proposal: Proposal) -> Self {
         let bytes = Bytes::from(encode_proposal(&proposal));
         Self { proposal, bytes }
     }
 
-    /// The proposal that `bytes` were made from.
+    /// Decodes a proposal from `bytes`.
     pub fn of(bytes: Bytes) -> Result<Self, envelope::Error> {
         Ok(Self { proposal: decode_proposal(&bytes)?, bytes })
     }
 
-    /// The proposal of another one's bytes, to be sent once more.
+    /// Decodes a locally encoded proposal for a retry.
     pub fn again(bytes: &Bytes) -> Self {
-        Self::of(bytes.clone()).expect("they were sealed here")
+        Self::of(bytes.clone()).expect("locally encoded proposals are valid")
     }
 
-    /// Whether an entry of the log can hold it.
+    /// Fails if the proposal is too large for a log entry.
     fn check(&self) -> Result<(), Error> {
         let bytes = self.bytes.len();
         if bytes > PROPOSAL_BYTES_MAX {
-            let why = format!("the command is {bytes} bytes long, at most {PROPOSAL_BYTES_MAX} are taken");
+            let why = format!("the command is {bytes} bytes long, at most {PROPOSAL_BYTES_MAX} are allowed");
             return Err(Error::Refused { why });
         }
         Ok(())

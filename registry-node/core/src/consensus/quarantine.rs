@@ -1,6 +1,6 @@
-//! A node whose database was damaged takes no part: it grants no vote, does not campaign and serves nothing, and
-//! says why. It takes entries and snapshots from a leader like any other, and comes back once nothing that it had
-//! ever called durable can be missing.
+//! The quarantine state of a node whose database was corrupt. The node does not vote, campaign or serve requests, and
+//! reports the reason. It still accepts entries and snapshots from a leader, and returns to service once it cannot be
+//! missing anything that it had acknowledged as durable.
 
 use std::sync::{
     Arc, Mutex,
@@ -11,7 +11,7 @@ use registry_storage as storage;
 
 use super::error::Error;
 
-/// Whether this node takes part, and if not, why. Cheap to clone.
+/// Whether this node is in quarantine, and why. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Quarantine(Arc<Inner>);
 
@@ -23,12 +23,12 @@ struct Inner {
 }
 
 impl Quarantine {
-    /// As it was found at start.
+    /// Creates the state from the quarantine record recovered at startup.
     pub fn found(quarantine: Option<&storage::Quarantine>) -> Self {
         let this = Self::default();
         if let Some(found) = quarantine {
             this.begin(format!(
-                "its database was damaged and set aside ({}); it waits until a leader has repaired it: until its log holds \
+                "its database was damaged and set aside ({}); it is waiting for a leader to repair it, until its log holds \
                  all entries below index {} again",
                 found.why, found.floor
             ));
@@ -37,7 +37,7 @@ impl Quarantine {
     }
 
     pub fn begin(&self, why: String) {
-        *self.0.why.lock().expect("no panic while it is held") = why;
+        *self.0.why.lock().expect("the lock is not poisoned") = why;
         self.0.on.store(true, Ordering::Release);
     }
 
@@ -45,17 +45,17 @@ impl Quarantine {
         self.0.on.store(false, Ordering::Release);
     }
 
-    /// Whether this node is kept from taking part.
+    /// Returns whether this node is in quarantine.
     pub fn is_on(&self) -> bool {
         self.0.on.load(Ordering::Acquire)
     }
 
-    /// Fails, and says why and what is waited for, if this node must not take part.
+    /// Fails if this node is in quarantine. The error gives the reason and the condition for leaving it.
     pub fn check(&self) -> Result<(), Error> {
         match self.is_on() {
             false => Ok(()),
             true => {
-                let why = self.0.why.lock().expect("no panic while it is held");
+                let why = self.0.why.lock().expect("the lock is not poisoned");
                 Err(Error::NotReady { why: format!("it is in quarantine: {why}") })
             }
         }

@@ -1,11 +1,11 @@
-//! Reads that are as good as if there were one copy. A node answers from what it has applied once that reaches a read
-//! point: what was committed when the read began, proven by the leader's quorum.
+//! Linearizable reads. A node serves a read once it has applied the read index: the commit index at the start of the
+//! read, confirmed by the leader's quorum.
 //!
-//! Read points are shared: whoever asks while a round is under way waits for the next one, and all who wait share it.
-//! However many read at once, this node has one question on its way to the quorum or to the leader.
+//! Reads share read index rounds. All reads that arrive during a round wait for the next one, so a node has one request
+//! in flight to the quorum or the leader, regardless of the number of reads.
 //!
-//! A read must see what was committed when it began. A round therefore serves only those who asked before it
-//! started, and a retry asks again.
+//! A read must see everything committed before it began. A round therefore serves only reads that arrived before the
+//! round started, and a retry requests a new read index.
 
 use std::{
     sync::{
@@ -29,25 +29,25 @@ use super::{
 };
 use crate::sim_context::scoped;
 
-/// A read's confirmation by a quorum takes a round trip; longer means that there is none.
+/// Timeout of a read index round. A round needs one round trip, so a timeout indicates that there is no quorum.
 pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
-/// Reads that may wait; beyond it callers are told.
+/// Maximum queued reads. Further reads are rejected.
 const QUEUE: usize = 16 << 10;
 
-/// What a node's reads share.
+/// The state shared by a node's reads.
 pub struct Reads {
-    /// Read points of this node as the leader, for itself and for followers that ask.
+    /// Requests that this node serves as the leader, for itself and for followers.
     here: ReadPoints,
-    /// Read points asked of another leader.
+    /// Requests for a remote leader.
     elsewhere: ReadPoints,
-    /// Rounds that read points took here, and questions that they took to a leader elsewhere.
+    /// The number of local quorum rounds, and of requests to a remote leader.
     rounds: [AtomicU64; 2],
-    /// Whether this process has once applied all that was committed when it asked.
+    /// Whether this process has applied a read index at least once.
     caught_up: AtomicBool,
 }
 
 impl Reads {
-    /// The asking ends, and the answering ones for [`Consensus::answer_reads`].
+    /// Returns the shared state and the request queues for [`Consensus::answer_reads`].
     pub fn new() -> (Self, [ReadRequests; 2]) {
         let (here, asked_here) = ReadPoints::new();
         let (elsewhere, asked_elsewhere) = ReadPoints::new();
@@ -55,7 +55,7 @@ impl Reads {
         (reads, [asked_here, asked_elsewhere])
     }
 
-    /// Rounds of this node's quorum so far, and questions to a leader elsewhere.
+    /// Returns the number of local quorum rounds, and of requests to a remote leader.
     pub fn rounds(&self) -> [u64; 2] {
         self.rounds.each_ref().map(|rounds| rounds.load(Ordering::Relaxed))
     }
@@ -68,7 +68,7 @@ impl Consensus {
         self.read_point(deadline).await
     }
 
-    /// The same for this node's own sake, whether it may answer others or not.
+    /// Like `wait_for_read_index`, but also works in quarantine. For internal use.
     pub(super) async fn read_point(&self, deadline: Instant) -> Result<(), Error> {
         let since = Instant::now();
         loop {
@@ -78,7 +78,7 @@ impl Consensus {
                 LeaderState::Elsewhere { .. } => self.0.reads.elsewhere.next_by(deadline).await,
                 LeaderState::Nowhere => Err(Error::NoLeader),
             };
-            // A read point is good for one attempt: a retry asks for a new one.
+            // A read index is valid for one attempt. A retry requests a new one.
             match attempt {
                 Ok(index) => {
                     self.await_applied(index, deadline).await?;
@@ -93,8 +93,8 @@ impl Consensus {
         }
     }
 
-    /// The read point of a read that begins now, if this node leads and a quorum confirms it. Reads that begin
-    /// together share it.
+    /// Returns the read index for a read that begins now, if this node is the leader and a quorum confirms it.
+    /// Concurrent reads share one round.
     pub async fn read_index_here(&self, deadline: Instant) -> Result<u64, Error> {
         self.0.reads.here.next_by(deadline).await
     }
@@ -108,7 +108,7 @@ impl Consensus {
         }
     }
 
-    /// Whether this node has once been up to date since it started: before that it answers nothing.
+    /// Fails unless this node is in service and has caught up at least once since it started.
     pub fn caught_up(&self) -> Result<(), Error> {
         self.check_serving()?;
         if !self.0.reads.caught_up.load(Ordering::Acquire) {
@@ -118,18 +118,18 @@ impl Consensus {
         Ok(())
     }
 
-    /// Asks for a read point until one is reached: from then on this node may answer from what it has applied.
+    /// Retries until a read index has been applied. After that, this node may serve reads from its local state.
     pub(super) async fn catch_up(self) {
         while !self.0.reads.caught_up.load(Ordering::Acquire) && !self.stopped() {
             let deadline = Instant::now() + READ_INDEX_TIMEOUT;
-            // Sets the mark itself. Some failures are known at once: asked again without a pause they never let go.
+            // `read_point` sets `caught_up`. It can fail without yielding, so pause to avoid a busy loop.
             if self.read_point(deadline).await.is_err() {
                 self.await_change(deadline).await;
             }
         }
     }
 
-    /// Takes rounds for whoever asks, as tasks. They end with the last handle, so they hold none.
+    /// Spawns the tasks that run read index rounds. They hold weak references, so they end with the last handle.
     pub(super) fn answer_reads(&self, [here, elsewhere]: [ReadRequests; 2]) {
         let (asker, forwarder) = (Arc::downgrade(&self.0), Arc::downgrade(&self.0));
         let quorum = here.answer(async move || Self::upgraded(&asker)?.ask_quorum().await);
@@ -142,7 +142,7 @@ impl Consensus {
         inner.upgrade().map(Self).ok_or_else(stopping)
     }
 
-    /// One round of this leader's quorum.
+    /// Confirms leadership with a quorum and returns the read index.
     async fn ask_quorum(&self) -> Result<u64, Error> {
         self.0.reads.rounds[0].fetch_add(1, Ordering::Relaxed);
         if failpoints::is(Bug::ReadWithoutQuorum) {
@@ -158,21 +158,21 @@ impl Consensus {
         self.until_leader_changes(asked).await
     }
 
-    /// One question to the leader elsewhere.
+    /// Requests a read index from the remote leader.
     async fn ask_leader(&self) -> Result<u64, Error> {
         let LeaderState::Elsewhere { id, address } = self.leader_state() else { return Err(Error::NoLeader) };
         self.0.reads.rounds[1].fetch_add(1, Ordering::Relaxed);
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         let answer = self.until_leader_changes(self.0.peers.read_index(id, &address, deadline)).await;
         if let Err(Error::NotReady { why }) = &answer {
-            // It knows that this node was removed.
+            // The leader reported that this node was removed.
             self.halt(why.clone()).await;
         }
         answer
     }
 
-    /// The answer of the leader that is asked, or that there is none because the lead has changed. Only for what may be asked
-    /// twice.
+    /// Runs a request to the leader, and cancels it with [`Error::NoLeader`] if the leader changes. The request must be
+    /// safe to repeat.
     pub(super) async fn until_leader_changes<T>(
         &self,
         asked: impl Future<Output = Result<T, Error>>,
@@ -189,34 +189,34 @@ impl Consensus {
 
 type Waiting = oneshot::Sender<Result<u64, Error>>;
 
-/// Where read points are asked for.
+/// The sending side of a queue of read index requests.
 struct ReadPoints(mpsc::Sender<Waiting>);
 
-/// Those who asked.
+/// The receiving side of a queue of read index requests.
 pub struct ReadRequests(mpsc::Receiver<Waiting>);
 
 impl ReadPoints {
-    /// The asking end and the answering one.
+    /// Creates both sides of the queue.
     fn new() -> (Self, ReadRequests) {
         let (queue, waiting) = mpsc::channel(QUEUE);
         (Self(queue), ReadRequests(waiting))
     }
 
-    /// What a round that begins after this call finds.
+    /// Returns the result of a round that begins after this call.
     async fn next(&self) -> Result<u64, Error> {
         let (reply, answer) = oneshot::channel();
         self.0.try_send(reply).map_err(|refused| rejected_by_queue(refused, "reads waiting").1)?;
         answer.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// The same, or that there is none in time.
+    /// Like `next`, but fails with [`Error::NoLeader`] at `deadline`.
     async fn next_by(&self, deadline: Instant) -> Result<u64, Error> {
         tokio::time::timeout_at(deadline, self.next()).await.unwrap_or(Err(Error::NoLeader))
     }
 }
 
 impl ReadRequests {
-    /// Answers all that wait with one `round`, again and again, until nobody can ask any more.
+    /// Serves each batch of queued requests with one `round`, until the queue is closed.
     async fn answer(mut self, mut round: impl AsyncFnMut() -> Result<u64, Error>) {
         let (mut waiting, mut last) = (Vec::new(), None);
         while self.0.recv_many(&mut waiting, QUEUE).await > 0 {
@@ -241,15 +241,15 @@ mod tests {
 
     use super::*;
 
-    /// A thousand reads at once are two rounds: the one they find under way, and one for all who came meanwhile.
+    /// 1,000 reads that arrive during a round all share the next round.
     #[tokio::test]
-    async fn reads_share_rounds_and_none_takes_a_round_that_began_before_it() {
+    async fn concurrent_reads_share_the_next_round() {
         let (points, questions) = ReadPoints::new();
         let (rounds, gate) = (Arc::new(AtomicU64::new(0)), Arc::new(Semaphore::new(0)));
         let (counted, quorum) = (rounds.clone(), gate.clone());
         tokio::spawn(questions.answer(async move || {
             let round = counted.fetch_add(1, Ordering::SeqCst) + 1;
-            quorum.acquire().await.expect("it is never closed").forget();
+            quorum.acquire().await.expect("the semaphore is never closed").forget();
             Ok(round)
         }));
         let mut first = Box::pin(points.next());
@@ -261,13 +261,13 @@ mod tests {
         assert!(poll!(&mut late).is_pending());
         gate.add_permits(10);
         let late = late.await;
-        assert!(late.iter().all(|point| matches!(point, Ok(2))), "a round that began before served a read");
+        assert!(late.iter().all(|point| matches!(point, Ok(2))), "a read was served by a round that began before it");
         assert!(matches!(first.await, Ok(1)));
         assert_eq!(rounds.load(Ordering::SeqCst), 2);
     }
 
     #[tokio::test]
-    async fn nobody_waits_for_a_round_that_nobody_wants_and_every_wait_ends() {
+    async fn reads_return_after_cancellation_and_shutdown() {
         let (points, questions) = ReadPoints::new();
         drop(tokio::time::timeout(Duration::ZERO, points.next()).await);
         let answering = tokio::spawn(questions.answer(async || Err(Error::NoLeader)));

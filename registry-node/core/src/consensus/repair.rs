@@ -14,18 +14,18 @@ use tracing::{error, info, warn};
 use super::{Consensus, codec, reads::READ_INDEX_TIMEOUT, state_machine::StateMachine, types::Types};
 
 impl Consensus {
-    /// Why this node takes no part although it runs; none if it does.
+    /// Returns the reason if this node is in quarantine.
     pub fn quarantined(&self) -> Option<String> {
         self.0.quarantine.check().err().map(|error| error.to_string())
     }
 
-    /// Takes this node out of service because what it holds is wrong, durably: it hands leadership over, grants no
-    /// vote and serves nothing from now on. At its next start its database is set aside, and its peers repair it.
+    /// Durably takes this node out of service because its state is corrupt. The node transfers leadership, grants no
+    /// votes and serves no requests. At the next start, its database is moved aside and its peers repair it.
     pub async fn quarantine(&self, why: &str) -> std::io::Result<()> {
-        error!(why, "this node takes itself out of service: restart it, and its peers will repair it");
+        error!(why, "this node is entering quarantine: restart it, and its peers will repair it");
         self.0.raft.runtime_config().elect(false);
         self.0.quarantine.begin(format!("{why}; it waits for a restart, then its peers repair it"));
-        // A disk that hangs must not keep the lead here: every write would be refused for as long.
+        // Run both concurrently: a hung disk must not delay the transfer, because this leader rejects every write.
         let (condemned, ()) = tokio::join!(self.0.store.mark_corrupt(why), self.hand_over());
         condemned
     }
@@ -59,14 +59,14 @@ impl Repair {
                 match consensus.0.store.rejoin(later).await {
                     Ok(true) => break,
                     Ok(false) => {}
-                    Err(error) => return warn!(%error, "the quarantine cannot be ended"),
+                    Err(error) => return warn!(%error, "failed to leave quarantine"),
                 }
             }
             consensus.await_change(deadline).await;
         }
         consensus.0.raft.runtime_config().elect(true);
         consensus.0.quarantine.end();
-        info!(floor, "repaired by its peers: this node takes part again");
+        info!(floor, "repaired by its peers: this node has left quarantine");
     }
 }
 

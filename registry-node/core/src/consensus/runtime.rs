@@ -1,5 +1,6 @@
-//! What openraft runs on: tokio, with every task in its process's scope, and waiters that wake in order. In a
-//! server no scope is open and this is tokio; in the simulation the same code runs from one seed.
+//! The async runtime for openraft: tokio, with tasks that inherit the simulation scope and watch channels that wake
+//! receivers in order. A server has no scope, so this is plain tokio. In the simulation, the same code runs
+//! deterministically from a seed.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -83,7 +84,7 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Spreads election time-outs; nothing depends on their secrecy.
+/// Randomizes election timeouts. It does not need to be cryptographically secure.
 pub struct SeededRng(fastrand::Rng);
 
 impl rand_core::TryRng for SeededRng {
@@ -103,7 +104,7 @@ impl rand_core::TryRng for SeededRng {
     }
 }
 
-/// [`ordered_watch`] as openraft's kind of watch.
+/// Adapts [`ordered_watch`] to openraft's watch trait.
 pub struct OrderedWatch;
 
 impl watch::Watch for OrderedWatch {

@@ -1,4 +1,4 @@
-//! Raft's state machine: applies committed entries to the catalog behind the hub, builds and installs snapshots.
+//! Raft's state machine: applies committed entries to the watchable store, and builds and installs snapshots.
 
 use std::{collections::BTreeSet, error::Error, io, sync::Arc};
 
@@ -20,9 +20,9 @@ use super::{
 };
 use crate::{ordered_watch, watch::WatchableStore};
 
-/// What a record usually takes in a snapshot, generously.
+/// A generous estimate of a typical record's size in a snapshot.
 const RECORD_BYTES: u64 = 1 << 10;
-/// With so much room besides, that is all that need be known.
+/// If this much space is free beyond the estimate, the exact snapshot size is not computed.
 const AMPLE: u64 = 1 << 30;
 
 pub struct StateMachine {
@@ -32,12 +32,12 @@ pub struct StateMachine {
     membership: StoredMembership,
     checkpoints: HashCheckpoints,
     snapshot_disk_full: ordered_watch::Sender<String>,
-    /// Entries before this one change nothing: always 0 but where [`Bug::AppliedIndexApart`] is planted.
+    /// Entries below this index are skipped. Always 0 unless [`Bug::AppliedIndexApart`] is injected.
     skipped: u64,
 }
 
 impl StateMachine {
-    /// Begins with the newest snapshot, if there is one.
+    /// Creates the state machine from the newest snapshot, if there is one.
     pub fn open(
         watchable: WatchableStore,
         store: Store,
@@ -56,7 +56,7 @@ impl StateMachine {
         };
         if let Some(snapshot) = snapshot {
             let meta = codec::decode_snapshot_meta(&snapshot.meta)
-                .map_err(|e| format!("the snapshot's description: {e}"))?;
+                .map_err(|e| format!("the snapshot metadata: {e}"))?;
             let catalog = Catalog::from_chunks(&snapshot.chunks).map_err(|e| format!("the snapshot: {e}"))?;
             machine.adopt(&meta, catalog);
         }
@@ -68,22 +68,22 @@ impl StateMachine {
         self.skipped = committed.map_or(0, |id| id.index + 1);
     }
 
-    /// The last entry that is applied, as it moves.
+    /// Subscribes to the id of the last applied entry.
     pub fn applied(&self) -> ordered_watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
     }
 
-    /// What the catalog hashed to on the way.
+    /// Returns the catalog hashes recorded while applying entries.
     pub fn checkpoints(&self) -> HashCheckpoints {
         self.checkpoints.clone()
     }
 
-    /// Why no snapshot was taken, each time that one was due and had no room.
+    /// Subscribes to the reason for each snapshot that is skipped for lack of disk space.
     pub fn snapshot_disk_full(&self) -> ordered_watch::Receiver<String> {
         self.snapshot_disk_full.subscribe()
     }
 
-    /// Moves on to another membership; who is no longer in it never comes back.
+    /// Applies a new membership and permanently retires the ids of removed nodes.
     fn change_members(&mut self, index: u64, membership: StoredMembership) {
         let members: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
         let gone = self.membership.nodes().map(|(id, _)| *id).filter(|id| !members.contains(id));
@@ -99,15 +99,15 @@ impl StateMachine {
     }
 }
 
-/// Whether the disk has room for a snapshot. What it takes is counted where there is little: records, and the outcomes that
-/// are remembered with them, may be many times larger than usual.
+/// Checks that the disk has space for a snapshot. If space is low, computes the exact size, because records and their
+/// stored outcomes can be many times larger than the estimate.
 async fn check_snapshot_space(watchable: &WatchableStore, store: &Store) -> Result<(), Full> {
     let usual = watchable.read(Catalog::len) as u64 * RECORD_BYTES;
     if store.space().for_replication(usual + AMPLE).is_ok() {
         return Ok(());
     }
     let catalog = watchable.catalog();
-    // The database writes some of it twice.
+    // The database writes some of the data twice.
     let count = move || 2 * catalog.to_chunks().iter().map(|chunk| chunk.len() as u64).sum::<u64>();
     let bytes = tokio::task::spawn_blocking(count).await.unwrap_or(u64::MAX);
     store.space().for_replication(bytes)
@@ -157,11 +157,12 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    /// None while there is no room for a snapshot: a failed one would end the node, a later one does no harm.
+    /// Returns `None` while there is no space for a snapshot. A failed snapshot would stop the node, but a delay is
+    /// harmless.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let space = check_snapshot_space(&self.watchable, &self.store).await;
         if let Err(full) = &space {
-            warn!(%full, "no snapshot is taken");
+            warn!(%full, "skipping the snapshot");
             self.snapshot_disk_full.send_replace(full.to_string());
         }
         (force || space.is_ok()).then_some(self.get_snapshot_builder().await)
@@ -177,7 +178,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let (catalog, chunks) = match payload {
             Payload::Received(catalog, chunks) => (catalog, chunks),
             Payload::Stored(..) => {
-                let chunks = payload.chunks().await?.ok_or_else(|| invalid("it was replaced"))?;
+                let chunks = payload.chunks().await?.ok_or_else(|| invalid("the snapshot was replaced by a newer one"))?;
                 (Catalog::from_chunks(&chunks).map_err(invalid)?, chunks)
             }
         };
@@ -206,10 +207,10 @@ fn to_store(meta: &SnapshotMeta, chunks: Chunks) -> storage::Snapshot {
     storage::Snapshot { index: index_of(meta), meta: codec::encode_snapshot_meta(meta), chunks }
 }
 
-/// Records that are encoded in less time than a thread takes to wake up.
+/// Smaller catalogs are encoded inline, which is faster than waking a thread.
 const INLINE_MAX: usize = 128;
 
-/// A copy of the catalog at one log id, on its way to disk.
+/// Writes a copy of the catalog at one log id to disk as a snapshot.
 pub struct Builder {
     meta: SnapshotMeta,
     catalog: Arc<Catalog>,
@@ -234,7 +235,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
             chunks = count,
             "took a snapshot"
         );
-        let kept = self.store.snapshot().expect("one has just been saved");
+        let kept = self.store.snapshot().expect("a snapshot has just been saved");
         Ok(Snapshot { meta: self.meta.clone(), snapshot: Payload::Stored(self.store.clone(), kept) })
     }
 }

@@ -1,4 +1,4 @@
-//! What a node tells of itself and of the cluster: with every answer, and to operators.
+//! The response header, node status and member list that a node reports.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -12,25 +12,25 @@ use super::{
     types::{Address, LeaderState},
 };
 
-/// A node's part in its cluster.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Takes proposals.
+    /// Accepts proposals.
     Leader,
     /// Votes and replicates.
     Follower,
     /// Replicates only.
     Learner,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
 }
 
-/// A member and where it is; full URLs.
+/// A cluster member and its full URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     /// Its id.
     pub id: u64,
-    /// For people.
+    /// The display name.
     pub name: String,
     /// For other nodes.
     pub peer: String,
@@ -38,19 +38,19 @@ pub struct Member {
     pub grpc: String,
     /// For REST clients.
     pub rest: String,
-    /// Its part, as far as the answering node knows.
+    /// Its role, as seen by the responding node.
     pub role: Role,
 }
 
 impl Member {
-    /// The member that is there.
+    /// Creates a member from its address.
     pub fn new(id: u64, address: Address, role: Role) -> Self {
         let Address { name, peer, grpc, rest } = address;
         Self { id, name, peer, grpc, rest, role }
     }
 }
 
-/// Comes with every answer.
+/// The header of every response.
 #[derive(Debug, Clone)]
 pub struct Header {
     /// The cluster's id.
@@ -59,69 +59,69 @@ pub struct Header {
     pub node_id: u64,
     /// Its Raft term.
     pub term: u64,
-    /// The catalog's revision that the answer is about.
+    /// The catalog revision that the response reflects.
     pub revision: u64,
     /// Events up to here can no longer be replayed.
     pub compact_revision: u64,
     /// The leader, if one is known.
     pub leader: Option<Member>,
-    /// Since this node last heard of a leader; zero on the leader.
+    /// The time since the last contact with a leader. Zero on a leader that has a quorum.
     pub age: Duration,
 }
 
-/// What a node knows of itself.
+/// A node's local status.
 #[derive(Debug, Clone)]
 pub struct NodeStatus {
-    /// Its own addresses, whether or not the cluster knows them yet.
+    /// Its own addresses, even if it has not been added to the cluster yet.
     pub node: Member,
-    /// Its part.
+    /// Its role.
     pub role: Role,
     /// Its term.
     pub term: u64,
     /// The last log entry it has applied.
     pub applied_index: u64,
-    /// The last it knows to be committed.
+    /// The last log index known to be committed.
     pub committed_index: u64,
-    /// The last it has.
+    /// The last index in its log.
     pub last_log_index: u64,
-    /// How far its snapshot reaches.
+    /// The last index in its snapshot.
     pub snapshot_index: u64,
-    /// How far its log is purged.
+    /// The last index purged from its log.
     pub purged_index: u64,
     /// Registered instances.
     pub instances: usize,
-    /// Watchers that follow it.
+    /// Watchers connected to it.
     pub watchers: usize,
-    /// Why it answers no linearizable reads now; none if it does as far as it knows.
+    /// The reason why it cannot serve linearizable reads, if one is known.
     pub not_ready: Option<String>,
-    /// Whether it takes no part until its peers have repaired it.
+    /// Whether it is out of service until its peers have repaired it.
     pub quarantined: bool,
     /// Hash of the catalog.
     pub catalog_hash: u64,
     /// The catalog's revision.
     pub revision: u64,
-    /// Bytes free on the disk of its directory, if it has an end.
+    /// Free bytes on the disk of its data directory, if the disk has a limit.
     pub disk_free: Option<u64>,
-    /// Why its disk takes no proposals; none if it does.
+    /// The reason why it rejects proposals, if its disk is nearly full.
     pub disk_full: Option<String>,
-    /// Why its disk is too slow for the election time-outs; none if it is not.
+    /// A warning if its disk is too slow for the election timeouts.
     pub disk_slow: Option<String>,
-    /// What an operator must look at.
+    /// A condition that needs an operator.
     pub alarm: Option<String>,
-    /// Rounds that read points took of this node's quorum while it led.
+    /// Read index rounds that this node ran as the leader.
     pub quorum_rounds: u64,
-    /// Questions that they took to a leader elsewhere.
+    /// Read index requests that it sent to a remote leader.
     pub leader_rounds: u64,
 }
 
 impl Consensus {
-    /// What goes with an answer about `revision`.
+    /// Builds the header for a response at `revision`.
     pub fn header(&self, revision: u64, compact_revision: u64) -> Header {
         let lead = self.leader_state();
         let age = self.age(&lead);
         let leader = match lead {
             LeaderState::Here { .. } => {
-                // As the membership says.
+                // Report the address recorded in the membership.
                 let metrics = self.0.raft.server_metrics();
                 let own = metrics.borrow_watched().membership_config.get_node(&self.0.id).cloned();
                 own.map(|address| Member::new(self.0.id, address, Role::Leader))
@@ -134,7 +134,8 @@ impl Consensus {
         Header { cluster_id, node_id, term, revision, compact_revision, leader, age }
     }
 
-    /// Since a leader was heard; on the leader, since a quorum was: one that is cut off grows old too.
+    /// Returns the time since the last contact with a leader or, on the leader, with a quorum. It grows on an isolated
+    /// leader.
     fn age(&self, lead: &LeaderState) -> Duration {
         let heard = Duration::from_millis(self.0.heard_ms.load(Ordering::Relaxed));
         let since_heard = self.0.started.elapsed().saturating_sub(heard);
@@ -150,15 +151,15 @@ impl Consensus {
             self.0.watchable.read(|c| (c.len(), c.hash(), c.revision()));
         let [quorum_rounds, leader_rounds] = self.0.reads.rounds();
         let space = self.0.store.space();
-        // A copy: what is asked below looks at them, too, and a second look waits for whoever reports, who would wait for the first.
+        // Clone to release the lock. Calls below borrow the metrics again, which would deadlock with a waiting writer.
         let metrics = self.0.raft.metrics().borrow_watched().clone();
         let lead = self.leader_state();
         let age = self.age(&lead);
         let not_ready = match (self.caught_up(), lead) {
             (Err(error), _) => Some(error.to_string()),
-            (_, LeaderState::Nowhere) => Some("it knows no leader".into()),
+            (_, LeaderState::Nowhere) => Some("no leader is known".into()),
             _ if age > 2 * self.election_max() => {
-                Some(format!("it has not heard the leader for {} ms", age.as_millis()))
+                Some(format!("no contact with the leader for {} ms", age.as_millis()))
             }
             _ => None,
         };
@@ -166,7 +167,7 @@ impl Consensus {
             node: Member::new(self.0.id, self.0.own.clone(), role(metrics.state)),
             role: role(metrics.state),
             term: metrics.current_term,
-            // As the catalog is, not as openraft has reported it.
+            // Taken from the state machine, because openraft's metrics can lag behind the catalog.
             applied_index: (*self.0.applied.borrow()).map_or(0, |id| id.index),
             committed_index: metrics.cluster_committed.map_or(0, |id| id.index),
             last_log_index: metrics.last_log_index.unwrap_or(0),
@@ -187,7 +188,7 @@ impl Consensus {
         }
     }
 
-    /// What an operator must look at: that this node takes no part, or that nodes disagree.
+    /// Returns a condition that needs an operator: a halt, a quarantine or a catalog hash mismatch.
     pub fn alarm(&self) -> Option<String> {
         let halted = self.0.halted.get().cloned().or_else(|| self.quarantined());
         halted.or_else(|| self.0.alarm.get())

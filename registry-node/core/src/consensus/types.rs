@@ -1,4 +1,4 @@
-//! openraft's types filled in with ours, and nothing of it outside this folder.
+//! The openraft type configuration. openraft's types are not exposed outside the `consensus` module.
 
 use std::{
     fmt, io,
@@ -12,7 +12,7 @@ use registry_storage::{SnapshotHandle, Store};
 use super::runtime::Runtime;
 use crate::config::Config;
 
-/// Who leads, as far as this node knows.
+/// This node's view of the current leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaderState {
     /// This node.
@@ -24,45 +24,45 @@ pub enum LeaderState {
     Elsewhere {
         /// Its id.
         id: u64,
-        /// Where it is.
+        /// Its addresses.
         address: Address,
     },
-    /// Nobody known.
+    /// No leader is known.
     Nowhere,
 }
 
-/// A proposal and the bytes it has on disk and between nodes; encoded once.
+/// A proposal with its encoding for the disk and the network, which is computed once.
 #[derive(Debug, Clone)]
 pub struct EncodedProposal {
-    /// What is proposed.
+    /// The decoded proposal.
     pub proposal: Proposal,
-    /// In its envelope.
+    /// The proposal encoded in an envelope.
     pub bytes: Bytes,
 }
 
-/// The proposals of one log entry, applied in order, and the entry as it lies on disk and travels: the log and each
-/// follower get the same bytes. Cheap to clone.
+/// The proposals of one log entry, applied in order. Caches the encoded entry, which the log and all followers share.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct Batch(Arc<Shared>);
 
 struct Shared {
     proposals: Box<[EncodedProposal]>,
-    /// The entry in its envelope, and which one it is; unknown until somebody needs it.
+    /// The log id and encoded entry, set on first use.
     entry: OnceLock<(LogId, Bytes)>,
 }
 
 impl Batch {
-    /// The proposals of an entry that nobody has encoded yet.
+    /// Creates a batch that is not encoded yet.
     pub fn new(proposals: impl Into<Box<[EncodedProposal]>>) -> Self {
         Self(Arc::new(Shared { proposals: proposals.into(), entry: OnceLock::new() }))
     }
 
-    /// What is proposed, in order.
+    /// Returns the proposals in order.
     pub fn proposals(&self) -> &[EncodedProposal] {
         &self.0.proposals
     }
 
-    /// The bytes of the entry of this id, which `encode` makes if they are not known.
+    /// Returns the encoded entry for `id`. Calls `encode` if it is not cached.
     pub fn entry_bytes(&self, id: LogId, encode: impl Fn() -> Bytes) -> Bytes {
         let (known, bytes) = self.0.entry.get_or_init(|| (id, encode()));
         if *known == id { bytes.clone() } else { encode() }
@@ -81,10 +81,10 @@ impl fmt::Display for Batch {
     }
 }
 
-/// Where a member is reached; full URLs. Replicated with the membership.
+/// A member's name and full URLs. Replicated with the membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Address {
-    /// For people.
+    /// The display name.
     pub name: String,
     /// For other nodes.
     pub peer: String,
@@ -95,15 +95,15 @@ pub struct Address {
 }
 
 impl Address {
-    /// Where a node wants to be reached.
+    /// Returns the advertised addresses in `config`.
     pub(super) fn of(config: &Config) -> Self {
         let at = &config.advertise;
         let (peer, grpc, rest) = (at.peer.clone(), at.grpc.clone(), at.rest.clone());
         Self { name: config.name.clone(), peer, grpc, rest }
     }
 
-    /// Checks what is said of a member: the first wrong field, by its name in the API. An entry of the log has to hold
-    /// the texts of all members.
+    /// Validates the fields and reports the first invalid one by its API name. Lengths are limited because one log
+    /// entry must hold the addresses of all members.
     pub fn validate(&self) -> Result<(), Invalid> {
         check_label("name", &self.name)?;
         check_address("peer", &self.peer)?;
@@ -113,7 +113,7 @@ impl Address {
 }
 
 openraft::declare_raft_types!(
-    /// Our Raft: batches in, effects out. Leader ids are (term, node), so that a tie between candidates breaks.
+    /// The Raft types: requests are batches and responses are effects. Leader ids are (term, node), which breaks ties.
     pub Types:
         D = Batch,
         R = Vec<Effect>,
@@ -128,21 +128,21 @@ pub type Entry = openraft::type_config::alias::EntryOf<Types>;
 pub type Membership = openraft::Membership<u64, Address>;
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
-/// A snapshot's chunks, as they lie on disk and travel.
+/// A snapshot's encoded chunks, as stored and sent.
 pub type Chunks = Vec<Bytes>;
 pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Payload>;
 
-/// What openraft hands around as a snapshot's data.
+/// The snapshot data type for openraft.
 pub enum Payload {
-    /// What this node has saved, still on its disk: openraft asks for it between two entries that it applies, and again
-    /// whenever a peer has not taken it. Only who needs the chunks reads them.
+    /// A local snapshot on disk. Its chunks are read lazily, because openraft requests the snapshot between applying
+    /// two entries, and again after every failed transfer.
     Stored(Store, SnapshotHandle),
-    /// What a leader has sent, and the catalog that it holds.
+    /// A snapshot received from a leader, with its decoded catalog.
     Received(Catalog, Chunks),
 }
 
 impl Payload {
-    /// Bytes of all chunks together.
+    /// Returns the total size of the chunks.
     pub fn bytes(&self) -> u64 {
         match self {
             Self::Stored(_, kept) => kept.bytes,
@@ -150,7 +150,7 @@ impl Payload {
         }
     }
 
-    /// The chunks; none if a newer snapshot has taken the place of this one.
+    /// Returns the chunks, or `None` if a newer snapshot has replaced this one.
     pub async fn chunks(self) -> io::Result<Option<Chunks>> {
         match self {
             Self::Stored(store, kept) => store.load_snapshot(&kept).await,

@@ -57,7 +57,7 @@ async fn a_program_that_understands_less_than_the_cluster_takes_no_part() {
     let older = &trio.node(3).consensus;
     until("it is told", || older.check_not_halted().is_err()).await;
     let why = older.alarm().expect("it says why");
-    assert!(why.contains("feature level 1, and node 3 understands 0"), "{why}");
+    assert!(why.contains("feature level 1, and node 3 supports only 0"), "{why}");
     // A write of a pipeline, too, is sent away for good: tried again here it would only be late elsewhere.
     let (reply, mut told) = oneshot::channel();
     older.submit(registration("late"), Instant::now() + PATIENCE, Reply::One(reply));
@@ -72,7 +72,7 @@ async fn a_program_that_understands_less_than_the_cluster_takes_no_part() {
     let refused = RaftClient::new(leader.server.service()).identify(question).await;
     let why = refused.expect_err("it names no level");
     assert!(
-        why.code() == Code::PermissionDenied && why.message().contains("node 4 understands 0"),
+        why.code() == Code::PermissionDenied && why.message().contains("node 4 supports only 0"),
         "{why:?}"
     );
 }
@@ -105,7 +105,7 @@ async fn a_node_alone_refuses_itself() {
     newer.register("before").await.expect("it leads");
     let older = Node::alone(0, newer.disk.killed()).await;
     let why = older.consensus.check_not_halted().expect_err("it has read the level").to_string();
-    assert!(why.contains("feature level 1, and node 1 understands 0"), "{why}");
+    assert!(why.contains("feature level 1, and node 1 supports only 0"), "{why}");
     assert_eq!(older.leads(), None);
 
     // As if the level were in the last entry, which is committed only once the node leads again.
