@@ -4,47 +4,47 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration}
 
 use registry_catalog::{FEATURE_LEVEL, SpecLimits};
 
-/// Members of a cluster, learners included. One entry of the log names them all; it has room for twice as many, because
-/// calls that come together may each find the last place free. It binds who is new: a cluster that has more keeps them.
+/// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because
+/// concurrent calls may each pass the check. The limit applies only to additions: a larger cluster keeps its members.
 pub const MEMBERS_MAX: usize = 32;
 
-/// Everything a node needs to know, checked.
+/// A node's validated configuration.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// This node's id, at least 1.
     pub id: u64,
-    /// Its name for people.
+    /// The node's display name.
     pub name: String,
-    /// Its directory.
+    /// The data directory.
     pub dir: PathBuf,
-    /// Listening addresses.
+    /// The listen address for REST clients.
     pub rest: SocketAddr,
-    /// For gRPC clients.
+    /// The listen address for gRPC clients.
     pub grpc: SocketAddr,
-    /// For peers.
+    /// The listen address for peers.
     pub peer: SocketAddr,
-    /// How others reach this node.
+    /// The URLs at which clients and peers reach this node.
     pub advertise: Advertise,
-    /// How this node gets into a cluster when its directory is empty.
+    /// How this node enters a cluster when its data directory is empty.
     pub origin: Origin,
-    /// Peers that are reached elsewhere than the cluster says.
+    /// Peer addresses, by node ID, that override those in the cluster membership.
     pub peer_override: BTreeMap<u64, String>,
-    /// Raft's clocks.
+    /// The Raft timers.
     pub timers: Timers,
-    /// Log entries between two snapshots, at most; fewer if they are large.
+    /// The maximum number of log entries between snapshots. Large entries trigger a snapshot sooner.
     pub snapshot_every: u64,
     /// Log entries kept behind a snapshot.
     pub log_keep: u64,
-    /// The newest feature level that the program understands. There is no flag for it: only tests run programs of several
+    /// The highest feature level that this binary supports. It has no flag: only tests change it, to simulate mixed
     /// versions.
     pub feature_level: u32,
-    /// What a caller may ask for.
+    /// Limits on requests and connections.
     pub limits: Limits,
-    /// Bytes that must be free on the disk for a write to be taken: room for what is already on its way, for a
-    /// snapshot of a usual catalog, and for what sled writes without being asked. 0 for any.
+    /// The free disk space, in bytes, required to accept a write. It covers in-flight writes, a snapshot of a typical
+    /// catalog and sled's background writes. 0 disables the check.
     pub disk_free_min: u64,
-    /// Bytes of the file that is given back when a node starts on a full disk: opening sled there needs a few
-    /// segments of 512 KiB. 0 for none.
+    /// The size in bytes of the ballast file, whose space is released when a node starts on a full disk. Opening sled
+    /// needs a few segments of 512 KiB. 0 disables the file.
     pub ballast: u64,
 }
 
@@ -78,7 +78,7 @@ impl Default for Config {
     }
 }
 
-/// Full URLs under which this node tells others to reach it.
+/// The full URLs that this node advertises.
 #[derive(Debug, Clone)]
 pub struct Advertise {
     /// For REST clients.
@@ -92,62 +92,62 @@ pub struct Advertise {
 /// How an empty node becomes part of a cluster.
 #[derive(Debug, Clone)]
 pub enum Origin {
-    /// With these members (id to peer address, itself included), once all of them are empty too.
+    /// Forms a new cluster with these members (ID to peer address, including this node) once all of them are empty.
     Bootstrap(BTreeMap<u64, String>),
-    /// By being added to the cluster of this peer.
+    /// Joins the cluster of the peer at this address.
     Join(String),
 }
 
-/// Raft's clocks.
+/// The Raft timers.
 #[derive(Debug, Clone, Copy)]
 pub struct Timers {
-    /// Between two of the leader's heartbeats.
+    /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Shortest election time-out.
+    /// The minimum election timeout.
     pub election_min: Duration,
-    /// Longest; also how long a leader counts as confirmed after a quorum answered it.
+    /// The maximum election timeout. Also how long leadership stays confirmed after a quorum responds.
     pub election_max: Duration,
 }
 
-/// What a caller may ask for, each with its reason.
+/// Limits on requests and connections.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Shorter leases turn a scheduling hiccup into an expiry.
+    /// The minimum TTL. With a shorter one, a scheduling delay could expire a lease.
     pub ttl_min: Duration,
-    /// A dead instance that stays listed longer than this is no lease any more.
+    /// The maximum TTL. Bounds how long a dead instance stays listed.
     pub ttl_max: Duration,
-    /// For callers that name none: three heartbeats of the legacy SDK.
+    /// The TTL for clients that set none: three heartbeat intervals of the legacy SDK.
     pub ttl_default: Duration,
-    /// One record; keeps a command far below a log frame (96 KiB).
+    /// The maximum size of a record. Keeps a command well below the log frame size (96 KiB).
     pub record_bytes_max: usize,
-    /// Metadata is for routing, not a database.
+    /// The maximum number of metadata keys. Metadata is meant for routing, not for storage.
     pub metadata_keys_max: usize,
-    /// One request; the largest legal one is a batch of heartbeats.
+    /// The maximum size of a request. The largest valid request is a batch of heartbeats.
     pub message_bytes_max: usize,
-    /// Request heads; hyper keeps them in memory.
+    /// The maximum size of a request head, which hyper buffers in memory.
     pub head_bytes_max: usize,
-    /// Watchers a node serves; each costs a task and a stream, 4 KiB while it is idle.
+    /// The maximum number of watchers on a node. Each uses a task and a stream, 4 KiB while idle.
     pub watchers_max: usize,
-    /// Watchers of one address: one host must not take every place.
+    /// The maximum number of watchers per IP address, so that one host cannot exhaust the node's limit.
     pub watchers_per_client_max: usize,
-    /// Writes of one pipeline between the oldest and the newest that are not answered. At 30 000 writes a second
-    /// over one pipeline each may take 130 ms.
+    /// The maximum number of writes in one pipeline from the oldest pending write to the newest. At 30,000 writes per
+    /// second, this allows a latency of 130 ms.
     pub calls_in_flight_max: usize,
-    /// Connections on one client port; a file descriptor each.
+    /// The maximum number of connections on each client port. Each uses a file descriptor.
     pub connections_max: usize,
-    /// Connections on the peers' port: four from each other node, and room for those that are broken and not
-    /// noticed yet.
+    /// The maximum number of connections on the peer port: four from each other node, plus spare capacity for broken
+    /// connections that have not been detected yet.
     pub peer_connections_max: usize,
-    /// Watches and pipelines on one connection: what lasts.
+    /// The maximum number of long-lived streams (watches and pipelines) on one connection.
     pub streams_per_connection_max: u32,
-    /// Until the first byte and until the whole head of a request: a silent client must not hold a descriptor.
+    /// The timeout for the first byte and for the whole request head, so that a silent client cannot hold a descriptor.
     pub head_timeout: Duration,
-    /// How long a request's body may take to come: a message of 1 MiB at a megabit a second.
+    /// The timeout for a request body. Allows a 1 MiB message at 1 Mbit/s.
     pub body_timeout: Duration,
-    /// How long a client may leave a watch unread: long enough for a process that is stopped and continued, short
-    /// against what an operator would wait for.
+    /// How long a client may leave a watch unread. Long enough for a briefly suspended process, and shorter than an
+    /// operator would wait.
     pub stall_timeout: Duration,
-    /// How long a call waits for a leader; below the 5 s after which legacy clients give up.
+    /// How long a call waits for a leader. Below the 5 s timeout of legacy clients.
     pub call_timeout: Duration,
 }
 

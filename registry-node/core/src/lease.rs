@@ -1,4 +1,4 @@
-//! The right to stay registered: deadlines in the leader's memory, renewed by heartbeats, never in the log.
+//! Leases. Deadlines are kept in the leader's memory and renewed by heartbeats. They are never written to the log.
 
 mod keeper;
 

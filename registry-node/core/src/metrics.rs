@@ -1,5 +1,5 @@
-//! What a node measures, in one struct. Counters count as things happen; gauges are read from the node when it is
-//! scraped (`api/scrape.rs`), so that they cannot drift. Names and labels are API: they stay.
+//! A node's Prometheus metrics. Counters are updated as events occur. Gauges are read from the node at scrape time
+//! (`api/scrape.rs`), so they cannot drift. Metric names and labels are a stable API.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -12,32 +12,33 @@ use prometheus::{
 };
 use registry_storage::FsyncObserver;
 
-/// Seconds; from a local round trip to the longest that a call waits for a leader.
+/// Histogram buckets in seconds, from a local round trip to the call timeout.
 const SECONDS: [f64; 12] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 4.0];
 
 /// A node's metrics.
 #[derive(Debug)]
 pub struct Metrics {
     exposition: Exposition,
-    /// Calls answered, by operation, protocol (`grpc`, `pipeline`, `rest`, `legacy`) and result (`ok` or an error code).
+    /// Completed calls, by operation, protocol (`grpc`, `pipeline`, `rest`, `legacy`) and result (`ok` or an error
+    /// code).
     requests: IntCounterVec,
-    /// Their duration, by operation and protocol.
+    /// Call duration, by operation and protocol.
     request_duration: HistogramVec,
     /// Heartbeats, by result: `renewed`, `lost`.
     heartbeats: IntCounterVec,
-    /// Leases that ran out.
+    /// Expired leases.
     expirations: IntCounter,
-    /// Leases kept here; 0 unless this node leads.
+    /// Leases tracked by this node. 0 unless it is the leader.
     leases: IntGauge,
-    /// 1 while a mass expiry is held back.
+    /// 1 while the expiry brake delays a mass expiry.
     expiry_brake: IntGauge,
-    /// From the first byte of a batch to the end of its barrier.
+    /// The time from the start of a batch write to the end of its fsync.
     fsync_duration: Histogram,
-    /// Rounds that read points took, by whom was asked: `quorum` by the leader, `leader` by the others.
+    /// Read index rounds, by target: `quorum` on the leader, `leader` on other nodes.
     read_rounds: IntCounterVec,
-    /// What was last added up into them, by the same order as [`NodeGauges::read_rounds`].
+    /// The totals already added to `read_rounds`, in the order of [`NodeGauges::read_rounds`].
     read_rounds_seen: [AtomicU64; 2],
-    /// 1 while an operator must look at this node.
+    /// 1 while this node needs operator action.
     alarm: IntGauge,
     /// The catalog's revision.
     revision: IntGauge,
@@ -49,38 +50,38 @@ pub struct Metrics {
     role: IntGaugeVec,
     /// Log indices: `last`, `committed`, `applied`, `snapshot`, `purged`.
     log_index: IntGaugeVec,
-    /// 1 if this node answers linearizable reads as far as it knows.
+    /// 1 if this node expects to be able to serve linearizable reads.
     ready: IntGauge,
-    /// 1 while this node takes no part until its peers have repaired it.
+    /// 1 while this node is quarantined and waiting for its peers to repair it.
     quarantined: IntGauge,
-    /// Streams and polls that follow this node.
+    /// Open watch streams and long polls.
     watchers: IntGauge,
-    /// Connections, and watches and pipelines of one, that met a limit, by limit: `connections`, `streams`.
+    /// Connections and streams (watches and pipelines) refused at a limit, by limit: `connections`, `streams`.
     limit_refusals: IntCounterVec,
-    /// Memory that the recent changes hold from which watchers resume, by estimate.
+    /// The estimated memory use of the event history.
     watch_ring_bytes: IntGauge,
-    /// Calls of watchers: each time something changed that concerns one.
+    /// The number of times that a change woke a watcher.
     watch_wake_ups: IntCounter,
-    /// What was last added up into it.
+    /// The total already added to `watch_wake_ups`.
     watch_wake_ups_seen: AtomicU64,
-    /// Seconds since a leader was heard; 0 on one that its quorum hears.
+    /// Seconds since the last contact with a leader. 0 on a leader that is in contact with a quorum.
     leader_age: GaugeVec,
     /// Bytes free on the disk of the node's directory.
     disk_free: IntGauge,
     /// 1 while proposals are refused because the disk is nearly full.
     disk_full: IntGauge,
-    /// 1 while the disk is too slow for the election time-outs.
+    /// 1 while the disk is too slow for the election timeouts.
     disk_slow: IntGauge,
 }
 
 impl Metrics {
-    /// All metrics, at zero.
+    /// Creates and registers all metrics.
     pub fn new() -> Self {
         let exposition = Exposition::new();
         #[cfg(target_os = "linux")]
         exposition
             .register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))
-            .expect("the first to register");
+            .expect("the process collector is registered once");
         let gauge =
             |name: &str, help: &str| add(&exposition, IntGauge::new(name, help).expect("a valid name"));
         let gauges = |name: &str, help: &str, labels: &[&str]| {
@@ -90,13 +91,13 @@ impl Metrics {
             add(&exposition, IntCounterVec::new(Opts::new(name, help), labels).expect("valid names"))
         };
         let seconds = |name: &str, help: &str| HistogramOpts::new(name, help).buckets(SECONDS.into());
-        let durations = seconds("registry_request_duration_seconds", "Time to answer a call");
+        let durations = seconds("registry_request_duration_seconds", "Duration of client calls");
         let fsyncs =
             seconds("registry_storage_barrier_duration_seconds", "Time to make a batch of writes durable");
         let age = GaugeVec::new(
             Opts::new(
                 "registry_leader_age_seconds",
-                "Since a leader was heard; 0 on one that its quorum hears",
+                "Seconds since the last contact with a leader; 0 on a leader with a quorum",
             ),
             &[],
         );
@@ -112,7 +113,7 @@ impl Metrics {
             limit_refusals,
             requests: counters(
                 "registry_requests_total",
-                "Calls answered",
+                "Completed client calls",
                 &["operation", "protocol", "result"],
             ),
             request_duration: add(
@@ -122,51 +123,51 @@ impl Metrics {
             heartbeats: counters("registry_heartbeats_total", "Heartbeats, by result", &["result"]),
             expirations: add(
                 &exposition,
-                IntCounter::new("registry_expirations_total", "Leases that ran out").expect("a valid name"),
+                IntCounter::new("registry_expirations_total", "Expired leases").expect("a valid name"),
             ),
-            leases: gauge("registry_leases", "Leases kept here; 0 unless this node leads"),
-            expiry_brake: gauge("registry_expiry_brake", "1 while a mass expiry is held back"),
+            leases: gauge("registry_leases", "Leases tracked by this node; 0 unless it is the leader"),
+            expiry_brake: gauge("registry_expiry_brake", "1 while a mass expiry is delayed"),
             fsync_duration: add(&exposition, Histogram::with_opts(fsyncs).expect("a valid name")),
             read_rounds: counters(
                 "registry_read_rounds_total",
-                "Rounds of read points, each shared by the reads that waited for it",
+                "Read index rounds; concurrent reads share a round",
                 &["asked"],
             ),
             read_rounds_seen: Default::default(),
             watch_wake_ups_seen: AtomicU64::default(),
-            alarm: gauge("registry_alarm", "1 while an operator must look: see alarm in /v1/status"),
+            alarm: gauge("registry_alarm", "1 while operator action is required: see alarm in /v1/status"),
             revision: gauge("registry_revision", "The catalog's revision"),
             instances: gauge("registry_instances", "Registered instances"),
             term: gauge("registry_raft_term", "Raft's term"),
             role: gauges("registry_raft_role", "1 for the role this node has", &["role"]),
-            log_index: gauges("registry_raft_log_index", "Log indices, by what they mark", &["mark"]),
-            ready: gauge("registry_ready", "1 if linearizable reads are answered"),
+            log_index: gauges("registry_raft_log_index", "Raft log indices, by position", &["mark"]),
+            ready: gauge("registry_ready", "1 if the node serves linearizable reads"),
             quarantined: gauge(
                 "registry_quarantined",
-                "1 while the node takes no part until its peers have repaired it",
+                "1 while the node is quarantined and waiting for repair by its peers",
             ),
-            watchers: gauge("registry_watchers", "Streams and polls that follow this node"),
+            watchers: gauge("registry_watchers", "Open watch streams and long polls"),
             watch_ring_bytes: gauge(
                 "registry_watch_ring_bytes",
-                "Memory of the changes that watchers resume from",
+                "Estimated memory use of the event history",
             ),
             watch_wake_ups: add(
                 &exposition,
                 IntCounter::new(
                     "registry_watch_wakeups_total",
-                    "Watchers called, each for a change of its own",
+                    "Times that a change woke a watcher",
                 )
                 .expect("a valid name"),
             ),
             leader_age: add(&exposition, age.expect("valid names")),
             disk_free: gauge("registry_disk_free_bytes", "Bytes free on the disk of the node's directory"),
-            disk_full: gauge("registry_disk_full", "1 while writes are refused for want of room on the disk"),
-            disk_slow: gauge("registry_disk_slow", "1 while the disk is too slow for the election time-outs"),
+            disk_full: gauge("registry_disk_full", "1 while writes are refused because the disk is nearly full"),
+            disk_slow: gauge("registry_disk_slow", "1 while the disk is too slow for the election timeouts"),
             exposition,
         }
     }
 
-    /// Notes a call: its operation, protocol, result and duration. All three labels are from small closed sets.
+    /// Records a call. All three labels must come from small fixed sets.
     pub fn request(
         &self,
         operation: &'static str,
@@ -178,7 +179,7 @@ impl Metrics {
         self.request_duration.with_label_values(&[operation, protocol]).observe(took.as_secs_f64());
     }
 
-    /// Notes calls of one kind that took about as long; they are one in the histogram.
+    /// Records `count` calls of one kind and similar duration, with a single histogram observation.
     pub fn requests(
         &self,
         operation: &'static str,
@@ -191,31 +192,31 @@ impl Metrics {
         self.request_duration.with_label_values(&[operation, protocol]).observe(took.as_secs_f64());
     }
 
-    /// Notes heartbeats.
+    /// Records heartbeat results.
     pub fn heartbeats(&self, renewed: usize, lost: usize) {
         self.heartbeats.with_label_values(&["renewed"]).inc_by(renewed as u64);
         self.heartbeats.with_label_values(&["lost"]).inc_by(lost as u64);
     }
 
-    /// Notes a client that met a limit: `connections` or `streams`. Gives how many have.
+    /// Records a refusal at the `connections` or `streams` limit and returns the total for that limit.
     pub fn refused(&self, limit: &'static str) -> u64 {
         let refused = self.limit_refusals.with_label_values(&[limit]);
         refused.inc();
         refused.get()
     }
 
-    /// Notes leases that ran out.
+    /// Records expired leases.
     pub fn expired(&self, count: usize) {
         self.expirations.inc_by(count as u64);
     }
 
-    /// Notes how many leases there are, and whether their expiry is held back.
+    /// Sets the number of leases and whether the expiry brake is engaged.
     pub fn leases(&self, count: usize, braked: bool) {
         self.leases.set(count as i64);
         self.expiry_brake.set(braked.into());
     }
 
-    /// Notes what the node is like now, for the scrape that follows.
+    /// Updates the metrics from the node's current state before a scrape.
     pub fn note(&self, facts: &NodeGauges) {
         self.revision.set(facts.revision as i64);
         self.instances.set(facts.instances as i64);
@@ -241,7 +242,7 @@ impl Metrics {
         }
     }
 
-    /// Everything measured.
+    /// Collects all metrics.
     pub fn gather(&self) -> Vec<MetricFamily> {
         self.exposition.gather()
     }
@@ -256,7 +257,7 @@ impl FsyncObserver for Metrics {
 /// Every value of the label `role`.
 pub const ROLES: [&str; 4] = ["leader", "follower", "learner", "candidate"];
 
-/// What a node is like at the moment of a scrape.
+/// A node's state at scrape time.
 #[derive(Debug)]
 pub struct NodeGauges {
     /// The catalog's revision.
@@ -267,29 +268,29 @@ pub struct NodeGauges {
     pub term: u64,
     /// One of [`ROLES`].
     pub role: &'static str,
-    /// Log indices and what they mark.
+    /// Log indices with their label values.
     pub log: [(&'static str, u64); 5],
-    /// Whether linearizable reads are answered as far as it knows.
+    /// Whether the node expects to be able to serve linearizable reads.
     pub ready: bool,
-    /// Whether it takes no part until its peers have repaired it.
+    /// Whether the node is quarantined and waiting for its peers to repair it.
     pub quarantined: bool,
-    /// Whether an operator must look at this node.
+    /// Whether the node needs operator action.
     pub alarm: bool,
-    /// Rounds of read points since the start, by whom was asked.
+    /// Read index rounds since startup, by target.
     pub read_rounds: [(&'static str, u64); 2],
-    /// Streams and polls that follow it.
+    /// Open watch streams and long polls.
     pub watchers: usize,
-    /// Memory of the ring of recent changes.
+    /// The estimated memory use of the event history.
     pub watch_ring_bytes: usize,
-    /// How often a watcher was called since the start.
+    /// The number of times since startup that a change woke a watcher.
     pub watch_wake_ups: u64,
-    /// Since a leader was heard.
+    /// The time since the last contact with a leader.
     pub leader_age: Duration,
-    /// Bytes free on the disk, if it has an end.
+    /// Free disk space in bytes, or `None` if it is unlimited.
     pub disk_free: Option<u64>,
-    /// Whether proposals are refused for want of room.
+    /// Whether proposals are refused because the disk is nearly full.
     pub disk_full: bool,
-    /// Whether the disk is too slow for the election time-outs.
+    /// Whether the disk is too slow for the election timeouts.
     pub disk_slow: bool,
 }
 
@@ -299,7 +300,7 @@ impl Default for Metrics {
     }
 }
 
-/// How much of a number that only rises was not `seen` yet. Of two scrapes at once only one is told.
+/// Returns the increase of a monotonic `number` since `seen`. Concurrent scrapes count each increase once.
 fn new_in(number: u64, seen: &AtomicU64) -> u64 {
     number.saturating_sub(seen.fetch_max(number, Ordering::Relaxed))
 }
@@ -336,9 +337,9 @@ mod tests {
         }
     }
 
-    /// A node may have more than one scraper, and they may come at the same moment.
+    /// Several scrapers may scrape a node at the same time.
     #[test]
-    fn what_two_scrapes_find_is_counted_once() {
+    fn concurrent_scrapes_count_once() {
         let (metrics, arrived) = (Metrics::new(), AtomicU64::new(0));
         let meet = |times: u64| {
             arrived.fetch_add(1, Ordering::SeqCst);

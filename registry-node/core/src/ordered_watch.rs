@@ -1,9 +1,7 @@
-//! The latest value of something, and a wake-up for whoever waits for the next: what `tokio::sync::watch` is, but
-//! waiters wake in the order in which they began to wait.
+//! A watch channel like `tokio::sync::watch` that wakes waiters in FIFO order.
 //!
-//! # Why not tokio's
-//! It spreads its waiters at random over eight lists, from a seed that only `--cfg tokio_unstable` lets one set:
-//! no run of a simulation could be repeated. Everything here and all of openraft waits on this one instead.
+//! Tokio's channel distributes waiters randomly over eight lists, and its seed can be set only with `--cfg
+//! tokio_unstable`. That would make simulations nondeterministic, so this crate and openraft use this channel instead.
 
 use std::{
     ops::Deref,
@@ -15,7 +13,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// A value at version 0, and a receiver that has seen it.
+/// Creates a channel. The receiver treats the initial value as seen.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let state = RwLock::new(State { value, version: 0 });
     let shared = Arc::new(Shared {
@@ -41,12 +39,12 @@ struct State<T> {
     version: u64,
 }
 
-/// Every sender is gone: the value is the last.
+/// All senders have been dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("there will be no further value")]
+#[error("the watch channel is closed")]
 pub struct Closed;
 
-/// A look at the value; holds back senders while it lives.
+/// A reference to the value. Blocks senders while it is held.
 pub struct Ref<'a, T>(RwLockReadGuard<'a, State<T>>);
 
 impl<T> Deref for Ref<'_, T> {
@@ -63,17 +61,17 @@ impl<T> Shared<T> {
     }
 }
 
-/// Changes the value.
+/// The sending half of the channel.
 #[derive(Debug)]
 pub struct Sender<T>(Arc<Shared<T>>);
 
 impl<T> Sender<T> {
-    /// The value now.
+    /// Borrows the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.0.read()
     }
 
-    /// Changes the value, and wakes who waits if `change` says so.
+    /// Modifies the value and wakes the receivers if `change` returns `true`.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let changed = {
             let mut state = self.0.state.write().unwrap_or_else(PoisonError::into_inner);
@@ -87,7 +85,7 @@ impl<T> Sender<T> {
         changed
     }
 
-    /// Replaces the value and wakes who waits.
+    /// Replaces the value and wakes the receivers.
     pub fn send_replace(&self, value: T) {
         self.send_if_modified(|current| {
             *current = value;
@@ -95,7 +93,7 @@ impl<T> Sender<T> {
         });
     }
 
-    /// The same; gives the value back, and changes nothing, if nobody could receive it.
+    /// Replaces the value and wakes the receivers. If there are none, changes nothing and returns `value` as the error.
     pub fn send(&self, value: T) -> Result<(), T> {
         if self.0.receivers.load(Ordering::Acquire) == 0 {
             return Err(value);
@@ -104,12 +102,12 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Whether both change the same value.
+    /// Returns whether both senders belong to the same channel.
     pub fn same_channel(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// A receiver that has seen the value as it is now.
+    /// Creates a receiver that treats the current value as seen.
     pub fn subscribe(&self) -> Receiver<T> {
         self.0.receivers.fetch_add(1, Ordering::AcqRel);
         Receiver { seen: self.borrow().0.version, shared: self.0.clone() }
@@ -131,7 +129,7 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-/// Sees the value, and waits for the next.
+/// The receiving half of the channel.
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
@@ -139,27 +137,27 @@ pub struct Receiver<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The value now.
+    /// Borrows the current value.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.shared.read()
     }
 
-    /// The value now, which counts as seen.
+    /// Borrows the current value and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.read();
         self.seen = value.0.version;
         value
     }
 
-    /// What there is counts as seen.
+    /// Marks the current value as seen.
     pub fn mark_unchanged(&mut self) {
         self.borrow_and_update();
     }
 
-    /// Returns once there is a value that this receiver has not seen, and counts it as seen. Cancel-safe.
+    /// Waits for an unseen value and marks it as seen. Cancel-safe.
     pub async fn changed(&mut self) -> Result<(), Closed> {
         loop {
-            // Made before the look: what happens after it wakes it.
+            // Register before reading the version, so that a later change is not missed.
             let moved = self.shared.moved.notified();
             let open = self.shared.senders.load(Ordering::Acquire) > 0;
             let version = self.shared.read().0.version;
@@ -174,7 +172,7 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Returns once the value is as wanted, now or later. Cancel-safe.
+    /// Waits until the value satisfies `wanted`. Cancel-safe.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Result<(), Closed> {
         while !wanted(&self.borrow_and_update()) {
             self.changed().await?;
@@ -203,7 +201,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_change_before_the_wait_is_not_missed() {
+    async fn change_before_wait_is_not_missed() {
         let (sender, mut receiver) = channel(1);
         sender.send_replace(2);
         receiver.changed().await.expect("a change");
@@ -220,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_sender_ends_the_wait() {
+    async fn dropping_last_sender_closes_channel() {
         let (sender, mut receiver) = channel(1);
         let other = sender.clone();
         drop(sender);
@@ -232,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_for_nobody_comes_back() {
+    async fn send_without_receivers_returns_value() {
         let (sender, receiver) = channel(1);
         drop(receiver);
         assert_eq!(sender.send(2), Err(2));
@@ -243,7 +241,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waited_first_wakes_first() {
+    async fn waiters_wake_in_fifo_order() {
         let (sender, receiver) = channel(0);
         let woken = Arc::new(Mutex::new(Vec::new()));
         let waiters: Vec<_> = (0..50)

@@ -1,5 +1,5 @@
-//! A connection that has said what it speaks. Who accepts one waits for that with an end: the libraries that take over
-//! would wait without.
+//! Detects whether a connection uses HTTP/2. The acceptor runs the detection under a timeout, because the HTTP
+//! libraries would wait indefinitely for the first bytes.
 
 use std::{
     io,
@@ -13,21 +13,20 @@ use tokio::{
     sync::OwnedSemaphorePermit,
 };
 
-/// How HTTP/2 begins (RFC 9113, section 3.4).
+/// The HTTP/2 connection preface (RFC 9113, section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A stream whose first bytes have been read, and are read again.
+/// A TCP stream that replays the bytes consumed by protocol detection.
 pub struct DetectedConnection {
     read: Vec<u8>,
-    /// How much of `read` has been handed out.
+    /// The number of bytes of `read` that have been replayed.
     taken: usize,
     stream: TcpStream,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl DetectedConnection {
-    /// Reads until it is clear which protocol this is: HTTP/2 from its whole preface, another from its first byte that
-    /// differs.
+    /// Reads until the whole HTTP/2 preface has arrived or a byte differs from it.
     pub async fn new(mut stream: TcpStream) -> io::Result<DetectedConnection> {
         let mut read = Vec::with_capacity(PREFACE.len());
         while PREFACE.starts_with(&read) && read.len() < PREFACE.len() {
@@ -39,17 +38,17 @@ impl DetectedConnection {
         Ok(DetectedConnection { read, taken: 0, stream, _permit: None })
     }
 
-    /// Whether HTTP/2 is spoken.
+    /// Returns whether the connection started with the HTTP/2 preface.
     pub fn is_http2(&self) -> bool {
         self.read.starts_with(PREFACE)
     }
 
-    /// Gives back `permit` when the connection is dropped.
+    /// Holds `permit` until the connection is dropped.
     pub fn with_permit(self, permit: OwnedSemaphorePermit) -> DetectedConnection {
         DetectedConnection { _permit: Some(permit), ..self }
     }
 
-    /// What is beneath.
+    /// Returns the underlying TCP stream.
     pub fn tcp(&self) -> &TcpStream {
         &self.stream
     }

@@ -1,10 +1,8 @@
-//! The use cases, one method each: what a caller of the registry can ask for, whichever protocol carried it and
-//! whichever node it reached.
+//! The registry's operations, one method each, independent of the protocol and of the node's role.
 //!
-//! A write is proposed wherever the leader is; a linearizable read waits until this node has applied what the
-//! leader had committed when the read began; a heartbeat is renewed by the leader's lease keeper. Calls wait
-//! for a leader up to [`Limits::call_timeout`], so that a caller without fail-over of its own sees an election
-//! as a slow answer, not as an error.
+//! Writes are proposed on the leader. A linearizable read waits until this node has applied everything that the leader
+//! had committed when the read began. Heartbeats go to the leader's lease keeper. Calls wait for a leader for up to
+//! [`Limits::call_timeout`], so a client without failover sees an election as a slow response instead of an error.
 
 mod admin;
 mod backup;
@@ -41,22 +39,22 @@ pub use crate::{
     watch::{Batch, InstanceHistory, Shared, Snapshot, Update},
 };
 
-/// An answer and what it is an answer about.
+/// A response value and its header.
 #[derive(Debug, Clone)]
 pub struct Answer<T> {
-    /// Who answered, about which revision.
+    /// Identifies the responding node and the revision.
     pub header: Header,
-    /// What was asked for.
+    /// The result of the call.
     pub value: T,
 }
 
 /// How fresh a read must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Consistency {
-    /// As if there were one copy.
+    /// The read reflects every write that completed before it began.
     #[default]
     Linearizable,
-    /// What this node has applied.
+    /// The read reflects the entries that this node has applied.
     Stale,
 }
 
@@ -68,12 +66,12 @@ pub struct Registry {
     keeper: LeaseKeeper,
     limits: Arc<Limits>,
     watcher_quota: ClientQuota,
-    /// The one place for work that takes long.
+    /// The single permit for expensive queries.
     blocking_slot: Arc<Semaphore>,
 }
 
 impl Registry {
-    /// Puts the use cases on top of their parts.
+    /// Creates a registry from its components.
     pub fn new(
         consensus: Consensus,
         watchable: WatchableStore,
@@ -84,17 +82,17 @@ impl Registry {
         Self { consensus, watchable, keeper, limits, watcher_quota, blocking_slot }
     }
 
-    /// A client's calls on their way at once.
+    /// Creates a pipeline for one client's concurrent calls.
     pub fn pipeline(&self) -> Pipeline {
         Pipeline::new(self.clone())
     }
 
-    /// What this node knows now.
+    /// Returns a response header for this node's current state.
     pub fn header(&self) -> Header {
         self.answer(()).header
     }
 
-    /// Waits until a read here is as fresh as asked for.
+    /// Waits until a local read satisfies `consistency` and `min_revision`.
     async fn fresh(&self, consistency: Consistency, min_revision: u64) -> Result<(), Error> {
         let deadline = Instant::now() + self.limits.call_timeout;
         match consistency {
@@ -102,12 +100,12 @@ impl Registry {
             Consistency::Stale => self.consensus.caught_up()?,
         }
         self.watchable.reached(min_revision, deadline).await.map_err(|at| consensus::Error::NotReady {
-            why: format!("it has applied revision {at}, the read asks for {min_revision}"),
+            why: format!("it has applied revision {at}, the read needs {min_revision}"),
         })?;
         Ok(())
     }
 
-    /// `value`, and what this node knows now.
+    /// Wraps `value` with the current header.
     fn answer<T>(&self, value: T) -> Answer<T> {
         self.read(|_| value)
     }

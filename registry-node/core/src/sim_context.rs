@@ -1,7 +1,6 @@
-//! Which process a task belongs to, where one process stands for several: the deterministic simulation runs a
-//! whole cluster in one. A node's tasks then take their random numbers from its seed, read a wall clock of its own,
-//! stand still while it is paused, and never run again once it is killed. Where nobody has opened a scope, this does
-//! nothing.
+//! Assigns tasks to simulated processes, so that the deterministic simulation can run a whole cluster in one OS
+//! process. The tasks of a simulated node use its random seed and wall clock, stop while it is paused, and never run
+//! again after it is killed. Outside a context, this module has no effect.
 
 use std::{
     future::poll_fn,
@@ -15,16 +14,16 @@ tokio::task_local! {
     static CONTEXT: SimContext;
 }
 
-/// A process within the process. Cheap to clone.
+/// A simulated process. Cheap to clone.
 #[derive(Clone)]
 pub struct SimContext(Arc<Mutex<State>>);
 
 struct State {
     rng: fastrand::Rng,
-    /// What the wall clock shows at each look.
+    /// Generates the wall clock readings.
     clock: fastrand::Rng,
     life: Life,
-    /// Tasks that wanted to run while it was paused.
+    /// Tasks that were woken while the process was paused.
     held: Vec<Waker>,
 }
 
@@ -36,13 +35,14 @@ enum Life {
 }
 
 impl SimContext {
-    /// A running one, whose random numbers come from `seed`. Its wall clock jumps with every look, as `clock` says.
+    /// Creates a running process. `seed` seeds its random numbers. `clock` seeds its wall clock, which jumps on every
+    /// read.
     pub fn new(seed: u64, clock: u64) -> Self {
         let [rng, clock] = [seed, clock].map(fastrand::Rng::with_seed);
         Self(Arc::new(Mutex::new(State { rng, clock, life: Life::Running, held: Vec::new() })))
     }
 
-    /// Runs a future as part of this process, and everything it spawns with [`scoped`].
+    /// Runs `future` in this process, including the tasks that it spawns with [`scoped`].
     pub fn run<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         let scope = self.clone();
         CONTEXT.scope(self.clone(), async move {
@@ -61,7 +61,7 @@ impl SimContext {
         })
     }
 
-    /// No task of it runs until [`SimContext::resume`]; time goes on.
+    /// Suspends the process's tasks until [`SimContext::resume`]. Time keeps advancing.
     pub fn pause(&self) {
         let mut state = self.state();
         if state.life == Life::Running {
@@ -69,7 +69,7 @@ impl SimContext {
         }
     }
 
-    /// Ends a pause.
+    /// Resumes a paused process.
     pub fn resume(&self) {
         let held = {
             let mut state = self.state();
@@ -81,7 +81,7 @@ impl SimContext {
         held.into_iter().for_each(Waker::wake);
     }
 
-    /// No task of it ever runs again.
+    /// Stops the process's tasks permanently.
     pub fn kill(&self) {
         self.state().life = Life::Killed;
     }
@@ -91,7 +91,7 @@ impl SimContext {
     }
 }
 
-/// The future as part of the process that the calling task belongs to.
+/// Wraps `future` so that it runs in the calling task's simulated process.
 pub fn scoped<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> {
     let scope = CONTEXT.try_with(SimContext::clone).ok();
     async move {
@@ -102,13 +102,13 @@ pub fn scoped<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> 
     }
 }
 
-/// Milliseconds since 1970 by the wall clock, which may jump: for people, never for decisions.
+/// Returns the wall clock in milliseconds since the Unix epoch. The clock may jump, so use it for display only.
 pub fn wall_ms() -> u64 {
     let real = |_| SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
     CONTEXT.try_with(|scope| scope.state().clock.u64(..)).unwrap_or_else(real)
 }
 
-/// Random numbers for timing; from the seed of the process that the calling task belongs to.
+/// Returns a random number generator for timing, seeded from the calling task's simulated process if there is one.
 pub fn rng() -> fastrand::Rng {
     CONTEXT.try_with(|scope| scope.state().rng.fork()).unwrap_or_default()
 }
@@ -118,11 +118,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_paused_task_stands_still_and_a_killed_one_for_ever() {
+    async fn pause_suspends_tasks_and_kill_stops_them() {
         let scope = SimContext::new(1, 1);
         let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
         let (count, mut counted) = tokio::sync::mpsc::unbounded_channel();
-        // A task of a task: it belongs to the scope as well.
+        // A child task inherits the context.
         let child = scope.run(async move {
             let child = scoped(async move {
                 while let Some(n) = receiver.recv().await {
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_same_seed_throws_the_same_dice() {
+    async fn same_seed_gives_same_random_numbers() {
         let throw = async || {
             SimContext::new(7, 1).run(async { (rng().u64(..), scoped(async { rng().u64(..) }).await) }).await
         };
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_wall_clock_is_real_outside_and_jumps_inside() {
+    async fn wall_clock_jumps_only_in_simulation() {
         let look = async |clock| SimContext::new(7, clock).run(async { [wall_ms(), wall_ms()] }).await;
         assert_eq!(look(1).await, look(1).await);
         assert_ne!(look(1).await, look(2).await);

@@ -1,4 +1,4 @@
-//! Following changes: the ring of recent events and the cursors that read it.
+//! Watches: the history of recent events and the cursors that read it.
 
 mod store;
 mod topic;

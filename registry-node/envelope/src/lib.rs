@@ -1,75 +1,75 @@
-//! The envelope around everything this program puts on a disk or between its nodes.
+//! The envelope format for all data that the registry writes to disk or sends between nodes.
 //!
-//! Layout, little-endian: `magic u32 | kind u16 | version u16 | len u32 | crc32c u32 | payload`. The checksum
-//! covers everything but the magic and itself, so neither a flipped bit nor a payload read as another kind goes
-//! unnoticed. A payload is bincode of a struct that is frozen for its version: bincode is positional, so a new
-//! field is a new version. This file is the only one that names bincode, and the only one that knows the layout.
+//! Layout, little-endian: `magic u32 | kind u16 | version u16 | len u32 | crc32c u32 | payload`. The checksum covers
+//! everything except the magic and itself, so both a flipped bit and a wrong kind are detected. The payload is the
+//! bincode encoding of a struct that is frozen for its version. Bincode is positional, so adding a field requires a new
+//! version. Only this file uses bincode or depends on the layout.
 
 use serde::{Deserialize, Serialize};
 
-/// `FLUX` in the order of the bytes.
+/// The bytes `FLUX`.
 const MAGIC: u32 = u32::from_le_bytes(*b"FLUX");
 
-/// Bytes before the payload.
+/// The size of the header.
 pub const HEADER_BYTES: usize = 16;
 
-/// No payload is larger. It bounds what a damaged or hostile length can make us allocate; the largest honest
-/// payload, a chunk of a snapshot, is far below.
+/// The maximum payload size. Bounds the allocation that a corrupt or malicious length can cause. The largest valid
+/// payload, a snapshot chunk, is much smaller.
 pub const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 
-/// What an envelope holds. Numbers are never reused.
+/// The type of an envelope's payload. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind(pub u16);
 
 impl Kind {
-    /// A proposal: what is replicated.
+    /// A replicated proposal.
     pub const COMMAND: Kind = Kind(1);
     /// An entry of the log.
     pub const ENTRY: Kind = Kind(2);
-    /// What became of a proposal.
+    /// The outcome of a proposal.
     pub const OUTCOME: Kind = Kind(3);
-    /// What a snapshot is of.
+    /// The metadata of a snapshot.
     pub const SNAPSHOT_META: Kind = Kind(4);
     /// A chunk of a snapshot.
     pub const RECORDS: Kind = Kind(5);
     /// A vote.
     pub const VOTE: Kind = Kind(6);
-    /// Who the members are.
+    /// The cluster membership.
     pub const MEMBERSHIP: Kind = Kind(7);
-    /// What a node knows of itself.
+    /// A node's own metadata.
     pub const META: Kind = Kind(8);
-    /// The file beside the database that tells of a lost tail.
+    /// The manifest, a file beside the database that is used to detect lost writes at the end of the log.
     pub const MANIFEST: Kind = Kind(9);
     /// A frame of log entries.
     pub const FRAME: Kind = Kind(10);
-    /// What became of a key of the database.
+    /// A change to a database key.
     pub const CHANGE: Kind = Kind(11);
 }
 
-/// Why bytes are not the envelope that was expected.
+/// The reason that an envelope cannot be opened or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Not even a header.
-    #[error("{have} bytes are too few for an envelope of at least {HEADER_BYTES}")]
+    /// The input is shorter than a header.
+    #[error("envelope is too short: {have} bytes, expected at least {HEADER_BYTES}")]
     TooShort {
-        /// How many there are.
+        /// The length of the input.
         have: usize,
     },
-    /// Something else entirely, or overwritten.
+    /// The magic number is wrong: the input is not an envelope or was overwritten.
     #[error("not an envelope: magic {found:#010x}")]
     Magic {
-        /// What stands in its place.
+        /// The value found instead of the magic number.
         found: u32,
     },
     /// An envelope of another kind.
-    #[error("envelope of kind {found} where kind {expected} belongs")]
+    #[error("wrong envelope kind: found {found}, expected {expected}")]
     Kind {
-        /// The kind asked for.
+        /// The expected kind.
         expected: u16,
         /// The kind found.
         found: u16,
     },
-    /// Written by a newer program.
+    /// The version is unsupported, usually because a newer release wrote the envelope.
     #[error("kind {kind} has version {found}; this program reads up to {known}")]
     Version {
         /// The envelope's kind.
@@ -79,35 +79,35 @@ pub enum Error {
         /// The newest version this program reads.
         known: u16,
     },
-    /// Cut off, or followed by something.
-    #[error("envelope of kind {kind} says {said} bytes of payload, {have} are there")]
+    /// The payload is truncated or followed by extra bytes.
+    #[error("envelope of kind {kind} has the wrong length: header declares {said} payload bytes, found {have}")]
     Length {
         /// The envelope's kind.
         kind: u16,
-        /// What the header says.
+        /// The payload length in the header.
         said: usize,
-        /// What follows the header.
+        /// The number of bytes after the header.
         have: usize,
     },
-    /// Damaged.
+    /// The checksum does not match.
     #[error("envelope of kind {kind} is damaged: checksum {found:#010x}, computed {computed:#010x}")]
     Crc {
-        /// The envelope's kind, as far as it can be trusted.
+        /// The envelope's kind, which may itself be corrupt.
         kind: u16,
-        /// What the header says.
+        /// The checksum in the header.
         found: u32,
-        /// What the bytes give.
+        /// The checksum computed from the data.
         computed: u32,
     },
-    /// Intact, and still not what its kind and version promise.
+    /// The checksum matches, but the payload does not decode as its kind and version.
     #[error("unreadable payload: {0}")]
     Payload(String),
 }
 
-/// Seals `value` as `kind` in `version`.
+/// Encodes `value` and wraps it in an envelope with `kind` and `version`.
 ///
 /// # Panics
-/// If the payload exceeds [`PAYLOAD_BYTES_MAX`]: whoever builds values bounds them.
+/// Panics if the payload exceeds [`PAYLOAD_BYTES_MAX`]. The caller must bound the size of `value`.
 pub fn seal<T: Serialize>(kind: Kind, version: u16, value: &T) -> Vec<u8> {
     let mut sealed = Vec::with_capacity(SEALED_BYTES);
     sealed.resize(HEADER_BYTES, 0);
@@ -117,7 +117,7 @@ pub fn seal<T: Serialize>(kind: Kind, version: u16, value: &T) -> Vec<u8> {
     sealed
 }
 
-/// What most envelopes fit in.
+/// The initial buffer capacity, which is enough for most envelopes.
 const SEALED_BYTES: usize = 512;
 
 /// Seals bytes that are already encoded. Panics as [`seal`] does.
@@ -174,13 +174,13 @@ pub fn open_prefix(bytes: &[u8], kind: Kind) -> Result<(u16, &[u8], &[u8]), Erro
     Ok((version, payload, rest))
 }
 
-/// The payload of `value`.
+/// Encodes `value` as a payload.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bincode::serde::encode_to_vec(value, config())
-        .expect("our frozen structs have lengths and no skipped fields")
+        .expect("payload types have known lengths and no skipped fields")
 }
 
-/// Hands the payload of `value` to `take`, piece by piece.
+/// Encodes `value` and passes the bytes to `take` in pieces.
 pub fn feed<T: Serialize>(value: &T, take: impl FnMut(&[u8])) {
     struct Pieces<F>(F);
 
@@ -192,10 +192,10 @@ pub fn feed<T: Serialize>(value: &T, take: impl FnMut(&[u8])) {
     }
 
     bincode::serde::encode_into_writer(value, Pieces(take), config())
-        .expect("our frozen structs have lengths and no skipped fields")
+        .expect("payload types have known lengths and no skipped fields")
 }
 
-/// Reads a payload; it must be `T` to the last byte.
+/// Decodes a payload as `T`. Trailing bytes are an error.
 pub fn decode<'a, T: Deserialize<'a>>(payload: &'a [u8]) -> Result<T, Error> {
     let (value, read) = bincode::serde::borrow_decode_from_slice(payload, config())
         .map_err(|error| Error::Payload(error.to_string()))?;
@@ -205,7 +205,7 @@ pub fn decode<'a, T: Deserialize<'a>>(payload: &'a [u8]) -> Result<T, Error> {
     Ok(value)
 }
 
-/// Refuses versions this program does not know: kinds without a history have `known` 1.
+/// Checks that `found` is between 1 and `known`, the latest supported version of `kind`.
 pub fn require_version(kind: Kind, found: u16, known: u16) -> Result<(), Error> {
     if found == 0 || found > known {
         return Err(Error::Version { kind: kind.0, found, known });
@@ -236,37 +236,37 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn detects_every_flipped_bit() {
         let sealed = seal(Kind::VOTE, 1, &(1u64, 2u64));
         for bit in 0..sealed.len() * 8 {
             let mut damaged = sealed.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            open(&damaged, Kind::VOTE).expect_err("a flipped bit was not noticed");
+            open(&damaged, Kind::VOTE).expect_err("a flipped bit was not detected");
         }
     }
 
     #[test]
-    fn every_truncation_and_every_trailing_byte_is_noticed() {
+    fn detects_truncation_and_trailing_bytes() {
         let sealed = seal(Kind::FRAME, 1, &vec![1u8; 40]);
         for len in 0..sealed.len() {
-            open(&sealed[..len], Kind::FRAME).expect_err("a truncation was not noticed");
+            open(&sealed[..len], Kind::FRAME).expect_err("a truncation was not detected");
         }
         let mut longer = sealed.clone();
         longer.push(0);
         assert!(matches!(open(&longer, Kind::FRAME), Err(Error::Length { .. })));
-        let (_, payload, rest) = open_prefix(&longer, Kind::FRAME).expect("a prefix may be followed");
+        let (_, payload, rest) = open_prefix(&longer, Kind::FRAME).expect("open_prefix allows trailing bytes");
         assert_eq!((decode::<Vec<u8>>(payload), rest), (Ok(vec![1u8; 40]), &[0u8][..]));
     }
 
     #[test]
-    fn a_hostile_length_allocates_nothing() {
+    fn oversized_length_is_rejected() {
         let payload = encode(&u64::MAX);
         assert!(matches!(decode::<Vec<u8>>(&payload), Err(Error::Payload(_))));
     }
 
     proptest! {
         #[test]
-        fn opens_what_it_sealed(kind: u16, version: u16, payload: Vec<u8>) {
+        fn seal_and_open_round_trip(kind: u16, version: u16, payload: Vec<u8>) {
             let sealed = seal_bytes(Kind(kind), version, &payload);
             prop_assert_eq!(open(&sealed, Kind(kind)), Ok((version, &payload[..])));
         }

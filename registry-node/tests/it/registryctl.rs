@@ -190,7 +190,7 @@ async fn delayed_leases_are_released() {
     }
     assert!(released > 0, "the number of released leases is reported");
     let log: String = cluster.nodes.iter().map(Node::log).collect();
-    assert!(log.contains("none expires for a while") && log.contains("an operator releases"), "{log}");
+    assert!(log.contains("expiry is paused") && log.contains("released by an operator"), "{log}");
     let table = ctl(&leader, &["leases", "release"]).await.expect(0, "");
     assert!(table.out.starts_with("LEADER  RELEASED\n"), "{table:?}");
 }
@@ -266,7 +266,7 @@ async fn history_and_past_revisions_are_served_until_compacted() {
     cluster.nodes[0].kill();
     cluster.nodes[0].spawn();
     cluster.wait_ready().await;
-    ctl(&node, &["instances", "--at", "3"]).await.expect(3, "5 is the oldest that this node can show");
+    ctl(&node, &["instances", "--at", "3"]).await.expect(3, "the oldest revision on this node is 5");
     let gone = call("GET", &format!("{node}/v1/instances?at=3"), "").await;
     assert_eq!((gone.status, &gone.json()["code"]), (410, &"COMPACTED".into()));
     assert_eq!(ids(&["--at", "5"]).await, (5, "a:api:up".into()));

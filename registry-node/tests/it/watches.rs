@@ -272,7 +272,7 @@ async fn poll_from_revision_0_waits_for_the_first_change() {
     assert_eq!(update["events"]["events"][0]["instance"]["id"], "w-2", "{update}");
     let ahead = call("GET", &format!("{base}/v1/watch?service=w&since=1000"), "").await;
     assert_eq!(ahead.status, 503);
-    assert!(ahead.json()["detail"].as_str().is_some_and(|why| why.contains("name its cluster_id")));
+    assert!(ahead.json()["detail"].as_str().is_some_and(|why| why.contains("send its cluster_id")));
 }
 
 /// Every protocol sends a large catalog in parts. A client that does not read costs the memory of one part, and cannot

@@ -1,12 +1,12 @@
-//! Drives the lessor while this node leads, and takes heartbeats to whoever does.
+//! Renews and expires leases on the leader, and forwards heartbeats to the leader from other nodes.
 //!
-//! The ledger of leases is derived: it is armed from the catalog when this node starts to lead, and follows the
-//! ring of changes from there. It is brought up to date under its lock before every use, so a heartbeat never
-//! meets a lease older than the registration it renews.
+//! The lease table is derived state. It is built from the catalog when this node becomes leader and then follows the
+//! event history. It is updated under its lock before every use, so a heartbeat never finds a lease that is older than
+//! the registration it renews.
 //!
-//! A heartbeat is acknowledged only by a leader that has applied the first entry of its term and has heard a
-//! quorum within the election time-out, checked before and after the renewal. While that cannot be said, no
-//! lease runs out either: heartbeats could not be acknowledged, so their senders must not be punished.
+//! A leader acknowledges a heartbeat only if it has applied the first entry of its term and a quorum has responded
+//! within the election timeout. This is checked before and after the renewal. While leadership is unconfirmed no lease
+//! expires, because clients cannot renew their leases.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -35,36 +35,36 @@ use crate::{
     watch::{Changes, WatchableStore},
 };
 
-/// A lease's owner and incarnation; none renews whichever is registered.
+/// A heartbeat: an instance ID and its incarnation. `None` renews the current incarnation.
 pub type Beat = (InstanceId, Option<u64>);
 
-/// How often leases are looked at; well below the shortest lease.
+/// The interval between expiry checks. Well below the shortest TTL.
 const TICK: Duration = Duration::from_millis(100);
-/// A tick later than this means that heartbeats waited unread as well: deadlines move by the delay.
+/// If a tick is later than this, heartbeats were delayed too, so all deadlines are extended by the delay.
 const STALL: Duration = Duration::from_millis(200);
-/// Victims of one proposal: bounds the entry and the event message that follows.
+/// The maximum number of instances in one expiry proposal. Bounds the log entry and the resulting watch message.
 const VICTIMS_MAX: usize = 100;
-/// Such proposals at a tick: what the brake lets pass of the largest registry is gone within the second that is
-/// promised.
+/// The maximum number of expiry proposals per tick. In the largest supported registry, any expiry that does not trigger
+/// the brake completes within the guaranteed one second.
 const EXPIRIES_AT_ONCE: usize = 50;
 const _: () = {
     let (a_second, passes) = (1_000 / TICK.as_millis() as usize, INSTANCES * BRAKE_PERCENT / 100);
     assert!(VICTIMS_MAX * EXPIRIES_AT_ONCE * a_second >= passes);
 };
-/// As many as a registry is made for: `cluster bench registry` keeps them alive.
+/// The largest supported number of instances, as measured by `cluster bench registry`.
 const INSTANCES: usize = 300_000;
-/// How long a heartbeat waits for the outcome of its lease's expiry. Then it is told to register again, which is
-/// right whatever becomes of the expiry: the others of its call must not wait for a disk that hangs.
+/// How long a heartbeat waits for the outcome of a pending expiry of its lease. After that the client is told to
+/// register again, which is correct for either outcome. This keeps a stalled disk from delaying the rest of the batch.
 const OUTCOME_WAIT: Duration = Duration::from_millis(500);
-/// Heartbeats that a follower sends on together, and how long the first of them waits for the others.
+/// The batch size at which a follower forwards heartbeats, and how long it waits for a batch to fill.
 const FORWARD_MAX: usize = 512;
 const FORWARD_LINGER: Duration = Duration::from_millis(5);
-/// Calls to the leader at once; each ends by its deadline.
+/// The maximum number of concurrent calls to the leader. Each call has a deadline.
 const FORWARD_CALLS: usize = 64;
-/// Callers that may wait to be forwarded.
+/// The maximum number of requests waiting to be forwarded.
 const FORWARD_QUEUE: usize = 1_024;
 
-/// The leases of a node's cluster: kept here while this node leads. Cheap to clone.
+/// Manages the cluster's leases while this node is the leader. Cheap to clone.
 #[derive(Clone)]
 pub struct LeaseKeeper(Arc<Inner>);
 
@@ -72,20 +72,20 @@ struct Inner {
     consensus: Consensus,
     watchable: WatchableStore,
     metrics: Arc<Metrics>,
-    ledger: Mutex<LeaseTable>,
+    table: Mutex<LeaseTable>,
     forward: mpsc::Sender<Forward>,
 }
 
 #[derive(Default)]
 struct LeaseTable {
-    /// The term it was armed for; none while this node does not lead.
+    /// The term for which the table was built, or `None` if this node is not the leader.
     term: Option<u64>,
     lessor: Lessor,
-    /// The revision up to which it follows the catalog.
+    /// The last catalog revision applied to the table.
     revision: u64,
 }
 
-/// Heartbeats on their way to the leader.
+/// A request to forward heartbeats to the leader.
 struct Forward {
     beats: Vec<Beat>,
     deadline: Instant,
@@ -93,19 +93,19 @@ struct Forward {
 }
 
 impl LeaseKeeper {
-    /// A keeper and the queue that [`LeaseKeeper::run`] works off.
+    /// Creates a keeper and the queue to pass to [`LeaseKeeper::run`].
     pub fn new(
         consensus: Consensus,
         watchable: WatchableStore,
         metrics: Arc<Metrics>,
     ) -> (Self, ForwardQueue) {
         let (forward, queue) = mpsc::channel(FORWARD_QUEUE);
-        let inner = Inner { consensus, watchable, metrics, ledger: Mutex::default(), forward };
+        let inner = Inner { consensus, watchable, metrics, table: Mutex::default(), forward };
         (Self(Arc::new(inner)), ForwardQueue(queue))
     }
 
-    /// Renews leases wherever the leader is; false where the instance must register again. Tries until `deadline`, but
-    /// fails at once, with [`Error::NotReady`], where this node takes no part.
+    /// Renews leases on the leader. A `false` result means that the instance must register again. Retries until
+    /// `deadline`, but returns [`Error::NotReady`] immediately if this node is not serving.
     pub async fn renew(&self, beats: &[Beat], deadline: Instant) -> Result<Vec<bool>, Error> {
         let since = Instant::now();
         loop {
@@ -116,7 +116,7 @@ impl LeaseKeeper {
                 LeaderState::Nowhere => Err(Error::NoLeader),
             };
             match attempt {
-                // Of no use here, however often it is tried: there is time yet to ask another node.
+                // Retrying here cannot succeed. Fail early so that the client has time to try another node.
                 Err(Error::NotReady { .. }) => return attempt,
                 Err(_) if Instant::now() < deadline && !self.0.consensus.is_isolated_leader(since) => {
                     self.0.consensus.await_change(deadline).await;
@@ -126,24 +126,24 @@ impl LeaseKeeper {
         }
     }
 
-    /// Renews leases if this node leads; [`Error::NoLeader`] if it does not, or cannot prove it.
+    /// Renews leases locally. Returns [`Error::NoLeader`] unless this node is the confirmed leader.
     pub async fn renew_here(&self, beats: &[Beat], deadline: Instant) -> Result<Vec<bool>, Error> {
         let inner = &self.0;
         let term = inner.consensus.confirmed_term().ok_or(Error::NoLeader)?;
         let mut results = vec![None; beats.len()];
-        let patience = deadline.min(Instant::now() + OUTCOME_WAIT);
+        let wait_until = deadline.min(Instant::now() + OUTCOME_WAIT);
         loop {
             let revision = {
-                let mut ledger = inner.up_to_date(term);
+                let mut table = inner.up_to_date(term);
                 for (beat, result) in beats.iter().zip(&mut results).filter(|(_, result)| result.is_none()) {
-                    *result = match ledger.lessor.renew(&beat.0, beat.1, Instant::now().into_std()) {
+                    *result = match table.lessor.renew(&beat.0, beat.1, Instant::now().into_std()) {
                         Renewal::Renewed => Some(true),
                         Renewal::Lost => Some(false),
-                        Renewal::Expiring if Instant::now() >= patience => Some(false),
+                        Renewal::Expiring if Instant::now() >= wait_until => Some(false),
                         Renewal::Expiring => None,
                     };
                 }
-                ledger.revision
+                table.revision
             };
             if inner.consensus.confirmed_term() != Some(term) {
                 return Err(Error::NoLeader);
@@ -153,20 +153,20 @@ impl LeaseKeeper {
                 inner.count(&renewed);
                 return Ok(renewed);
             }
-            // Their expiry is proposed: its outcome decides, and moves the revision or re-arms at a tick.
-            let _ = tokio::time::timeout(TICK, inner.watchable.wait_for_change_from(revision)).await; // either is reason to look again
+            // An expiry is pending. Its outcome either advances the revision or restores the lease by the next tick.
+            let _ = tokio::time::timeout(TICK, inner.watchable.wait_for_change_from(revision)).await; // check again after a change or a timeout
         }
     }
 
-    /// Renews leases if that can be said at once: none if this node cannot prove that it leads, or the expiry of
-    /// one is being decided. Then [`LeaseKeeper::renew`] waits for what can be said.
+    /// Renews leases without waiting. Returns `None` if this node is not the confirmed leader or one of the leases has
+    /// a pending expiry. The caller then uses [`LeaseKeeper::renew`].
     pub fn renew_now(&self, beats: &[Beat]) -> Option<Vec<bool>> {
         let inner = &self.0;
         let term = inner.consensus.confirmed_term()?;
         let now = Instant::now().into_std();
         let renewed: Option<Vec<bool>> = {
-            let mut ledger = inner.up_to_date(term);
-            let renew = |(id, reg_rev): &Beat| match ledger.lessor.renew(id, *reg_rev, now) {
+            let mut table = inner.up_to_date(term);
+            let renew = |(id, reg_rev): &Beat| match table.lessor.renew(id, *reg_rev, now) {
                 Renewal::Renewed => Some(true),
                 Renewal::Lost => Some(false),
                 Renewal::Expiring => None,
@@ -178,17 +178,17 @@ impl LeaseKeeper {
         Some(renewed)
     }
 
-    /// Lets everything expire that the brake holds back, and says how many that is. The leader only.
+    /// Overrides the expiry brake and returns the number of overdue leases that will expire. Leader only.
     pub fn release(&self) -> Result<usize, Error> {
         let inner = &self.0;
         let term = inner.consensus.confirmed_term().ok_or(Error::NoLeader)?;
-        let mut ledger = inner.up_to_date(term);
-        if ledger.lessor.brake() == BrakeState::Released {
+        let mut table = inner.up_to_date(term);
+        if table.lessor.brake() == BrakeState::Released {
             return Ok(0);
         }
-        let held = ledger.lessor.overdue();
-        ledger.lessor.override_brake();
-        warn!(held, "an operator releases the leases that are overdue");
+        let held = table.lessor.overdue();
+        table.lessor.override_brake();
+        warn!(held, "expiry brake released by an operator");
         Ok(held)
     }
 
@@ -202,8 +202,8 @@ impl LeaseKeeper {
         answer.await.map_err(|_| Error::NotReady { why: "it is stopping".into() })?
     }
 
-    /// Expires leases while this node leads and forwards heartbeats while it does not, until `stop`; calls to the
-    /// leader are tasks of `tracker`.
+    /// Expires leases as leader and forwards heartbeats otherwise, until `stop` is cancelled. Calls to the leader are
+    /// spawned on `tracker`.
     pub async fn run(self, queue: ForwardQueue, stop: CancellationToken, tracker: TaskTracker) {
         let forwarding = forward_all(self.0.consensus.clone(), queue.0, tracker);
         tokio::select! {
@@ -214,11 +214,11 @@ impl LeaseKeeper {
         }
     }
 
-    /// Looks after the leases at every tick. Expiries are replicated beside it, one proposal at a time, so that a
-    /// slow commit is not taken for time in which heartbeats were not heard.
+    /// Checks for overdue leases on every tick. Expiries are replicated concurrently with the ticks, one round at a
+    /// time, so that a slow commit is not mistaken for a stall.
     async fn expire_overdue(&self) {
         let inner = &self.0;
-        let mut good_tick = Instant::now();
+        let mut last_confirmed_tick = Instant::now();
         let mut expiring: Option<BoxFuture<'_, ()>> = None;
         loop {
             let tick = tokio::time::sleep(TICK);
@@ -235,15 +235,15 @@ impl LeaseKeeper {
             }
             let now = Instant::now();
             let Some(term) = inner.consensus.confirmed_term() else {
-                // A leader that cannot prove it is late from here on; whoever does not lead is not.
-                if inner.give_up_if_deposed() {
-                    good_tick = now;
+                // Time spent as an unconfirmed leader counts as a stall. Time spent in another role does not.
+                if inner.clear_if_not_leader() {
+                    last_confirmed_tick = now;
                 }
                 continue;
             };
-            let late = now.saturating_duration_since(good_tick + TICK);
-            good_tick = now;
-            let victims = inner.look_after(term, late, now, expiring.is_none());
+            let late = now.saturating_duration_since(last_confirmed_tick + TICK);
+            last_confirmed_tick = now;
+            let victims = inner.tick(term, late, now, expiring.is_none());
             if !victims.is_empty() {
                 let expiries =
                     victims.chunks(VICTIMS_MAX).map(|victims| inner.expire(term, victims.to_vec()));
@@ -257,20 +257,20 @@ impl LeaseKeeper {
 pub struct ForwardQueue(mpsc::Receiver<Forward>);
 
 impl Inner {
-    fn ledger(&self) -> MutexGuard<'_, LeaseTable> {
-        self.ledger.lock().expect("no panic while it is held")
+    fn table(&self) -> MutexGuard<'_, LeaseTable> {
+        self.table.lock().expect("the lease table lock is not poisoned")
     }
 
-    /// The ledger of `term`, following the catalog as it is now.
+    /// Locks the lease table for `term` and brings it up to date with the catalog.
     fn up_to_date(&self, term: u64) -> MutexGuard<'_, LeaseTable> {
-        let mut ledger = self.ledger();
-        let changes = if ledger.term >= Some(term) {
-            self.watchable.since(ledger.revision)
+        let mut table = self.table();
+        let changes = if table.term >= Some(term) {
+            self.watchable.since(table.revision)
         } else {
             Changes::Compacted
         };
         match changes {
-            Changes::Compacted => self.arm(&mut ledger, term),
+            Changes::Compacted => self.arm(&mut table, term),
             Changes::Batches(batches) => {
                 let now = Instant::now().into_std();
                 for batch in batches {
@@ -278,7 +278,7 @@ impl Inner {
                         let (id, record) = (&event.record.spec.id, &event.record);
                         match event.kind {
                             EventKind::Put if record.mod_rev == record.reg_rev => {
-                                ledger.lessor.grant(
+                                table.lessor.grant(
                                     id.clone(),
                                     record.reg_rev,
                                     Duration::from_millis(record.spec.ttl_ms.into()),
@@ -286,22 +286,22 @@ impl Inner {
                                 );
                             }
                             EventKind::Put => {}
-                            EventKind::Delete | EventKind::Expire => ledger.lessor.revoke(id, record.reg_rev),
+                            EventKind::Delete | EventKind::Expire => table.lessor.revoke(id, record.reg_rev),
                         }
                     }
-                    ledger.revision = batch.revision;
+                    table.revision = batch.revision;
                 }
             }
         }
-        ledger
+        table
     }
 
-    /// Grants every registered instance its whole time and the longest that its heartbeat may have been on the
-    /// way: an election and a third of it. What this leader registered itself has waited for no election.
-    fn arm(&self, ledger: &mut LeaseTable, term: u64) {
-        // A caller that was held up may still speak of an earlier term. Armed for that, the ledger would forget what expires.
-        let term = ledger.term.map_or(term, |armed| armed.max(term));
-        // Copied out: a catalog that is held while it changes is copied whole.
+    /// Rebuilds the table. Each instance gets its TTL plus the longest possible heartbeat delay: one election timeout
+    /// and a third of the TTL. Instances registered in this term get no such grace period after the election.
+    fn arm(&self, table: &mut LeaseTable, term: u64) {
+        // A delayed caller may pass an earlier term. Rebuilding for that term would discard pending expiries.
+        let term = table.term.map_or(term, |armed| armed.max(term));
+        // Copy the leases out, because holding the catalog would make the next write clone all of it.
         let (revision, mut leases): (u64, Vec<_>) = self.watchable.read(|catalog| {
             let lease = |record: &Arc<Record>| {
                 (record.spec.id.clone(), record.reg_rev, Duration::from_millis(record.spec.ttl_ms.into()))
@@ -309,43 +309,43 @@ impl Inner {
             (catalog.revision(), catalog.records().map(lease).collect())
         });
         let (now, grace) = (Instant::now().into_std(), self.consensus.election_max());
-        if ledger.term == Some(term) {
-            ledger.lessor.rearm_all(leases, now, grace);
+        if table.term == Some(term) {
+            table.lessor.rearm_all(leases, now, grace);
         } else {
             let found = self.watchable.revision_before(term);
             let own: Vec<_> = leases.extract_if(.., |(_, reg_rev, _)| *reg_rev > found).collect();
-            ledger.lessor.arm_all(leases, now, grace);
-            own.into_iter().for_each(|(id, reg_rev, ttl)| ledger.lessor.grant(id, reg_rev, ttl, now));
+            table.lessor.arm_all(leases, now, grace);
+            own.into_iter().for_each(|(id, reg_rev, ttl)| table.lessor.grant(id, reg_rev, ttl, now));
         }
-        ledger.revision = revision;
-        ledger.term = Some(term);
-        info!(term, leases = ledger.lessor.len(), "armed the leases");
+        table.revision = revision;
+        table.term = Some(term);
+        info!(term, leases = table.lessor.len(), "lease timers reset");
     }
 
-    /// One tick: makes up for lateness, and takes what is overdue if its expiry can be proposed now.
-    fn look_after(
+    /// Runs one tick: compensates for a stall and, if `may_expire` is set, returns the overdue leases.
+    fn tick(
         &self,
         term: u64,
         late: Duration,
         now: Instant,
         may_expire: bool,
     ) -> Vec<(InstanceId, u64)> {
-        let mut ledger = self.up_to_date(term);
-        self.compensate(&mut ledger, late, term);
-        let before = ledger.lessor.brake();
+        let mut table = self.up_to_date(term);
+        self.compensate(&mut table, late, term);
+        let before = table.lessor.brake();
         let limit = if may_expire { VICTIMS_MAX * EXPIRIES_AT_ONCE } else { 0 };
-        let victims = ledger.lessor.take_overdue(now.into_std(), limit);
-        tell_brake(before, &ledger.lessor);
-        self.metrics.leases(ledger.lessor.len(), ledger.lessor.brake() != BrakeState::Released);
+        let victims = table.lessor.take_overdue(now.into_std(), limit);
+        log_brake_change(before, &table.lessor);
+        self.metrics.leases(table.lessor.len(), table.lessor.brake() != BrakeState::Released);
         victims
     }
 
-    fn compensate(&self, ledger: &mut LeaseTable, late: Duration, term: u64) {
+    fn compensate(&self, table: &mut LeaseTable, late: Duration, term: u64) {
         if late > self.consensus.election_max() {
-            warn!(late_ms = late.as_millis() as u64, "leases were not looked after: arming them anew");
-            self.arm(ledger, term);
+            warn!(late_ms = late.as_millis() as u64, "lease checks stalled; resetting all lease timers");
+            self.arm(table, term);
         } else if late > STALL {
-            ledger.lessor.postpone_all(late);
+            table.lessor.postpone_all(late);
         }
     }
 
@@ -354,18 +354,18 @@ impl Inner {
         self.metrics.heartbeats(renewed.len() - lost, lost);
     }
 
-    /// Drops the ledger unless this node leads; says whether it does not.
-    fn give_up_if_deposed(&self) -> bool {
+    /// Clears the lease table and returns `true` if this node is not the leader.
+    fn clear_if_not_leader(&self) -> bool {
         let deposed = !matches!(self.consensus.leader_state(), LeaderState::Here { .. });
-        let mut ledger = self.ledger();
-        if deposed && ledger.term.take().is_some() {
-            ledger.lessor.clear();
+        let mut table = self.table();
+        if deposed && table.term.take().is_some() {
+            table.lessor.clear();
             self.metrics.leases(0, false);
         }
         deposed
     }
 
-    /// Proposes the expiry and waits for its outcome: until it is known, none of the victims can be renewed.
+    /// Proposes an expiry and waits for its outcome. Until then, none of `victims` can be renewed.
     async fn expire(&self, term: u64, victims: Vec<(InstanceId, u64)>) {
         let cause = consensus::provenance("registry".into(), "no heartbeat within the lease".into());
         let command = Command::Expire { term, victims: victims.clone() };
@@ -373,23 +373,23 @@ impl Inner {
         let mut in_doubt = false;
         loop {
             let error = match self.consensus.propose_here(proposal.clone()).await {
-                // What did not expire was registered again or is gone: the ledger hears of it by the ring.
-                Ok(effect) => return self.note_expired(effect),
+                // Instances that did not expire were re-registered or removed. The event history updates their leases.
+                Ok(effect) => return self.record_expired(effect),
                 Err(error) => error,
             };
             in_doubt |= matches!(error, Error::Unknown { .. });
             match after(in_doubt, self.consensus.leader_state() == LeaderState::Here { term }) {
-                After::Again => self.consensus.await_change(Instant::now() + TICK).await,
-                After::Rearm => {
-                    warn!(%error, "leases could not be expired");
-                    return self.ledger().lessor.expiry_failed(&victims, Instant::now().into_std());
+                ExpiryAction::Retry => self.consensus.await_change(Instant::now() + TICK).await,
+                ExpiryAction::Rearm => {
+                    warn!(%error, "failed to expire leases");
+                    return self.table().lessor.expiry_failed(&victims, Instant::now().into_std());
                 }
-                After::Leave => return warn!(%error, "leadership was lost while leases expired"),
+                ExpiryAction::Abandon => return warn!(%error, "lost leadership during lease expiry"),
             }
         }
     }
 
-    fn note_expired(&self, effect: Effect) {
+    fn record_expired(&self, effect: Effect) {
         if let Outcome::Expired { ids } = effect.outcome {
             ids.iter().for_each(|id| info!(instance = %id, revision = effect.revision, "expired"));
             self.metrics.expired(ids.len());
@@ -397,28 +397,28 @@ impl Inner {
     }
 }
 
-/// What follows when an expiry has no outcome.
+/// The action to take after an expiry proposal fails.
 #[derive(Debug, PartialEq, Eq)]
-enum After {
-    /// An attempt may still take effect: the same proposal again settles it, whatever became of that one.
-    Again,
-    /// No attempt ever takes effect: the leases live on.
+enum ExpiryAction {
+    /// An earlier attempt may still commit. Proposing again gives a definite outcome.
+    Retry,
+    /// No attempt can commit, so the leases are restored.
     Rearm,
-    /// An attempt may, and another leader answers for what becomes of it: this ledger is of no use any more.
-    Leave,
+    /// An attempt may still commit, but the next leader handles that. This lease table is obsolete.
+    Abandon,
 }
 
-/// Once an attempt's outcome was unknown, nothing that a later one is told can say that it had no effect.
-fn after(in_doubt: bool, leads: bool) -> After {
+/// Chooses the action. Once an attempt has an unknown outcome, no later failure proves that it had no effect.
+fn after(in_doubt: bool, leads: bool) -> ExpiryAction {
     match (in_doubt, leads) {
-        (false, _) => After::Rearm,
-        (true, true) => After::Again,
-        (true, false) => After::Leave,
+        (false, _) => ExpiryAction::Rearm,
+        (true, true) => ExpiryAction::Retry,
+        (true, false) => ExpiryAction::Abandon,
     }
 }
 
-/// Says once that expiries are held back, and once what became of that.
-fn tell_brake(before: BrakeState, lessor: &Lessor) {
+/// Logs a change in the state of the expiry brake.
+fn log_brake_change(before: BrakeState, lessor: &Lessor) {
     let after = lessor.brake();
     if std::mem::discriminant(&before) == std::mem::discriminant(&after) {
         return;
@@ -429,16 +429,15 @@ fn tell_brake(before: BrakeState, lessor: &Lessor) {
             overdue,
             leases,
             pause_ms = ttl.as_millis() as u64,
-            "so many leases ran out that a broken network is likelier than as many deaths: none expires for a while; \
-             `registryctl leases release` lets them go"
+            "too many leases are overdue, which suggests a network failure: expiry is paused; run `registryctl leases release` to expire them now"
         ),
-        BrakeState::Slow { .. } => warn!(overdue, leases, "leases that were held back expire slowly"),
-        BrakeState::Released => info!(overdue, leases, "no lease is held back any more"),
+        BrakeState::Slow { .. } => warn!(overdue, leases, "expiring overdue leases at a limited rate"),
+        BrakeState::Released => info!(overdue, leases, "expiry brake released"),
         BrakeState::Overridden => {}
     }
 }
 
-/// Takes heartbeats to the leader, many in one call.
+/// Forwards heartbeats to the leader in batches.
 async fn forward_all(consensus: Consensus, mut queue: mpsc::Receiver<Forward>, tracker: TaskTracker) {
     let permits = Arc::new(Semaphore::new(FORWARD_CALLS));
     while let Some(batch) = gather(&mut queue).await {
@@ -447,20 +446,20 @@ async fn forward_all(consensus: Consensus, mut queue: mpsc::Receiver<Forward>, t
         tracker.spawn(scoped(async move {
             let beats = batch.iter().flat_map(|forward| forward.beats.iter().cloned()).collect();
             let result = consensus.forward_heartbeats(beats, batch[0].deadline).await;
-            share(batch, result);
+            distribute_results(batch, result);
             drop(permit);
         }));
     }
 }
 
-/// What goes in one call: what waits, and what comes within a moment. None at the end.
+/// Collects the next batch, waiting briefly for it to fill. Returns `None` when the queue is closed.
 async fn gather(queue: &mut mpsc::Receiver<Forward>) -> Option<Vec<Forward>> {
     let first = queue.recv().await?;
     let mut count = first.beats.len();
     let mut batch = vec![first];
     let linger = Instant::now() + FORWARD_LINGER;
     while count < FORWARD_MAX {
-        // What is there goes along, however late it is.
+        // Requests that are already queued join the batch even after the wait has ended.
         let next = match queue.try_recv() {
             Ok(next) => next,
             Err(_) => match tokio::time::timeout_at(linger, queue.recv()).await {
@@ -474,14 +473,14 @@ async fn gather(queue: &mut mpsc::Receiver<Forward>) -> Option<Vec<Forward>> {
     Some(batch)
 }
 
-/// Gives each caller what the leader said of its heartbeats.
-fn share(batch: Vec<Forward>, mut result: Result<Vec<bool>, Error>) {
+/// Splits the leader's response among the callers.
+fn distribute_results(batch: Vec<Forward>, mut result: Result<Vec<bool>, Error>) {
     for forward in batch {
         let part = match &mut result {
             Ok(renewed) => Ok(renewed.drain(..forward.beats.len().min(renewed.len())).collect()),
             Err(error) => Err(error.clone()),
         };
-        let _ = forward.reply.send(part); // a caller that gave up wants nothing
+        let _ = forward.reply.send(part); // the caller may have timed out
     }
 }
 

@@ -9,49 +9,49 @@ use tokio::time::Instant;
 use super::{Answer, Consistency, Registry, error::Error};
 use crate::consensus::{self, EncodedProposal};
 
-/// Records of one restore call, and how many of them are proposed at once: they share log entries.
+/// The maximum records in one restore call, and the number proposed concurrently so that they share log entries.
 const RESTORE_MAX: usize = 1_024;
 const RESTORE_AT_ONCE: usize = 256;
 
 /// The catalog at one revision.
 #[derive(Debug, Clone)]
 pub struct Backup {
-    /// All of it; writes go on beside.
+    /// An immutable copy of the catalog. Holding it does not block writes.
     pub catalog: Arc<Catalog>,
-    /// It holds what the log says up to here.
+    /// The index of the last log entry applied to `catalog`.
     pub index: u64,
 }
 
-/// What becomes of instances that are registered when others are restored.
+/// How a restore treats instances that are already registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreMode {
-    /// There must be none.
+    /// The restore fails if any instance is registered.
     IntoEmpty,
-    /// They stay.
+    /// Registered instances are kept.
     Keep,
-    /// They give way to those of the same id.
+    /// Restored instances replace registered instances with the same ID.
     Replace,
 }
 
-/// What became of the records of one call.
+/// The result of one restore call.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Restored {
-    /// Registered.
+    /// The number of records registered.
     pub restored: u32,
-    /// Something was registered under their id, and stayed.
+    /// The number of records skipped because their ID was already registered.
     pub kept: u32,
 }
 
 impl Registry {
-    /// The whole catalog now, as linearizable reads see it.
+    /// Returns the whole catalog with a linearizable read.
     pub async fn backup(&self) -> Result<Answer<Backup>, Error> {
         self.fresh(Consistency::Linearizable, 0).await?;
         let (catalog, index) = self.watchable.catalog_and_index();
         Ok(self.answer_at(catalog.revision(), Backup { catalog, index }))
     }
 
-    /// Registers records, which are valid, as they were, with the provenance they had, many at once. An error says that nothing
-    /// happened only if nothing did; the same call can be repeated in the modes that allow for what is there.
+    /// Registers validated records concurrently, keeping their provenance. An error reports no effect only if no record
+    /// was restored. The call can be repeated in the `Keep` and `Replace` modes.
     pub async fn restore(
         &self,
         records: Vec<(Spec, Provenance)>,
@@ -59,7 +59,7 @@ impl Registry {
     ) -> Result<Answer<Restored>, Error> {
         if records.len() > RESTORE_MAX {
             let why = format!(
-                "are {} in one call, at most {RESTORE_MAX} are taken: send several calls",
+                "{} in one call, at most {RESTORE_MAX} are allowed: split them into several calls",
                 records.len()
             );
             return Err(Error::Invalid { field: "instances".into(), why });
@@ -88,7 +88,7 @@ impl Registry {
     }
 }
 
-/// What became of a call's records together. A failure that leaves open whether one was restored outweighs all others.
+/// Combines the outcomes of a restore call. An unknown outcome takes precedence over other errors.
 fn sum_outcomes(outcomes: impl IntoIterator<Item = consensus::Outcome>) -> Result<Restored, Error> {
     let (mut restored, mut failed) = (Restored::default(), None);
     for outcome in outcomes {
@@ -103,7 +103,7 @@ fn sum_outcomes(outcomes: impl IntoIterator<Item = consensus::Outcome>) -> Resul
         None => Ok(restored),
         Some(error) if restored.restored == 0 => Err(error),
         Some(error) => {
-            let why = format!("{} records were restored, others were not: {error}", restored.restored);
+            let why = format!("restore failed after {} records were restored: {error}", restored.restored);
             Err(consensus::Error::Unknown { why }.into())
         }
     }

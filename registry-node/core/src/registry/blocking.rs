@@ -8,21 +8,20 @@ use super::{Registry, error::Error};
 use crate::consensus;
 
 impl Registry {
-    /// Does work that takes long in a large registry on a thread of its own: those of the runtime serve peers as well, which
-    /// elect another leader when they hear nothing for a moment. One such work at a time, so that it takes one processor
-    /// and no more; once begun it goes on whether anybody waits for it or not. Whose turn does not come in the time of a call is
-    /// told.
+    /// Runs an expensive query on a blocking thread. The runtime's threads also serve peers, so stalling them could
+    /// trigger an election. Queries run one at a time and therefore use at most one CPU core. A started query runs to
+    /// completion even if the caller goes away. A query that cannot start within the call timeout fails as overloaded.
     pub async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let permit = timeout(self.limits.call_timeout, self.blocking_slot.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| consensus::Error::Overloaded {
-            what: "long answers waiting for their turn".into(),
+            what: "expensive queries waiting to run".into(),
         })?;
         let permit = permit.expect("the semaphore is never closed");
         let work = move || {
-            let _until_it_is_done = permit;
+            let _permit = permit;
             work()
         };
         let done = tokio::task::spawn_blocking(work).await;

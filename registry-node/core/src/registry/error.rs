@@ -1,10 +1,10 @@
-//! The error type of the use cases.
+//! The error type of the registry's operations.
 
 use registry_catalog::Invalid;
 
 use crate::consensus;
 
-/// Why a call failed, in terms its caller can act on.
+/// The reason that a call failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The node or the cluster cannot serve the call: not ready, no leader, overloaded and so on.
@@ -13,7 +13,7 @@ pub enum Error {
     /// No such instance.
     #[error("instance {id} is not registered")]
     NotFound {
-        /// The id asked for.
+        /// The requested ID.
         id: String,
     },
     /// The precondition on the revision does not hold.
@@ -30,29 +30,29 @@ pub enum Error {
         /// The incarnation that is registered.
         current: u64,
     },
-    /// The request's number is older than what is remembered of its client: it may have happened, once.
-    #[error("the client's sequence number is older than those still remembered")]
+    /// The sequence number is older than the client's deduplication window. The request may have been applied once.
+    #[error("the client's sequence number is too old to deduplicate the request")]
     StaleSequence,
-    /// The request says something that cannot be.
+    /// The request is invalid.
     #[error("{field}: {why}")]
     Invalid {
-        /// Where.
+        /// The name of the invalid field.
         field: String,
-        /// What and what would be right.
+        /// The problem and its remedy.
         why: String,
     },
-    /// The past asked for is forgotten.
-    #[error("revision {asked} is no longer remembered: {oldest} is the oldest that this node can show")]
+    /// The requested revision has been compacted.
+    #[error("revision {asked} is compacted: the oldest revision on this node is {oldest}")]
     Compacted {
-        /// The revision.
+        /// The requested revision.
         asked: u64,
-        /// The oldest that can be asked for.
+        /// The oldest available revision.
         oldest: u64,
     },
-    /// Not served.
+    /// The operation is not supported.
     #[error("{what} is not supported")]
     Unsupported {
-        /// What.
+        /// The name of the operation.
         what: String,
     },
 }

@@ -1,5 +1,5 @@
-//! Many calls of one client on their way at once: writes go to the proposer and heartbeats to the lease keeper
-//! in batches, without a task or a timer of their own, and their answers are gathered as they come.
+//! Pipelines the calls of one client. Writes go to the proposer, and heartbeats go to the lease keeper in batches.
+//! Calls need no task or timer of their own, and responses are collected as they arrive.
 
 use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
 
@@ -20,72 +20,72 @@ use crate::{
     lease::Beat,
 };
 
-/// Bytes of a pipeline's writes that are not answered; the greatest take 30 KiB each.
+/// The maximum bytes of pending writes in one pipeline. The largest write is 30 KiB.
 const BYTES_IN_FLIGHT_MAX: usize = 4 << 20;
 
-/// Batches of heartbeats that wait for a leader, or for the outcome of an expiry.
+/// The maximum number of heartbeat batches waiting for a leader or for the outcome of an expiry.
 const BEATS_IN_FLIGHT_MAX: usize = 64;
 
-/// Outcomes taken in at once: bounds how long the answers before them wait.
+/// The maximum number of outcomes processed at once. Bounds the delay of the first response.
 const OUTCOMES_AT_ONCE: usize = 1_024;
 
-/// One client's calls under way.
+/// The in-flight calls of one client.
 pub struct Pipeline {
     registry: Registry,
     window: Window,
     replies: mpsc::UnboundedSender<(u64, consensus::Outcome)>,
-    /// As many as the window is long, or fewer.
+    /// Bounded by the length of the window.
     outcomes: mpsc::UnboundedReceiver<(u64, consensus::Outcome)>,
     taken: Vec<(u64, consensus::Outcome)>,
-    /// Writes that certainly, or harmlessly, may be sent once more, and when to do it.
+    /// Writes that are safe to retry. They are resubmitted when `change` completes.
     again: Vec<u64>,
     change: Option<BoxFuture<'static, ()>>,
-    /// Never later than the oldest write's deadline; only ever moved when it fires.
+    /// Fires no later than the oldest write's deadline. Reset only after it fires.
     late: Pin<Box<Sleep>>,
-    /// Heartbeats that came since the last batch, and whose they are.
+    /// Heartbeats received since the last batch. `parts` maps them to their calls.
     beats: Vec<Beat>,
     parts: Vec<Part>,
     slow: FuturesUnordered<BoxFuture<'static, Renewed>>,
     answers: Vec<Answered>,
 }
 
-/// A call's answer.
+/// The response to one call.
 #[derive(Debug)]
 pub struct Answered {
-    /// The caller's number of the call.
+    /// The client's sequence number for the call.
     pub seq: u64,
-    /// How long it took.
+    /// The duration of the call.
     pub took: Duration,
-    /// What kind of call it was: `register`, `heartbeat`, `deregister`, `set_status`.
+    /// The kind of call: `register`, `heartbeat`, `deregister` or `set_status`.
     pub operation: &'static str,
-    /// What became of it.
+    /// The result of the call.
     pub result: Result<Done, Error>,
 }
 
-/// What a call did.
+/// The result of a successful call.
 #[derive(Debug)]
 pub enum Done {
-    /// The record as it stands.
+    /// The registered record.
     Registered(Arc<Record>),
-    /// One a heartbeat, in order; false where the lease is gone.
+    /// One result per heartbeat, in order. `false` means that the lease is gone.
     Renewed(Vec<bool>),
-    /// Whether something was there.
+    /// The result of a deregistration.
     Deregistered {
-        /// The catalog's revision after it.
+        /// The catalog's revision after the call.
         revision: u64,
-        /// Whether something was there.
+        /// Whether the instance was registered.
         found: bool,
     },
-    /// The record as it stands.
+    /// The result of a status change.
     StatusSet {
-        /// The catalog's revision after it.
+        /// The catalog's revision after the call.
         revision: u64,
-        /// The record.
+        /// The updated record.
         record: Arc<Record>,
     },
 }
 
-/// Heartbeats that had to wait, and whose they were.
+/// The calls of a heartbeat batch that had to wait, and its result.
 type Renewed = (Vec<Part>, Result<Vec<bool>, Error>);
 
 /// The heartbeats of one call.
@@ -96,20 +96,20 @@ struct Part {
     begun: Instant,
 }
 
-/// A write whose outcome is not known.
+/// A write that is waiting for its outcome.
 struct Pending {
     seq: u64,
     operation: &'static str,
     id: InstanceId,
-    /// As it is sent again.
+    /// The encoded proposal, kept for retries.
     bytes: bytes::Bytes,
     deadline: Instant,
-    /// Whether sending it again is harmless even if it took effect.
+    /// Whether a retry is harmless even if an earlier attempt took effect.
     repeats: bool,
-    /// An attempt that may have taken effect.
-    doubt: Option<consensus::Error>,
-    /// What the last attempt said, while it waits for the next.
-    said: Option<consensus::Error>,
+    /// The error of an attempt that may have taken effect.
+    unknown_outcome: Option<consensus::Error>,
+    /// The error of the last attempt, while the write waits for a retry.
+    last_error: Option<consensus::Error>,
 }
 
 impl Pipeline {
@@ -131,7 +131,7 @@ impl Pipeline {
         }
     }
 
-    /// Whether another call may begin: else its caller waits. What is answered and not taken yet counts as well.
+    /// Returns whether another call may start. Responses that have not been collected count toward the limit.
     pub fn has_capacity(&self) -> bool {
         let calls = self.window.calls.len() + self.parts.len() + self.answers.len();
         calls < self.registry.limits.calls_in_flight_max
@@ -140,7 +140,7 @@ impl Pipeline {
             && self.beats.len() < BEATS_MAX
     }
 
-    /// Whether everything is answered.
+    /// Returns whether all calls have completed and their responses have been collected.
     pub fn is_idle(&self) -> bool {
         self.window.calls.is_empty()
             && self.slow.is_empty()
@@ -148,18 +148,18 @@ impl Pipeline {
             && self.answers.is_empty()
     }
 
-    /// As [`Registry::register`].
+    /// Starts a [`Registry::register`] call.
     pub fn register(&mut self, seq: u64, spec: Spec, expected: Option<u64>, caller: Caller) {
         let (id, command) = (spec.id.clone(), Command::Register { spec: Arc::new(spec), expected });
         self.write(seq, "register", id, command, caller);
     }
 
-    /// As [`Registry::deregister`].
+    /// Starts a [`Registry::deregister`] call.
     pub fn deregister(&mut self, seq: u64, id: InstanceId, reg_rev: Option<u64>, caller: Caller) {
         self.write(seq, "deregister", id.clone(), Command::Deregister { id, reg_rev }, caller);
     }
 
-    /// As [`Registry::set_status`].
+    /// Starts a [`Registry::set_status`] call.
     pub fn set_status(
         &mut self,
         seq: u64,
@@ -171,7 +171,7 @@ impl Pipeline {
         self.write(seq, "set_status", id.clone(), Command::SetStatus { id, status, reg_rev }, caller);
     }
 
-    /// As [`Registry::heartbeat`]. What comes before the next [`Pipeline::next`] is renewed together.
+    /// Starts a [`Registry::heartbeat`] call. Heartbeats added before the next [`Pipeline::next`] form one batch.
     pub fn heartbeat(&mut self, seq: u64, beats: impl ExactSizeIterator<Item = Result<Beat, Error>>) {
         let count = beats.len();
         if count > BEATS_MAX {
@@ -190,12 +190,12 @@ impl Pipeline {
         self.parts.push(Part { seq, beats: count, begun: Instant::now() });
     }
 
-    /// Answers a call that cannot begin.
+    /// Queues an error response for a call that cannot start.
     pub fn refuse(&mut self, seq: u64, operation: &'static str, error: Error) {
         self.answers.push(Answered { seq, took: Duration::ZERO, operation, result: Err(error) });
     }
 
-    /// The next answers, in any order, at least one: for ever pending if nothing is under way. Cancel-safe.
+    /// Waits for one or more responses, in any order. Never completes if no call is in flight. Cancel-safe.
     pub async fn next(&mut self) -> Vec<Answered> {
         loop {
             self.renew();
@@ -206,13 +206,13 @@ impl Pipeline {
                 biased;
                 _ = self.outcomes.recv_many(&mut self.taken, OUTCOMES_AT_ONCE) => self.settle(),
                 Some((parts, result)) = self.slow.next(), if !self.slow.is_empty() => self.renewed(&parts, result),
-                () = pending_or(&mut self.change), if self.change.is_some() => self.send_again(),
-                () = self.late.as_mut(), if !self.window.calls.is_empty() => self.give_up_late(),
+                () = pending_or(&mut self.change), if self.change.is_some() => self.resubmit(),
+                () = self.late.as_mut(), if !self.window.calls.is_empty() => self.fail_timed_out(),
             }
         }
     }
 
-    /// What a header says now; its revision is the node's own.
+    /// Returns a response header with this node's current revision.
     pub fn header(&self) -> Header {
         self.registry.header()
     }
@@ -224,7 +224,7 @@ impl Pipeline {
         let repeats = caller.repeats;
         let encoded = encode_command(command, caller);
         let bytes = encoded.bytes.clone();
-        let pending = Pending { seq, operation, id, bytes, deadline, repeats, doubt: None, said: None };
+        let pending = Pending { seq, operation, id, bytes, deadline, repeats, unknown_outcome: None, last_error: None };
         let number = self.window.push(pending);
         self.submit(number, encoded, deadline);
     }
@@ -233,30 +233,30 @@ impl Pipeline {
         self.registry.consensus.submit(encoded, deadline, Reply::Many(number, self.replies.clone()));
     }
 
-    /// Takes in what became of writes: an answer, or a reason to send them once more.
+    /// Processes the outcomes of writes. Each produces a response or schedules a retry.
     fn settle(&mut self) {
         let (now, registry) = (Instant::now(), &self.registry);
         let limit = registry.limits.call_timeout;
         let mut taken = std::mem::take(&mut self.taken);
         for (number, outcome) in taken.drain(..) {
-            // One that was given up on is answered already.
+            // A write that timed out already has a response.
             let Some(pending) = self.window.get(number) else { continue };
             match outcome {
                 Err(error @ consensus::Error::NoLeader)
                     if now < pending.deadline
                         && !registry.consensus.is_isolated_leader(pending.deadline - limit) =>
                 {
-                    pending.said = Some(error);
+                    pending.last_error = Some(error);
                     self.again.push(number);
                 }
                 Err(error @ consensus::Error::Unknown { .. })
                     if pending.repeats && now < pending.deadline =>
                 {
-                    pending.doubt = Some(error);
+                    pending.unknown_outcome = Some(error);
                     self.again.push(number);
                 }
                 outcome => {
-                    let pending = self.window.take(number).expect("it was there");
+                    let pending = self.window.take(number).expect("the write is in the window");
                     self.answers.push(pending.answer(outcome, now, limit));
                 }
             }
@@ -269,22 +269,22 @@ impl Pipeline {
         }
     }
 
-    fn send_again(&mut self) {
+    fn resubmit(&mut self) {
         self.change = None;
         for number in std::mem::take(&mut self.again) {
             let Some(pending) = self.window.get(number) else { continue };
-            pending.said = None;
+            pending.last_error = None;
             let (encoded, deadline) = (EncodedProposal::again(&pending.bytes), pending.deadline);
             self.submit(number, encoded, deadline);
         }
     }
 
-    fn give_up_late(&mut self) {
+    fn fail_timed_out(&mut self) {
         let now = Instant::now();
         let late = || consensus::Error::Unknown { why: "no quorum has confirmed it in time".into() };
-        while let Some(mut pending) = self.window.pop_late(now) {
-            let said = pending.said.take().unwrap_or_else(late);
-            self.answers.push(pending.answer(Err(said), now, self.registry.limits.call_timeout));
+        while let Some(mut pending) = self.window.pop_timed_out(now) {
+            let last_error = pending.last_error.take().unwrap_or_else(late);
+            self.answers.push(pending.answer(Err(last_error), now, self.registry.limits.call_timeout));
         }
         if let Some(next) = self.window.deadline() {
             self.late.as_mut().reset(next);
@@ -293,7 +293,7 @@ impl Pipeline {
 
     // ---- heartbeats ----
 
-    /// Renews what has gathered, at once if this node leads.
+    /// Renews the collected heartbeats, without waiting if this node is the leader.
     fn renew(&mut self) {
         if self.parts.is_empty() {
             return;
@@ -336,8 +336,8 @@ impl Pending {
     fn answer(self, outcome: consensus::Outcome, now: Instant, limit: Duration) -> Answered {
         let result = match outcome {
             Ok(effect) => done(&self.id, effect),
-            // However the repetition failed, the first may still have happened.
-            Err(error) => Err(self.doubt.unwrap_or(error).into()),
+            // An earlier attempt may have taken effect, regardless of how the retry failed.
+            Err(error) => Err(self.unknown_outcome.unwrap_or(error).into()),
         };
         let took = (now + limit).saturating_duration_since(self.deadline);
         Answered { seq: self.seq, took, operation: self.operation, result }
@@ -354,21 +354,21 @@ fn done(id: &InstanceId, effect: Effect) -> Result<Done, Error> {
     }
 }
 
-/// Waits for what is there. Only polled if something is.
+/// Awaits `future` if it is set. Callers poll this only when it is.
 async fn pending_or(future: &mut Option<BoxFuture<'static, ()>>) {
     if let Some(future) = future {
         future.await;
     }
 }
 
-/// Writes by number, from the oldest that is not answered to the newest. Their deadlines only ever rise.
+/// Writes by number, from the oldest pending write to the newest. Deadlines never decrease.
 #[derive(Default)]
 struct Window {
-    /// The number of the first.
+    /// The number of the first entry in `calls`.
     first: u64,
-    /// None where the answer is given.
+    /// `None` marks a completed write.
     calls: VecDeque<Option<Pending>>,
-    /// Of those that are not answered.
+    /// The total size of the pending writes.
     bytes: usize,
 }
 
@@ -395,8 +395,8 @@ impl Window {
         Some(pending)
     }
 
-    /// The oldest, if its time is over.
-    fn pop_late(&mut self, now: Instant) -> Option<Pending> {
+    /// Removes the oldest write if its deadline has passed.
+    fn pop_timed_out(&mut self, now: Instant) -> Option<Pending> {
         if self.deadline()? > now {
             return None;
         }
@@ -417,9 +417,9 @@ mod tests {
         lease::LeaseKeeper,
     };
 
-    /// Calls that wait for nobody are bounded as well: what is answered and not taken has its place.
+    /// Calls that complete immediately count toward the limit until their responses are collected.
     #[tokio::test]
-    async fn answers_that_nobody_takes_fill_a_pipeline() {
+    async fn uncollected_responses_fill_the_pipeline() {
         let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } = SingleNode::start(Config {
             limits: Limits { calls_in_flight_max: 8, ..Limits::default() },
             ..Config::default()

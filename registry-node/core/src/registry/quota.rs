@@ -1,5 +1,5 @@
-//! How much each client has of something that a node has only so much of. A client is an address: it is all that
-//! a connection says of itself.
+//! Per-client quotas for a limited resource. Clients are identified by IP address, the only identity that a connection
+//! provides.
 
 use std::{
     collections::HashMap,
@@ -7,20 +7,20 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Counts by client. Cheap to clone.
+/// The number of permits that each client holds. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct ClientQuota(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
-/// One, given back in the end.
+/// One unit of a client's quota. Released on drop.
 #[derive(Debug)]
 pub struct Permit {
     quota: ClientQuota,
-    /// None for a caller without an address, who is not counted.
+    /// `None` for a client without an address, which is not counted.
     client: Option<IpAddr>,
 }
 
 impl ClientQuota {
-    /// One more of `client`; none if it has `max` already.
+    /// Acquires a permit for `client`. Returns `None` if the client already holds `max`.
     pub fn acquire(&self, client: Option<IpAddr>, max: usize) -> Option<Permit> {
         if let Some(client) = client {
             let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_client_has_its_own_places_and_gives_them_back() {
+    fn quota_is_per_client_and_released_on_drop() {
         let quota = ClientQuota::default();
         let [one, other] = ["10.0.0.1", "10.0.0.2"].map(|ip| Some(ip.parse().expect("an address")));
         let held = [quota.acquire(one, 2), quota.acquire(one, 2)];
@@ -61,6 +61,6 @@ mod tests {
         assert!(quota.acquire(other, 2).is_some());
         drop(held);
         assert!(quota.acquire(one, 2).is_some());
-        assert!(quota.0.lock().expect("no panic").is_empty(), "nobody is remembered");
+        assert!(quota.0.lock().expect("no panic").is_empty(), "clients without permits are removed");
     }
 }

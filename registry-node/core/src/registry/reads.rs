@@ -1,4 +1,4 @@
-//! Queries of the catalog, now and in the past.
+//! Catalog queries at the current and past revisions.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::{Answer, Consistency, Registry, error::Error};
 use crate::watch::InstanceHistory;
 
 impl Registry {
-    /// The instances of a service, or of all, in order of their ids.
+    /// Lists the instances of one or all services, sorted by ID.
     pub async fn list(
         &self,
         service: Option<ServiceName>,
@@ -19,7 +19,7 @@ impl Registry {
         Ok(self.read(|catalog| catalog.list(service.as_ref())))
     }
 
-    /// The instances of a service, or of all, as they were right after `revision`, in order of their ids.
+    /// Lists the instances of one or all services at `revision`, sorted by ID.
     pub async fn list_at(
         &self,
         service: Option<ServiceName>,
@@ -38,7 +38,7 @@ impl Registry {
         }
     }
 
-    /// The newest changes of an instance that this node remembers, `limit` at most.
+    /// Returns up to `limit` of the latest events of an instance from this node's history.
     pub async fn history(
         &self,
         id: InstanceId,
@@ -52,13 +52,14 @@ impl Registry {
         Ok(self.answer_at(past.revision, past))
     }
 
-    /// All instances that this node has applied, by id, if it may answer. Works through all of them: for [`Registry::run_blocking`].
+    /// Lists all locally applied instances by ID, if this node has caught up. Scans the whole catalog, so call it
+    /// through [`Registry::run_blocking`].
     pub fn applied(&self) -> Result<Vec<Arc<Record>>, Error> {
         self.consensus.caught_up()?;
         Ok(self.watchable.read(|catalog| catalog.list(None)))
     }
 
-    /// One instance.
+    /// Returns one instance.
     pub async fn get(
         &self,
         id: InstanceId,
@@ -69,7 +70,7 @@ impl Registry {
         Ok(self.read(|catalog| catalog.get(&id).cloned()))
     }
 
-    /// Services in order of their names.
+    /// Lists the services, sorted by name.
     pub async fn services(
         &self,
         consistency: Consistency,

@@ -15,9 +15,9 @@ use crate::{
 const WATCH_CATCH_UP: Duration = Duration::from_secs(2);
 
 impl Registry {
-    /// Follows the changes of a service, or of all, for a client at `peer` that holds a revision of a cluster.
-    /// Whatever cannot be resumed (another cluster, nothing held, behind the ring) starts with a reset, which is
-    /// not older than `min_revision`: a node that is behind what the client knows waits for it.
+    /// Starts a watch on one or all services for the client at `peer`. A watch that cannot resume (different cluster,
+    /// no revision, or a compacted revision) starts with a reset at `min_revision` or later. A node that is behind the
+    /// client waits to catch up.
     pub async fn watch(
         &self,
         service: Option<ServiceName>,
@@ -35,13 +35,12 @@ impl Registry {
         })?;
         let ours = cluster_id == &*self.consensus.cluster_id();
         let resume = after_revision.filter(|_| ours);
-        // What is known of another cluster means nothing here.
+        // Revisions of another cluster do not apply to this one.
         let known = if ours || cluster_id.is_empty() { min_revision } else { 0 };
         let needed = resume.unwrap_or(0).max(known);
         self.watchable.reached(needed, Instant::now() + WATCH_CATCH_UP).await.map_err(|at| consensus::Error::NotReady {
             why: format!(
-                "it has applied revision {at}, the watch needs {needed}; if that is another cluster's, name its \
-                 cluster_id with it"
+                "it has applied revision {at}, the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
             ),
         })?;
         let too_many = || consensus::Error::Overloaded {
@@ -51,12 +50,12 @@ impl Registry {
         Ok(Watcher { cursor, consensus: self.consensus.clone(), _permit: permit })
     }
 
-    /// Memory that the ring of recent changes holds, by estimate.
+    /// Returns the estimated memory use of the event history.
     pub fn history_bytes(&self) -> usize {
         self.watchable.history_bytes()
     }
 
-    /// How often watchers were called because something changed that concerns them.
+    /// Returns the number of times that a change woke a watcher.
     pub fn wake_ups(&self) -> u64 {
         self.watchable.wake_ups()
     }
@@ -70,20 +69,20 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// The next update, at the latest after a second, or two where it starts over. Cancel-safe. After an error
-    /// the watch has to be resumed anew, elsewhere if this node serves no longer.
+    /// Returns the next update within one second, or two if a snapshot is needed. Cancel-safe. After an error the
+    /// client must start a new watch, on another node if this one has stopped serving.
     pub async fn next(&mut self) -> Result<Update, Error> {
         let update = self.cursor.next().await.map_err(too_many_resets)?;
         self.consensus.caught_up()?;
         Ok(update)
     }
 
-    /// What there is to tell a client that waits no longer: progress, or an error if it has to start over first.
+    /// Returns a progress update for a client whose wait has ended, or an error if it still needs a snapshot.
     pub fn current_progress(&self) -> Result<Update, Error> {
         self.cursor.current_progress().map_err(too_many_resets)
     }
 }
 
 fn too_many_resets(_: watch::TooManyResets) -> Error {
-    consensus::Error::Overloaded { what: "watchers that start over at once".into() }.into()
+    consensus::Error::Overloaded { what: "concurrent watch snapshots".into() }.into()
 }

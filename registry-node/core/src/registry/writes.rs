@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use super::{Answer, Registry, error::Error};
 use crate::consensus::{self, EncodedProposal};
 
-/// Heartbeats of one call: a follower passes them on whole, and a late one delays only these.
+/// The maximum heartbeats in one call. A follower forwards a call as a unit, so this bounds how many a slow one delays.
 pub(super) const BEATS_MAX: usize = 1_024;
 
-/// Who asks, for people to read later, and how to tell a repeated request.
+/// The caller's identity and reason, recorded for operators, and the request's retry settings.
 #[derive(Debug, Clone, Default)]
 pub struct Caller {
     /// A name or an address.
@@ -22,13 +22,13 @@ pub struct Caller {
     pub why: String,
     /// Makes the request take effect at most once however often it is sent.
     pub origin: Option<Origin>,
-    /// Whether the caller would only repeat the request when it hears nothing: then we do, while time lasts.
+    /// Whether the client would retry after an unknown outcome. If so, the node retries until the deadline.
     pub repeats: bool,
 }
 
 impl Registry {
-    /// Registers `spec`, which is valid, and grants its lease. With `expected`, only if the record is at that revision (0: not
-    /// registered at all).
+    /// Registers a validated `spec` and grants its lease. With `expected`, the record must be at that revision, where 0
+    /// means not registered.
     pub async fn register(
         &self,
         spec: Spec,
@@ -42,7 +42,7 @@ impl Registry {
         }
     }
 
-    /// Takes an instance out. With `reg_rev`, only that incarnation. The answer is whether something was there.
+    /// Removes an instance, or only the incarnation `reg_rev` if given. Returns whether it was registered.
     pub async fn deregister(
         &self,
         id: InstanceId,
@@ -71,8 +71,8 @@ impl Registry {
         }
     }
 
-    /// Renews leases; one result a beat, in order: false means that the lease is gone and the instance must
-    /// register again.
+    /// Renews leases and returns one result per heartbeat, in order. `false` means that the lease is gone and the
+    /// instance must register again.
     pub async fn heartbeat(&self, beats: Vec<(InstanceId, Option<u64>)>) -> Result<Answer<Vec<bool>>, Error> {
         if beats.len() > BEATS_MAX {
             return Err(too_many_beats(beats.len()));
@@ -94,7 +94,7 @@ impl Registry {
                     doubt = Some(unknown);
                     self.consensus.await_change(deadline).await;
                 }
-                // However the repetition failed, the first may still have happened.
+                // An earlier attempt may have taken effect, regardless of how the retry failed.
                 Err(error) => return Err(doubt.unwrap_or(error).into()),
                 Ok(effect) => return Ok(effect),
             }
@@ -103,14 +103,14 @@ impl Registry {
     }
 }
 
-/// The proposal of a command, stamped with who asked for it and when.
+/// Encodes `command` as a proposal with the caller's identity and the current time.
 pub(super) fn encode_command(command: Command, caller: Caller) -> EncodedProposal {
     let cause = consensus::provenance(caller.by, caller.why);
     EncodedProposal::new(Proposal { command, cause, origin: caller.origin })
 }
 
 pub(super) fn too_many_beats(count: usize) -> Error {
-    let why = format!("are {count} in one call, at most {BEATS_MAX} are taken: send several calls");
+    let why = format!("{count} in one call, at most {BEATS_MAX} are allowed: split them into several calls");
     Error::Invalid { field: "beats".into(), why }
 }
 
@@ -122,9 +122,9 @@ pub(super) fn refusal(id: &InstanceId, outcome: Outcome) -> Error {
         Outcome::Refused(Refusal::Superseded { current }) => {
             Error::Superseded { id: id.to_string(), current }
         }
-        // A number used twice: refused as that, or answered with what became of the other command.
+        // The sequence number was reused: the outcome is either that refusal or the other command's result.
         _ => {
-            let why = "was used for another request of this client: number every request anew";
+            let why = "was used for another request of this client: use a new number for each request";
             Error::Invalid { field: "seq".into(), why: why.into() }
         }
     }

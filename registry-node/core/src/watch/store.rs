@@ -26,24 +26,24 @@ pub use self::{
 use super::topic::Topic;
 use crate::ordered_watch;
 
-/// Snapshots on their way to watchers at once; each may pin the records of another revision.
+/// The maximum number of snapshots being sent at once. Each may keep the records of a different revision in memory.
 const SNAPSHOTS_AT_ONCE: usize = 64;
 
-/// Revisions that may be forgotten before topics that nothing concerns forget them as well.
+/// The number of compacted revisions after which idle topics drop their compacted batches.
 const SWEEP_EVERY: u64 = 4_096;
 
-/// The catalog, its recent changes, and who waits for more. Cheap to clone.
+/// The catalog, its event history and its watchers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct WatchableStore(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     state: RwLock<State>,
-    /// The catalog's revision, for those who wait.
+    /// Publishes the catalog's revision to waiting tasks.
     revision: ordered_watch::Sender<u64>,
     watchers: AtomicUsize,
     watchers_max: usize,
-    /// How often a watcher was called.
+    /// The number of times that a change woke a watcher.
     wake_ups: AtomicU64,
     snapshots: Arc<Semaphore>,
 }
@@ -52,24 +52,24 @@ struct Inner {
 struct State {
     /// Shared with snapshots being built; copied on the next write while one is.
     catalog: Arc<Catalog>,
-    /// The last log entry that the catalog holds.
+    /// The index of the last applied log entry.
     index: u64,
-    /// The newest term of which it holds one, and the revision before the first of those.
+    /// The latest applied term, and the revision before that term's first entry.
     term: (u64, u64),
     history: History,
-    /// By service, and by none for those who follow all; each has a watcher.
+    /// Topics by service. The key `None` is for watchers of all services. Every topic has at least one watcher.
     topics: HashMap<Option<ServiceName>, Topic>,
-    /// The ring's compact revision when the topics last forgot what it had forgotten.
+    /// The history's compact revision at the last sweep of the topics.
     swept: u64,
 }
 
 impl WatchableStore {
-    /// An empty catalog at revision 0.
+    /// Creates a store with an empty catalog at revision 0.
     pub fn new(watchers_max: usize) -> Self {
         Self::with_history(watchers_max, History::new())
     }
 
-    /// The same with another ring, which is empty.
+    /// Like [`WatchableStore::new`], but uses `history`, which must be empty.
     pub fn with_history(watchers_max: usize, history: History) -> Self {
         let (revision, _) = ordered_watch::channel(0);
         Self(Arc::new(Inner {
@@ -82,7 +82,7 @@ impl WatchableStore {
         }))
     }
 
-    /// Applies the proposals of the log entry at `index`, which is of `term`, and publishes what they changed.
+    /// Applies the proposals of the log entry at `term` and `index`, and publishes the resulting events.
     pub fn apply<'a>(
         &self,
         term: u64,
@@ -114,14 +114,14 @@ impl WatchableStore {
         effects
     }
 
-    /// Notes that nodes were removed from the cluster by the log entry at `index`.
+    /// Records that the log entry at `index` removed these nodes from the cluster.
     pub fn retire_nodes(&self, index: u64, ids: impl Iterator<Item = u64>) {
         let mut state = self.write();
         state.index = index;
         ids.for_each(|id| Arc::make_mut(&mut state.catalog).retire_node(id));
     }
 
-    /// Replaces the catalog by a snapshot's of the log up to `index`; watchers behind it start over from it.
+    /// Replaces the catalog with a snapshot taken at log index `index`. Watchers that are behind it are reset.
     pub fn install(&self, index: u64, catalog: Catalog) {
         let revision = catalog.revision();
         let notifiers: Vec<_> = {
@@ -133,7 +133,7 @@ impl WatchableStore {
             }
             state.history.reset(revision);
             state.topics.values_mut().for_each(|topic| topic.reset(revision));
-            // In one order, so that a simulation can be repeated.
+            // Notify in a fixed order to keep simulations deterministic.
             let mut topics: Vec<_> = state.topics.iter().collect();
             topics.sort_unstable_by_key(|(service, _)| *service);
             topics.into_iter().map(|(_, topic)| topic.notifier().clone()).collect()
@@ -146,18 +146,18 @@ impl WatchableStore {
         self.0.revision.send_if_modified(|current| std::mem::replace(current, revision) != revision);
     }
 
-    /// The catalog as it is now.
+    /// Returns the current catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.state().catalog.clone()
     }
 
-    /// The same, and the last log entry that it holds.
+    /// Returns the current catalog and the index of the last log entry applied to it.
     pub fn catalog_and_index(&self) -> (Arc<Catalog>, u64) {
         let state = self.state();
         (state.catalog.clone(), state.index)
     }
 
-    /// Asks the catalog something short.
+    /// Runs a query under the read lock. The query must be short.
     pub fn read<T>(&self, query: impl FnOnce(&Catalog) -> T) -> T {
         query(&self.state().catalog)
     }
@@ -167,33 +167,33 @@ impl WatchableStore {
         *self.0.revision.borrow()
     }
 
-    /// The revision that the leader of `term` began with, which is the newest of all.
+    /// Returns the revision at the start of `term`, which must be the latest term.
     pub fn revision_before(&self, term: u64) -> u64 {
         let state = self.state();
         if state.term.0 == term { state.term.1 } else { state.catalog.revision() }
     }
 
-    /// Events up to here can no longer be replayed.
+    /// Returns the revision up to which events can no longer be replayed.
     pub fn compact_revision(&self) -> u64 {
         self.state().history.compact_revision()
     }
 
-    /// Memory that the ring holds, by estimate.
+    /// Returns the estimated memory use of the event history.
     pub fn history_bytes(&self) -> usize {
         self.state().history.bytes()
     }
 
-    /// How many watchers there are.
+    /// Returns the number of watchers.
     pub fn watchers(&self) -> usize {
         self.0.watchers.load(Ordering::Relaxed)
     }
 
-    /// How often watchers were called: each time something changed that concerns them.
+    /// Returns the number of times that a change woke a watcher.
     pub fn wake_ups(&self) -> u64 {
         self.0.wake_ups.load(Ordering::Relaxed)
     }
 
-    /// Returns once the catalog is at `revision` or beyond; at the deadline fails with where it is.
+    /// Waits until the catalog reaches `revision`. At the deadline, returns the current revision as the error.
     pub async fn reached(&self, revision: u64, deadline: Instant) -> Result<(), u64> {
         let mut current = self.0.revision.subscribe();
         let waited =
@@ -211,21 +211,21 @@ impl WatchableStore {
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.0.state.read().expect("no panic while it is held")
+        self.0.state.read().expect("the store lock is not poisoned")
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.state.write().expect("no panic while it is held")
+        self.0.state.write().expect("the store lock is not poisoned")
     }
 }
 
 impl State {
-    /// Lets those topics know that a batch concerns, and gathers their bells.
+    /// Adds `batch` to the affected topics and collects their notifiers.
     fn notify_topics(&mut self, batch: &Arc<Batch>, notifiers: &mut Vec<ordered_watch::Sender<u64>>) {
         if self.topics.is_empty() {
             return;
         }
-        // Mostly one service: those of a batch that are the same follow each other.
+        // Most batches affect a single service, so deduplicate first to avoid the sort.
         let mut services: Vec<_> = batch.events.iter().map(|event| event.record.service().clone()).collect();
         services.dedup();
         if services.len() > 1 {
@@ -242,7 +242,7 @@ impl State {
         }
     }
 
-    /// Lets topics forget what the ring has forgotten, once that is worth looking at each.
+    /// Drops compacted batches from all topics, once per `SWEEP_EVERY` compacted revisions.
     fn sweep(&mut self) {
         let compact_revision = self.history.compact_revision();
         if compact_revision >= self.swept + SWEEP_EVERY {

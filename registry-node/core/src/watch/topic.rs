@@ -1,5 +1,5 @@
-//! What one service's watchers share: the newest changes that concern it, each encoded once, the snapshot that is
-//! being sent, and the call that wakes them. There is one topic a service that is watched, and one for all services.
+//! State shared by the watchers of one service: recent events (each encoded once), the snapshot being sent, and the
+//! notifier. There is one topic per watched service and one for watchers of all services.
 
 use std::{
     collections::VecDeque,
@@ -13,15 +13,15 @@ use registry_catalog::{Event, Record, ServiceName};
 use super::{Batch, Slice};
 use crate::ordered_watch;
 
-/// Changes that a topic keeps at hand. A watcher further behind reads the ring itself, and what it is sent is
-/// encoded for it alone.
+/// The number of batches that a topic caches. A watcher that is further behind reads the event history directly and
+/// does not share encodings.
 const RECENT_MAX: usize = 1_024;
 
-/// Bytes of records in one part of a snapshot. Well below the 4 MiB that gRPC clients take by default, and small
-/// enough not to block a connection's other streams for long.
+/// The maximum bytes of records in one snapshot part. Well below gRPC's default message limit of 4 MiB, and small
+/// enough not to block the connection's other streams for long.
 const PART_BYTES: usize = 256 << 10;
 
-/// A batch as the watchers of one service see it, and its encoding once one of them has needed it.
+/// A batch filtered for one topic, with its cached encoding.
 #[derive(Debug)]
 pub struct Shared {
     batch: Arc<Batch>,
@@ -29,33 +29,33 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Not encoded yet.
+    /// Wraps a batch without encoding it.
     pub fn new(batch: Arc<Batch>) -> Self {
         Self { batch, wire: OnceLock::new() }
     }
 
-    /// The batch: some of its revision's events, at least one.
+    /// Returns the batch, which has at least one event.
     pub fn batch(&self) -> &Batch {
         &self.batch
     }
 
-    /// Its encoding; made by `encode` if nobody has needed it yet.
+    /// Returns the encoded batch, calling `encode` on first use.
     pub fn wire(&self, encode: impl FnOnce(&Batch) -> Bytes) -> &Bytes {
         self.wire.get_or_init(|| encode(&self.batch))
     }
 }
 
-/// The records of a service, or of all, at one revision; in parts that are each encoded once.
+/// The records of one or all services at one revision, split into parts that are each encoded once.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// What the records are at.
+    /// The revision of the records.
     pub revision: u64,
     records: Vec<Arc<Record>>,
     parts: Vec<(Range<usize>, OnceLock<Bytes>)>,
 }
 
 impl Snapshot {
-    /// `records` at `revision`.
+    /// Creates a snapshot of `records` at `revision`.
     pub fn new(revision: u64, records: Vec<Arc<Record>>) -> Self {
         let mut parts = Vec::new();
         let (mut first, mut bytes) = (0, 0);
@@ -71,12 +71,12 @@ impl Snapshot {
         Self { revision, records, parts }
     }
 
-    /// How many parts there are; at least one, which may be empty.
+    /// Returns the number of parts. There is always at least one, which may be empty.
     pub fn parts(&self) -> usize {
         self.parts.len()
     }
 
-    /// Whether a part is the first, and whether others follow it.
+    /// Returns whether `part` is the first part and whether more parts follow.
     pub fn part_flags(&self, part: usize) -> (bool, bool) {
         (part == 0, part + 1 < self.parts())
     }
@@ -86,29 +86,29 @@ impl Snapshot {
         &self.records[self.parts[part].0.clone()]
     }
 
-    /// Its encoding; made by `encode` if nobody has needed it yet.
+    /// Returns the encoded part, calling `encode` on first use.
     pub fn wire(&self, part: usize, encode: impl FnOnce(&[Arc<Record>]) -> Bytes) -> &Bytes {
         self.parts[part].1.get_or_init(|| encode(self.part(part)))
     }
 }
 
-/// A service's newest changes, or everybody's.
+/// The recent events of one or all services.
 #[derive(Debug)]
 pub struct Topic {
     service: Option<ServiceName>,
-    /// What changed after this revision is in `recent`, whole.
+    /// `recent` contains every matching event after this revision.
     after: u64,
-    /// By revision, strictly rising.
+    /// Batches in strictly increasing revision order.
     recent: VecDeque<Arc<Shared>>,
     wake: ordered_watch::Sender<u64>,
-    /// Who follows it.
+    /// The number of watchers.
     pub watchers: usize,
-    /// The one that is being sent.
+    /// The snapshot that is currently being sent, if any.
     pub snapshot: Mutex<Weak<Snapshot>>,
 }
 
 impl Topic {
-    /// A topic of which nothing is known up to `revision`.
+    /// Creates a topic that caches events after `revision`.
     pub fn new(service: Option<ServiceName>, revision: u64) -> Self {
         let (wake, _) = ordered_watch::channel(revision);
         Self {
@@ -121,12 +121,12 @@ impl Topic {
         }
     }
 
-    /// Calls its watchers.
+    /// Returns the channel that wakes the topic's watchers.
     pub fn notifier(&self) -> &ordered_watch::Sender<u64> {
         &self.wake
     }
 
-    /// Takes in a batch; whether it concerns this topic.
+    /// Caches the matching events of `batch`. Returns whether there were any.
     pub fn push(&mut self, batch: &Arc<Batch>) -> bool {
         let Some(batch) = filtered(batch, self.service.as_ref()) else { return false };
         self.recent.push_back(Arc::new(Shared::new(batch)));
@@ -136,20 +136,20 @@ impl Topic {
         true
     }
 
-    /// What the ring has forgotten is forgotten here as well: the ring's bound is on both.
+    /// Drops batches up to `revision`, so that the history's memory limit also bounds the topic.
     pub fn forget_until(&mut self, revision: u64) {
         while self.recent.front().is_some_and(|shared| shared.batch.revision <= revision) {
             self.forget_oldest();
         }
     }
 
-    /// Starts over at `revision`.
+    /// Clears the cache and restarts it at `revision`.
     pub fn reset(&mut self, revision: u64) {
         self.recent.clear();
         self.after = revision;
     }
 
-    /// What concerns it after `revision`; none if that goes further back than it knows.
+    /// Returns the batches after `revision`, or `None` if the cache does not reach back that far.
     pub fn since(&self, revision: u64) -> Option<impl Iterator<Item = &Arc<Shared>>> {
         let start = self.recent.partition_point(|shared| shared.batch.revision <= revision);
         (revision >= self.after).then(|| self.recent.range(start..))
@@ -162,7 +162,7 @@ impl Topic {
     }
 }
 
-/// The batches of a slice of the ring that concern `service`.
+/// Filters a slice of the history by `service`. Returns `None` if the slice is compacted.
 pub fn select<'a>(
     slice: Slice<'a>,
     service: Option<&'a ServiceName>,
@@ -177,7 +177,7 @@ pub fn select<'a>(
     }
 }
 
-/// The batch as a watcher of `service` sees it, if it sees anything.
+/// Filters `batch` by `service`. Returns `None` if no event matches.
 fn filtered(batch: &Arc<Batch>, service: Option<&ServiceName>) -> Option<Arc<Batch>> {
     let Some(service) = service else { return Some(batch.clone()) };
     let concerns = |event: &&Event| event.record.service() == service;

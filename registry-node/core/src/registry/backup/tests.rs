@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_restore_that_may_have_done_something_says_so_whatever_failed_after_it() {
+fn unknown_outcome_takes_precedence() {
     let may_have = || Err(consensus::Error::Unknown { why: "no quorum has confirmed it in time".into() });
     let has_not = || Err(consensus::Error::NoLeader);
     for outcomes in [[may_have(), has_not()], [has_not(), may_have()]] {

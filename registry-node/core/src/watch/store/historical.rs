@@ -1,4 +1,4 @@
-//! Reads of the past, served from the event history.
+//! Reads at past revisions, served from the event history.
 
 use std::sync::Arc;
 
@@ -9,30 +9,30 @@ use registry_catalog::{
 
 use super::WatchableStore;
 
-/// What came after a revision.
+/// The events after a revision.
 #[derive(Debug)]
 pub enum Changes {
-    /// These revisions, in order; none if it is the newest.
+    /// The batches in revision order. Empty if the requested revision is the latest.
     Batches(Vec<Arc<Batch>>),
-    /// The ring no longer knows.
+    /// The history no longer contains the requested revision.
     Compacted,
 }
 
-/// What is remembered of one instance.
+/// The retained history of one instance.
 #[derive(Debug)]
 pub struct InstanceHistory {
     /// The catalog's revision.
     pub revision: u64,
-    /// The record now, if there is one.
+    /// The current record, if the instance is registered.
     pub record: Option<Arc<Record>>,
     /// The newest changes, oldest first.
     pub events: Vec<Event>,
-    /// Whether older ones are remembered, too.
+    /// Whether the history also contains older events.
     pub more: bool,
 }
 
 impl WatchableStore {
-    /// Everything after a revision that the ring still has.
+    /// Returns all events after `after_revision`.
     pub fn since(&self, after_revision: u64) -> Changes {
         match self.state().history.since(after_revision) {
             Slice::Batches(batches) => Changes::Batches(batches.cloned().collect()),
@@ -40,10 +40,11 @@ impl WatchableStore {
         }
     }
 
-    /// The records as they were right after `revision`, which has been reached, by id; or the oldest revision that
-    /// is remembered. Works through all that is registered and remembered: not for a thread that serves others.
+    /// Returns the records at `revision`, sorted by ID. The catalog must have reached `revision`. If it is compacted,
+    /// the error is the oldest available revision. Scans the whole catalog and history, so call it on a blocking
+    /// thread.
     pub fn at(&self, service: Option<&ServiceName>, revision: u64) -> Result<Vec<Arc<Record>>, u64> {
-        // Copied out: a catalog that is held while it changes is copied whole.
+        // Copy the records out, because holding the catalog would make the next write clone all of it.
         let (records, batches) = {
             let state = self.state();
             match state.history.since(revision) {
@@ -55,12 +56,12 @@ impl WatchableStore {
         Ok(records.filter(|record| service.is_none_or(|service| record.service() == service)).collect())
     }
 
-    /// The newest changes of `id`, `limit` at most. Works through all that is remembered: the same holds.
+    /// Returns the latest `limit` events of `id`. Scans the whole history, so call it on a blocking thread.
     pub fn past(&self, id: &InstanceId, limit: usize) -> InstanceHistory {
         let (revision, record, batches) = {
             let state = self.state();
             let Slice::Batches(batches) = state.history.since(state.history.compact_revision()) else {
-                unreachable!("the ring begins after its compact revision")
+                unreachable!("the history starts after its compact revision")
             };
             let record = state.catalog.get(id).cloned();
             (state.catalog.revision(), record, batches.cloned().collect::<Vec<_>>())

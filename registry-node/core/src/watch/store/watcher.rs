@@ -15,19 +15,19 @@ use crate::{
     watch::topic::{self, Shared, Snapshot, Topic},
 };
 
-/// An idle watcher hears that it is up to date this often; a client gives a stream up after three times that.
+/// The interval between progress updates to an idle watcher. Clients close a stream after three silent intervals.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// Revisions handed over at once, and bytes of them after which no further one is taken: one message of a stream,
-/// small enough not to block its connection's other streams for long.
+/// The maximum revisions and bytes in one stream message, chosen so that a message does not block the connection's
+/// other streams for long.
 pub(super) const BATCHES_AT_ONCE: usize = 512;
 const BYTES_AT_ONCE: usize = 256 << 10;
 
-/// How long a watcher waits for its turn to be sent a snapshot; below the 3 s of silence that end a stream.
+/// How long a watcher waits for a snapshot permit. Below the 3 s of silence after which clients close a stream.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(2);
 
 impl WatchableStore {
-    /// A watcher that resumes after a revision, or starts with a reset. None if there are too many.
+    /// Creates a watcher that resumes after `resume` or starts with a reset. Returns `None` at the watcher limit.
     pub fn watcher(&self, service: Option<ServiceName>, resume: Option<u64>) -> Option<Watcher> {
         let (subscription, notifier) = Subscription::begin(self, service)?;
         let resume = resume.map(|after| after.saturating_sub(u64::from(failpoints::is(Bug::ResumeAtR))));
@@ -36,7 +36,7 @@ impl WatchableStore {
     }
 }
 
-/// A place among a topic's watchers, given back in the end.
+/// A watcher's subscription to a topic. Released on drop.
 #[derive(Debug)]
 struct Subscription {
     watchable: WatchableStore,
@@ -76,32 +76,32 @@ impl Drop for Subscription {
     }
 }
 
-/// What a watcher hears, always in order of revisions.
+/// An update for a watcher. Updates are delivered in revision order.
 #[derive(Debug)]
 pub enum Update {
-    /// Replaces all it holds, by what is at the snapshot's revision.
+    /// Replaces the client's state with a snapshot.
     Reset {
-        /// The instances that match, by id; shared with whoever is sent them as well.
+        /// The matching instances, sorted by ID and shared with other watchers.
         snapshot: Arc<Snapshot>,
-        /// Its turn to be sent one, given back with it.
+        /// The snapshot permit, released when the update is dropped.
         turn: OwnedSemaphorePermit,
     },
-    /// One revision or more, each whole; events of other services are left out.
+    /// One or more complete revisions, without the events of other services.
     Events {
-        /// Everything up to here has been delivered.
+        /// All events up to this revision have been delivered.
         revision: u64,
-        /// In order, none empty; together no more than one message should carry.
+        /// Non-empty batches in revision order that fit in one message.
         batches: Vec<Arc<Shared>>,
     },
-    /// There is nothing more up to this revision.
+    /// Reports that there are no new events.
     Progress {
-        /// Everything up to here has been delivered.
+        /// All events up to this revision have been delivered.
         revision: u64,
     },
 }
 
 impl Update {
-    /// Everything up to here has been delivered.
+    /// Returns the revision up to which all events have been delivered.
     pub fn revision(&self) -> u64 {
         match self {
             Self::Reset { snapshot, .. } => snapshot.revision,
@@ -110,9 +110,9 @@ impl Update {
     }
 }
 
-/// Too many watchers are being sent a snapshot: this one's turn did not come. It can resume later.
+/// The watcher timed out waiting for a snapshot permit. The client can retry later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too many watchers start over at once")]
+#[error("too many concurrent watch snapshots")]
 pub struct TooManyResets;
 
 /// A cursor over the changes of a service, or of all.
@@ -125,18 +125,18 @@ pub struct Watcher {
     progress_at: Instant,
 }
 
-/// What a cursor finds.
+/// The result of looking for events after the cursor.
 pub(super) enum Lookup {
-    /// Nothing that concerns it.
+    /// There are no matching events.
     Nothing,
     Events(Update),
-    /// It has to start over.
+    /// The watcher needs a reset.
     Behind,
 }
 
 impl Watcher {
-    /// The next update, at the latest after a second, or two where a snapshot is due. Cancel-safe: the cursor moves
-    /// only with what is returned.
+    /// Returns the next update within one second, or two if a snapshot is needed. Cancel-safe: the cursor never skips
+    /// an update that was not returned.
     pub async fn next(&mut self) -> Result<Update, TooManyResets> {
         let update = loop {
             self.notifier.mark_unchanged();
@@ -161,8 +161,8 @@ impl Watcher {
         Ok(update)
     }
 
-    /// What there is to tell a client that waits no longer: how far it is, unless it has to start over and was not
-    /// sent a snapshot yet. Then it must not take itself for up to date.
+    /// Returns a progress update for a client whose wait has ended. Fails if the watcher has not received its first
+    /// snapshot, because the client must not consider itself up to date.
     pub fn current_progress(&self) -> Result<Update, TooManyResets> {
         self.cursor.map(|revision| Update::Progress { revision }).ok_or(TooManyResets)
     }
@@ -171,13 +171,13 @@ impl Watcher {
         &self.subscription.watchable.0
     }
 
-    /// What is there now. Moves the cursor over revisions that are of no interest.
+    /// Looks for events without waiting. Advances the cursor past revisions that have no matching events.
     pub(super) fn look(&mut self) -> Lookup {
         let Some(cursor) = self.cursor else { return Lookup::Behind };
         let service = &self.subscription.service;
         let (now, mut found) = {
             let state = self.subscription.watchable.state();
-            let topic = state.topics.get(service).expect("it has a watcher");
+            let topic = state.topics.get(service).expect("a topic exists while it has a watcher");
             let found = match topic.since(cursor) {
                 Some(recent) => Some(take_message(recent.cloned())),
                 None => topic::select(state.history.since(cursor), service.as_ref()).map(take_message),
@@ -202,15 +202,15 @@ impl Watcher {
         }
     }
 
-    /// A snapshot that is no older than this call.
+    /// Returns a snapshot that is at least as recent as the start of this call.
     pub(super) async fn reset(&self) -> Result<Update, TooManyResets> {
         let needed = self.subscription.watchable.read(Catalog::revision);
         let turn = self.watchable().snapshots.clone().acquire_owned();
         let turn = tokio::time::timeout(SNAPSHOT_WAIT, turn).await.map_err(|_| TooManyResets)?;
         let turn = turn.expect("the semaphore is never closed");
         let state = self.subscription.watchable.state();
-        let topic = state.topics.get(&self.subscription.service).expect("it has a watcher");
-        // Whoever comes next waits here and shares it.
+        let topic = state.topics.get(&self.subscription.service).expect("a topic exists while it has a watcher");
+        // Concurrent watchers wait on this lock and then share the snapshot.
         let mut sent = topic.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(snapshot) = sent.upgrade()
             && snapshot.revision >= needed
@@ -225,7 +225,7 @@ impl Watcher {
     }
 }
 
-/// As many as one message should carry, and whether that was all.
+/// Takes as many batches as fit in one message. The flag is `true` if none remain.
 fn take_message(batches: impl Iterator<Item = Arc<Shared>>) -> (Vec<Arc<Shared>>, bool) {
     let (mut some, mut bytes) = (Vec::new(), 0);
     for shared in batches {
