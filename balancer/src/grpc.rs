@@ -1,7 +1,7 @@
-//! Calls of gRPC that fail with the head of their response: it has a status of gRPC, which the client's library understands,
-//! in place of one of HTTP. Endpoints say so, and the balancer to whoever asked for something nobody answered. Pure.
+//! gRPC errors reported in the response head, as a gRPC status instead of an HTTP status. The balancer recognises them
+//! in upstream responses and uses them for its own errors.
 //!
-//! "gRPC over HTTP2", Responses: a head alone that ends its stream (`Trailers-Only`), with status 200.
+//! The format is `Trailers-Only` in "gRPC over HTTP2": a head with status 200 that ends the stream.
 
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
@@ -11,24 +11,24 @@ use balancer_http1::{Fields, Name};
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// Whether a request is a call of gRPC, or a response the answer to one.
+/// Whether a request or response has a gRPC content type.
 pub fn is_call(fields: &Fields) -> bool {
     is_grpc_content_type(fields.first(Name::ContentType).unwrap_or_default())
 }
 
-/// Whether a Content-Type is gRPC's.
+/// Whether a Content-Type value denotes gRPC.
 pub fn is_grpc_content_type(kind: &[u8]) -> bool {
     let rest = kind.strip_prefix(b"application/grpc");
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// Whether a call says how long it may take. One that does not may be a stream that rests until there is something to tell.
+/// Whether a call has a `grpc-timeout`. A call without one may be a stream that stays idle for a long time.
 pub fn has_deadline(fields: &Fields) -> bool {
     fields.get_all(b"grpc-timeout").next().is_some()
 }
 
-/// What the head of a response would say in HTTP if its endpoint takes the call not now: UNAVAILABLE or RESOURCE_EXHAUSTED,
-/// which is also said to clients that ask for too much.
+/// Returns the HTTP equivalent of UNAVAILABLE or RESOURCE_EXHAUSTED in a response head. Servers also send the latter to
+/// clients that exceed a quota.
 pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
     if !is_call(fields) {
         return None;
@@ -40,7 +40,7 @@ pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
     }
 }
 
-/// Makes of an answer of ours, of which this is the head and `text` the body, one that ends with its head.
+/// Converts the head of a local reply to a `Trailers-Only` response, with the body `text` as its message.
 pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
     let status = status(response.status());
     *response.status_mut() = StatusCode::OK;
@@ -52,7 +52,8 @@ pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
     response
 }
 
-/// The status of gRPC for one of ours. A call that nobody took may be made again; one that was late was late.
+/// Maps the status of a local reply to a gRPC status. Unserved calls get the retryable UNAVAILABLE, and timeouts get
+/// DEADLINE_EXCEEDED.
 fn status(status: StatusCode) -> u16 {
     const DEADLINE_EXCEEDED: u16 = 4;
     const RESOURCE_EXHAUSTED: u16 = 8;
@@ -72,7 +73,7 @@ fn status(status: StatusCode) -> u16 {
     }
 }
 
-/// Percent-encoded, as the protocol has it: everything but what is visible, and the percent sign.
+/// Encodes a `grpc-message`. The percent sign and all bytes outside printable ASCII are percent-encoded.
 fn message(text: &[u8]) -> HeaderValue {
     let mut out = String::with_capacity(text.len());
     for &byte in text {
@@ -81,5 +82,5 @@ fn message(text: &[u8]) -> HeaderValue {
             _ => out.push_str(&format!("%{byte:02X}")),
         }
     }
-    HeaderValue::try_from(out).expect("nothing but visible characters and spaces")
+    HeaderValue::try_from(out).expect("the encoded message is printable ASCII")
 }

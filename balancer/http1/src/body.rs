@@ -1,8 +1,8 @@
-//! Bodies: how they are delimited, and what of the bytes that come is data.
+//! Body framing and decoding.
 //!
-//! Data is handed out as places in the bytes that came, so that forwarding it copies nothing. Chunks are taken apart
-//! completely: sizes, extensions and line ends are ours when they go out again, never the sender's, so that nobody
-//! behind us reads them otherwise than we did.
+//! Data is returned as ranges of the input, so forwarding needs no copy. Chunked bodies are fully decoded and encoded
+//! again. The sender's chunk sizes, extensions and line endings are never forwarded, so the next hop cannot parse them
+//! differently.
 
 use std::ops::Range;
 
@@ -13,29 +13,29 @@ use crate::trailer::check_trailer;
 /// How a body is delimited (RFC 9112 §6.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// There is none.
+    /// No body.
     Empty,
-    /// As many bytes. Zero is a length, too: it is passed on.
+    /// A Content-Length. A length of zero is forwarded too.
     Length(u64),
-    /// Chunks.
+    /// Chunked transfer coding.
     Chunked,
-    /// Whatever comes until the connection is closed. Responses only.
+    /// The body ends when the connection closes. Responses only.
     UntilClose,
 }
 
-/// Digits of a chunk's size, at most. Fewer than fit, so that no sum overflows anywhere.
+/// Maximum hex digits in a chunk size. One fewer than fit in 64 bits, so that sums cannot overflow.
 const SIZE_DIGITS_MAX: u8 = 15;
 
-/// Bytes of extensions in one body, at most. Nobody uses them; who sends many wants us to work for nothing.
+/// Maximum bytes of chunk extensions per body. Extensions are rarely used, and many of them only waste CPU time.
 const EXTENSION_BYTES_MAX: u16 = 4096;
 
-/// Bytes of a trailer section, at most: a head's, unless it is told to be longer. gRPC says there what went wrong, in detail.
+/// Maximum size of a trailer section, equal to the default head limit. gRPC puts long error details in trailers.
 const TRAILER_BYTES_MAX: usize = 64 * 1024;
 
-/// Places of data that are handed out at once. A sender of tiny chunks gets its data passed on in several turns.
+/// Maximum data ranges per call. A body with many tiny chunks takes several calls.
 const PIECES_MAX: usize = 16;
 
-/// Reads one body.
+/// An incremental decoder for one body.
 #[derive(Clone, Debug)]
 pub struct BodyDecoder {
     state: State,
@@ -57,10 +57,10 @@ enum State {
     Done,
 }
 
-/// Within `*( ";" name [ "=" ( token / quoted-string ) ] )` (RFC 9112 §7.1.1). White space is not taken there.
+/// The position in `*( ";" name [ "=" ( token / quoted-string ) ] )` (RFC 9112 §7.1.1). Whitespace is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Extension {
-    /// A name or a value has to begin.
+    /// Expects the first byte of a name or value.
     Begin(Part),
     Within(Part),
     Quoted,
@@ -75,7 +75,7 @@ enum Part {
     Value,
 }
 
-/// Where data is in the bytes that came.
+/// The ranges of the input that contain body data.
 #[derive(Clone, Debug, Default)]
 pub struct BodyRanges {
     places: [(usize, usize); PIECES_MAX],
@@ -83,25 +83,25 @@ pub struct BodyRanges {
 }
 
 impl BodyRanges {
-    /// The places, in order, none empty.
+    /// Returns the ranges in order. No range is empty.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Range<usize>> + '_ {
         self.places[..self.count].iter().map(|&(from, to)| from..to)
     }
 
-    /// Bytes of data in all of them.
+    /// Returns the total number of data bytes.
     #[inline]
     pub fn len(&self) -> usize {
         self.iter().map(|r| r.len()).sum()
     }
 
-    /// Whether there is none.
+    /// Whether there are no ranges.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Forgets all.
+    /// Removes all ranges.
     #[inline]
     pub fn clear(&mut self) {
         self.count = 0;
@@ -120,7 +120,7 @@ impl BodyRanges {
 }
 
 impl BodyDecoder {
-    /// A body of which nothing has come yet.
+    /// Creates a decoder for a body with the given framing.
     #[inline]
     pub fn new(framing: Framing) -> BodyDecoder {
         let state = match framing {
@@ -132,26 +132,26 @@ impl BodyDecoder {
         BodyDecoder { state, extensions: 0, trailer: Vec::new() }
     }
 
-    /// Whether all of it has come. Never so for one that ends with the connection.
+    /// Whether the body is complete. Always false for [`Framing::UntilClose`].
     #[inline]
     pub fn is_done(&self) -> bool {
         self.state == State::Done
     }
 
-    /// Whether the connection's end is the body's.
+    /// Whether the body ends when the connection closes.
     #[inline]
     pub fn ends_with_connection(&self) -> bool {
         self.state == State::UntilClose
     }
 
-    /// The trailer section, once the body is done: whole lines, without the empty one at the end.
+    /// Returns the trailer lines of a complete body, without the final empty line.
     #[inline]
     pub fn trailer(&self) -> &[u8] {
         &self.trailer
     }
 
-    /// Takes `input`, adds the places of its data to `pieces` and returns how many bytes belong to the body. Fewer
-    /// than there are means that the body is done, or that `pieces` is full.
+    /// Decodes `input`, appends its data ranges to `pieces` and returns the number of bytes consumed. Input is left
+    /// over only if the body is complete or `pieces` is full.
     pub fn decode(&mut self, input: &[u8], pieces: &mut BodyRanges) -> Result<usize, Malformed> {
         let mut at = 0;
         while at < input.len() && !pieces.is_full() {
@@ -189,7 +189,7 @@ impl BodyDecoder {
         Ok(at)
     }
 
-    /// One byte between the data of chunks.
+    /// Processes one byte of chunk framing.
     fn step(&mut self, state: State, byte: u8) -> Result<State, Malformed> {
         Ok(match (state, byte) {
             (State::Size { size, digits }, b) if b.is_ascii_hexdigit() => {
@@ -218,12 +218,12 @@ impl BodyDecoder {
             (State::DataEnd, b'\n') => State::Size { size: 0, digits: 0 },
             (State::DataReturn | State::DataEnd, _) => return Err(Malformed::ChunkEnd),
             (State::Length(_) | State::UntilClose | State::Data { .. } | State::Trailer | State::Done, _) => {
-                unreachable!("{state:?} is no place between chunks")
+                unreachable!("{state:?} is not a chunk framing state")
             }
         })
     }
 
-    /// Collects the trailer section, a line or what there is of one at a time. Returns how many bytes it took.
+    /// Buffers at most one line of the trailer section. Returns the number of bytes consumed.
     fn take_trailer(&mut self, input: &[u8]) -> Result<usize, Malformed> {
         let end = memchr::memchr(b'\n', input).map_or(input.len(), |at| at + 1);
         self.trailer.extend_from_slice(&input[..end]);
@@ -240,7 +240,7 @@ impl BodyDecoder {
     }
 }
 
-/// How many bytes of `input` are data, if `left` are to come.
+/// Returns how many bytes of `input` are data when `left` bytes remain.
 fn data(left: u64, input: &[u8]) -> usize {
     usize::try_from(left).map_or(input.len(), |left| left.min(input.len()))
 }
@@ -261,15 +261,15 @@ fn extension(size: u64, place: Extension, byte: u8) -> Result<State, Malformed> 
     Ok(State::Extension { size, place })
 }
 
-/// What stands before the data of a chunk of `len` bytes, written into `room`.
-pub fn chunk_header(len: usize, room: &mut [u8; 18]) -> &[u8] {
+/// Formats the size line for a chunk of `len` bytes into `buffer`.
+pub fn chunk_header(len: usize, buffer: &mut [u8; 18]) -> &[u8] {
     let mut at = 16;
     let mut left = len;
-    room[16..].copy_from_slice(b"\r\n");
+    buffer[16..].copy_from_slice(b"\r\n");
     while left > 0 || at == 16 {
         at -= 1;
-        room[at] = b"0123456789abcdef"[left & 15];
+        buffer[at] = b"0123456789abcdef"[left & 15];
         left >>= 4;
     }
-    &room[at..]
+    &buffer[at..]
 }

@@ -1,5 +1,5 @@
-//! Readers of a connection's bytes: ours, cut into arrivals or not, and one that is as lenient as can be. Tests and the
-//! fuzzer compare what they make of the same bytes.
+//! Differential checks for tests and the fuzzer. They compare the codec on whole input, the codec on split input, and a
+//! maximally lenient reference parser.
 
 use std::fmt::Write as _;
 
@@ -11,17 +11,17 @@ use crate::lines::HeadScanner;
 use crate::malformed::Malformed;
 use crate::requests::{Event, RequestDecoder};
 
-/// Longest head in these tests.
+/// The head size limit in these checks.
 pub const HEAD_BYTES_MAX: usize = 4096;
 
-/// What a connection that gets `bytes` makes of them: each request with its body, and how it ends. `…` stands for
-/// more that has to come, `closed` for what is not looked at any more.
-pub fn told(bytes: &[u8]) -> String {
-    told_in(&[bytes])
+/// Decodes `bytes` and summarises each request, its body and the final state. `…` means that more input is needed, and
+/// `closed` that the rest is ignored.
+pub fn summarize(bytes: &[u8]) -> String {
+    summarize_reads(&[bytes])
 }
 
-/// As [`told`], with the bytes coming in pieces.
-pub fn told_in(arrivals: &[&[u8]]) -> String {
+/// Like [`summarize`], with the input split into several reads.
+pub fn summarize_reads(arrivals: &[&[u8]]) -> String {
     let mut requests = RequestDecoder::new(HEAD_BYTES_MAX);
     let (mut request, mut pieces) = (Request::default(), BodyRanges::default());
     let (mut out, mut input, mut body) = (String::new(), Vec::new(), Vec::new());
@@ -80,34 +80,34 @@ fn describe(request: &Request, out: &mut String) {
     }
 }
 
-/// A response, as far as it has come.
+/// A response, decoded as far as the input allows.
 #[derive(Default)]
 pub struct Received {
     lines: HeadScanner,
     response: Response,
-    /// There once the head is.
+    /// Set once the head is complete.
     body: Option<BodyDecoder>,
     data: Vec<u8>,
-    /// A head that has not ended, or what follows the body.
+    /// An incomplete head, or the bytes after the body.
     left: Vec<u8>,
     refused: Option<Malformed>,
 }
 
 impl Received {
-    /// The response to a request with `method`, its bytes coming in pieces.
+    /// Decodes the response to a `method` request from several reads.
     pub fn of(arrivals: &[&[u8]], method: &Method) -> Received {
         let mut received = Received::default();
         for bytes in arrivals {
             if let Err(why) = received.take(bytes, method) {
-                // How much of a body came before its flaw is a matter of the pieces.
+                // Discard the body, because the amount decoded before an error depends on how the input was split.
                 return Received { refused: Some(why), body: None, data: Vec::new(), ..received };
             }
         }
         received
     }
 
-    /// What it comes to. `…` stands for more that has to come.
-    pub fn told(&self) -> String {
+    /// Summarises the response. `…` means that more input is needed.
+    pub fn summarize(&self) -> String {
         let end = match self.refused {
             Some(why) => why.to_string(),
             None if !self.is_whole() => "…".to_owned(),
@@ -121,9 +121,9 @@ impl Received {
         if end.is_empty() { head } else { format!("{head}; {end}") }
     }
 
-    /// The same, with the body and the trailer section.
+    /// Returns the summary, the body and the trailer section.
     fn all(&self) -> (String, &[u8], &[u8]) {
-        (self.told(), &self.data, self.body.as_ref().map(BodyDecoder::trailer).unwrap_or_default())
+        (self.summarize(), &self.data, self.body.as_ref().map(BodyDecoder::trailer).unwrap_or_default())
     }
 
     fn is_whole(&self) -> bool {
@@ -151,9 +151,9 @@ impl Received {
     }
 }
 
-/// One message, as a careless reader might take it: the first length or coding that is there, lines however they end. With
-/// neither a response goes on to the end, and a request has no body. What it takes for the body, and what it leaves.
-fn careless(bytes: &[u8], is_response: bool) -> Option<(Vec<u8>, &[u8])> {
+/// Parses one message leniently: it uses the first length or coding and accepts any line ending. Without either, a
+/// response extends to the end of the input and a request has no body. Returns the body and the remaining input.
+fn parse_leniently(bytes: &[u8], is_response: bool) -> Option<(Vec<u8>, &[u8])> {
     let text: String = bytes.iter().map(|&b| if b.is_ascii() { b as char } else { '?' }).collect();
     let end = ["\r\n\r\n", "\n\n", "\n\r\n"]
         .iter()
@@ -186,41 +186,41 @@ fn careless(bytes: &[u8], is_response: bool) -> Option<(Vec<u8>, &[u8])> {
             rest = rest.get(size..)?.strip_prefix(b"\r\n")?;
         }
     }
-    let unsaid = if is_response { rest.len() } else { 0 };
-    let length = value("content-length").map_or(Some(unsaid), |v| v.parse().ok())?;
+    let default_length = if is_response { rest.len() } else { 0 };
+    let length = value("content-length").map_or(Some(default_length), |v| v.parse().ok())?;
     Some((rest.get(..length)?.to_vec(), &rest[length..]))
 }
 
-/// Fails if the bytes mean something else when they come in other pieces, or if a careless reader finds another body or
-/// another place where the first request ends.
+/// Panics if splitting the input at `cut` changes the result, or if the lenient parser finds a different body or end
+/// for the first request.
 pub fn check_requests(bytes: &[u8], cut: usize) {
     let (before, after) = bytes.split_at(cut.min(bytes.len()));
-    assert_eq!(told_in(&[before, after]), told(bytes), "cut at {cut}: {:?}", String::from_utf8_lossy(bytes));
+    assert_eq!(summarize_reads(&[before, after]), summarize(bytes), "cut at {cut}: {:?}", String::from_utf8_lossy(bytes));
     if let Some((body, left)) = first(bytes) {
         compare(bytes, false, (&body, left));
     }
 }
 
-/// The same, if the bytes are the response to a GET.
+/// Like [`check_requests`], for the response to a GET.
 pub fn check_response(bytes: &[u8], cut: usize) {
     let (before, after) = bytes.split_at(cut.min(bytes.len()));
     let whole = Received::of(&[bytes], &Method::GET);
     let parts = Received::of(&[before, after], &Method::GET);
     assert_eq!(parts.all(), whole.all(), "cut at {cut}: {:?}", String::from_utf8_lossy(bytes));
-    // Some have no body, whatever their fields say. What follows all the same is no response: its connection is not used again.
+    // Skip responses that have no body regardless of their fields. If bytes follow one, its connection is not reused.
     if whole.is_whole() && whole.response.framing != Some(Framing::Empty) {
         compare(bytes, true, (&whole.data, &whole.left));
     }
 }
 
-/// Fails if a careless reader finds another body in a message than `ours`, or leaves something else.
+/// Panics if the lenient parser finds a different body or remainder than `ours`.
 fn compare(bytes: &[u8], is_response: bool, ours: (&[u8], &[u8])) {
     let start = bytes.iter().position(|b| !b"\r\n".contains(b)).unwrap_or_default();
-    let (body, left) = careless(&bytes[start..], is_response).expect("it is whole");
+    let (body, left) = parse_leniently(&bytes[start..], is_response).expect("the message should be complete");
     assert_eq!(ours, (body.as_slice(), left), "{:?}", String::from_utf8_lossy(bytes));
 }
 
-/// The body of the first request, and what follows it, if it is whole.
+/// Returns the body of the first request and the remaining input, if that request is complete.
 fn first(bytes: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let mut requests = RequestDecoder::new(HEAD_BYTES_MAX);
     let (mut request, mut pieces) = (Request::default(), BodyRanges::default());

@@ -1,15 +1,15 @@
-//! The fields of one head: names and values in one buffer, in the order they came.
+//! Storage for the header fields of a message.
 //!
-//! A worker keeps a few and fills them again and again, so that a request allocates nothing for its head.
+//! Each worker reuses a few of these buffers, so parsing a head does not allocate.
 
 use std::borrow::Cow;
 
-/// Fields of one head, at most. Twice what browsers and tracing send together.
+/// Maximum fields per head: twice what browsers and tracing systems send together.
 pub const FIELDS_MAX: usize = 128;
 
-/// A field that means something here. Everything else passes as it is.
+/// A field name that the proxy interprets. Other fields are forwarded unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // Each is the field of that name.
+#[allow(missing_docs)] // Each variant is the header of the same name.
 pub enum Name {
     Authorization,
     Connection,
@@ -37,11 +37,11 @@ pub enum Name {
 }
 
 impl Name {
-    /// Whose name `text` is, in whatever case.
+    /// Looks up a field name, ignoring case.
     #[inline]
     pub fn of(text: &[u8]) -> Name {
         let is = |name: &str| text.eq_ignore_ascii_case(name.as_bytes());
-        // By length first: one or two comparisons for a field, most often none.
+        // Matching on the length first leaves few string comparisons, and usually none.
         match text.len() {
             2 if is("te") => Name::Te,
             4 if is("host") => Name::Host,
@@ -69,7 +69,7 @@ impl Name {
         }
     }
 
-    /// Whether it concerns one connection only (RFC 9110 §7.6.1), whoever names it.
+    /// Whether the field is always hop-by-hop (RFC 9110 §7.6.1), even if `Connection` does not list it.
     #[inline]
     pub fn is_hop_by_hop(self) -> bool {
         matches!(
@@ -87,18 +87,18 @@ impl Name {
     }
 }
 
-/// One field.
+/// A header field.
 #[derive(Clone, Copy, Debug)]
 pub struct Field<'a> {
-    /// What it means.
+    /// The recognised name, or [`Name::Other`].
     pub name: Name,
-    /// Its name as it came.
+    /// The name as received.
     pub text: &'a [u8],
-    /// Its value, without white space around it.
+    /// The value, without surrounding whitespace.
     pub value: &'a [u8],
 }
 
-/// Where something stands in the buffer. Heads are far shorter than 4 GiB.
+/// A range of the buffer. `u32` is enough because heads are far shorter than 4 GiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Span {
     at: u32,
@@ -112,7 +112,7 @@ struct Slot {
     value: Span,
 }
 
-/// See the file's head.
+/// The header fields of one message, stored in one buffer in the order received.
 #[derive(Clone, Debug, Default)]
 pub struct Fields {
     bytes: Vec<u8>,
@@ -120,13 +120,13 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Forgets everything but the memory.
+    /// Removes all fields and keeps the allocation.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.slots.clear();
     }
 
-    /// Adds a field at the end.
+    /// Appends a field.
     pub fn push(&mut self, text: &[u8], value: &[u8]) {
         let (name, text, value) = (Name::of(text), self.keep(text), self.keep(value));
         self.slots.push(Slot { name, text, value });
@@ -144,33 +144,33 @@ impl Fields {
         self.slots.iter().filter(move |s| s.name == name).map(|s| self.at(s.value))
     }
 
-    /// The first field `name`, if there is one.
+    /// Returns the value of the first field `name`.
     #[inline]
     pub fn first(&self, name: Name) -> Option<&[u8]> {
         self.all(name).next()
     }
 
-    /// The values of all fields called so, in order: also of those that have no [`Name`].
+    /// Returns the values of all fields named `text`, in order. Also works for fields without a [`Name`].
     #[inline]
     pub fn get_all<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = &'a [u8]> {
         self.slots.iter().filter(|s| self.at(s.text).eq_ignore_ascii_case(text)).map(|s| self.at(s.value))
     }
 
-    /// Keeps bytes that are no field, such as a reason.
+    /// Stores bytes that are not a field, such as a reason phrase.
     pub(super) fn keep(&mut self, bytes: &[u8]) -> Span {
         let at = self.bytes.len() as u32;
         self.bytes.extend_from_slice(bytes);
         Span { at, len: bytes.len() as u32 }
     }
 
-    /// What [`Fields::keep`] kept.
+    /// Returns the bytes stored by [`Fields::keep`].
     #[inline]
     pub(super) fn at(&self, span: Span) -> &[u8] {
         &self.bytes[span.at as usize..][..span.len as usize]
     }
 }
 
-/// A field's `name` as it is understood behind a gateway interface (CGI, WSGI), which has underscores for hyphens.
+/// Replaces underscores in `name` with hyphens. CGI and WSGI applications cannot distinguish the two.
 pub fn hyphenated(name: &[u8]) -> Cow<'_, [u8]> {
     match name.contains(&b'_') {
         true => name.iter().map(|&b| if b == b'_' { b'-' } else { b }).collect(),
@@ -178,13 +178,13 @@ pub fn hyphenated(name: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// The members of a comma list (RFC 9110 §5.6.1), without empty ones.
+/// Returns the non-empty items of a comma-separated list (RFC 9110 §5.6.1).
 #[inline]
 pub fn list_items(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     value.split(|&b| b == b',').map(<[u8]>::trim_ascii).filter(|m| !m.is_empty())
 }
 
-/// Of a method or a field's name (RFC 9110 §5.6.2).
+/// Whether `byte` is valid in a method or field name (RFC 9110 §5.6.2).
 #[inline]
 pub(crate) fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)

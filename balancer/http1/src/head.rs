@@ -1,4 +1,4 @@
-//! Heads: what a request asks for, what a response says, and how the body that follows is delimited.
+//! Parsing and validation of request and response heads, including their body framing.
 
 use std::mem::MaybeUninit;
 use std::net::Ipv6Addr;
@@ -9,29 +9,29 @@ use crate::body::Framing;
 use crate::fields::{FIELDS_MAX, Fields, Name, Span, hyphenated, is_token, list_items};
 use crate::malformed::Malformed;
 
-/// Options in `Connection`, at most, with empty ones. Nobody sends more than a few, and each is compared with each field.
+/// Maximum options in `Connection`, counting empty ones. Real clients send few, and each is compared with every field.
 pub const OPTIONS_MAX: usize = 32;
 
-/// Digits of a Content-Length, at most: what fits into 64 bits in any case.
+/// Maximum digits in a Content-Length. Any such number fits in 64 bits.
 const LENGTH_DIGITS_MAX: usize = 18;
 
-/// A request's head. Filled by [`Request::parse`], again and again.
+/// A request head. [`Request::parse`] overwrites it, so it can be reused.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The method.
     pub method: Method,
-    /// Whether it speaks HTTP/1.1, else 1.0.
+    /// True for HTTP/1.1, false for HTTP/1.0.
     pub is_http11: bool,
-    /// How its body is delimited.
+    /// The body framing.
     pub framing: Framing,
-    /// Whether its connection may be used again.
+    /// Whether the connection may be reused.
     pub keep_alive: bool,
-    /// Whether it waits for `100 Continue` before its body.
+    /// Whether the client waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
     /// All fields, in order.
     pub fields: Fields,
     target: String,
-    /// Where its query begins, or it ends.
+    /// Length of the target without the query.
     path_len: usize,
     authority: Option<Span>,
     upgrade: Option<Span>,
@@ -55,15 +55,15 @@ impl Default for Request {
 }
 
 impl Request {
-    /// Reads a whole head, from its first byte to the empty line, as [`crate::HeadScanner`] found it.
+    /// Parses a complete head, including the final empty line, as found by [`crate::HeadScanner`].
     pub fn parse(&mut self, head: &[u8]) -> Result<(), Malformed> {
-        let mut room = [const { MaybeUninit::uninit() }; FIELDS_MAX];
+        let mut buffer = [const { MaybeUninit::uninit() }; FIELDS_MAX];
         let mut parsed = httparse::Request::new(&mut []);
-        match parsed.parse_with_uninit_headers(head, &mut room) {
+        match parsed.parse_with_uninit_headers(head, &mut buffer) {
             Ok(httparse::Status::Complete(n)) if n == head.len() => {}
-            // An empty line that it takes for the end and we do not, or the other way round.
+            // httparse and the scanner disagree about where the head ends.
             Ok(_) => return Err(Malformed::StartLine),
-            Err(error) => return Err(refused(error)),
+            Err(error) => return Err(from_httparse(error)),
         }
         let (method, target) = (parsed.method.unwrap_or_default(), parsed.path.unwrap_or_default());
         let end_of_line = memchr::memchr(b'\r', head).unwrap_or_default();
@@ -75,7 +75,7 @@ impl Request {
         self.set_parts(method, target.as_bytes(), parsed.version == Some(1), fields)
     }
 
-    /// Takes over a head in parts: `fields` are names and values, each of which is valid by itself.
+    /// Sets the head from already parsed parts. Each name and value in `fields` must be syntactically valid.
     pub fn set_parts<'a>(
         &mut self,
         method: Method,
@@ -101,7 +101,7 @@ impl Request {
         &self.target
     }
 
-    /// Whether anything of it follows its head.
+    /// Whether a body follows the head.
     #[inline]
     pub fn has_body(&self) -> bool {
         !matches!(self.framing, Framing::Empty | Framing::Length(0))
@@ -113,26 +113,27 @@ impl Request {
         &self.target[..self.path_len]
     }
 
-    /// The host it is for, with the port if there is one: the target's, if that names one, else the Host field's.
+    /// Returns the host and optional port from an absolute target, or else from the Host header.
     #[inline]
     pub fn host(&self) -> Option<&[u8]> {
         self.authority.map(|span| self.fields.at(span)).or_else(|| self.fields.first(Name::Host))
     }
 
-    /// The protocol that it wants to switch to, if that may pass.
+    /// Returns the requested upgrade protocol, if the upgrade may be forwarded.
     #[inline]
     pub fn upgrade(&self) -> Option<&[u8]> {
         self.upgrade.map(|span| self.fields.at(span))
     }
 
-    /// Leaves out the protocol that it wants to switch to, unless that is `allowed`.
+    /// Discards the requested upgrade unless `allowed` accepts its protocol.
     pub fn limit_upgrade(&mut self, allowed: impl FnOnce(&[u8]) -> bool) {
         self.upgrade = self.upgrade.filter(|&span| allowed(self.fields.at(span)));
     }
 
-    /// Origin form, absolute form (the authority is kept apart), asterisk form, authority form (RFC 9112 §3.2).
+    /// Parses a target in origin, absolute, asterisk or authority form (RFC 9112 §3.2). The authority of an absolute
+    /// target is stored separately.
     fn take_target(&mut self, target: &[u8]) -> Result<(), Malformed> {
-        // A fragment is never sent; whoever sees one differs on where the path ends.
+        // Clients never send fragments, and parsers would disagree about where the path ends.
         if !target.iter().all(|&b| b.is_ascii_graphic() && b != b'#') {
             return Err(Malformed::Target);
         }
@@ -165,35 +166,36 @@ impl Request {
         Ok(())
     }
 
-    /// As text, once: it is asked for several times on a request's way.
+    /// Stores the target as a string, so that its many readers need not validate UTF-8 again.
     fn keep_target(&mut self, ascii: &[u8]) {
         self.target.clear();
-        self.target.push_str(std::str::from_utf8(ascii).expect("it was checked to be ASCII"));
+        self.target.push_str(std::str::from_utf8(ascii).expect("the target was validated as ASCII"));
         self.path_len = ascii.iter().position(|&b| b == b'?').unwrap_or(ascii.len());
     }
 
-    /// What its fields say together.
+    /// Validates the fields and derives the framing, keep-alive, Expect and upgrade state.
     fn interpret_fields(&mut self) -> Result<(), Malformed> {
-        let told = FramingHeaders::of(&self.fields)?;
-        if told.disguised {
+        let summary = FramingHeaders::of(&self.fields)?;
+        if summary.disguised {
             return Err(Malformed::Field);
         }
-        self.framing = match (told.chunked, told.length) {
+        self.framing = match (summary.chunked, summary.length) {
             (true, Some(_)) => return Err(Malformed::TwoFramings),
             (true, None) if !self.is_http11 => return Err(Malformed::OldCoding),
             (true, None) => Framing::Chunked,
             (false, Some(length)) => Framing::Length(length),
             (false, None) => Framing::Empty,
         };
-        match (told.hosts, self.fields.first(Name::Host)) {
+        match (summary.hosts, self.fields.first(Name::Host)) {
             (2.., _) => return Err(Malformed::ManyHosts),
             (_, Some(host)) if host.is_empty() || !is_host(host) => return Err(Malformed::BadHost),
             (_, None) if self.is_http11 => return Err(Malformed::NoHost),
             _ => {}
         }
-        // What follows a CONNECT may be meant for the tunnel, and is no request if there is none (RFC 9931).
-        let may_go_on = !told.close && self.method != Method::CONNECT;
-        self.keep_alive = may_go_on && (self.is_http11 || told.keep_alive);
+        // Bytes after a CONNECT may be tunnel data, and must not be parsed as a request if the tunnel is refused (RFC
+        // 9931).
+        let is_reusable = !summary.close && self.method != Method::CONNECT;
+        self.keep_alive = is_reusable && (self.is_http11 || summary.keep_alive);
         self.expects_continue = match self.fields.first(Name::Expect) {
             None => false,
             Some(expected) if expected.eq_ignore_ascii_case(b"100-continue") => {
@@ -202,31 +204,32 @@ impl Request {
             Some(_) => return Err(Malformed::Expect),
         };
         self.upgrade = None;
-        if told.upgrade && self.is_http11 && self.method == Method::GET && self.framing == Framing::Empty {
+        if summary.upgrade && self.is_http11 && self.method == Method::GET && self.framing == Framing::Empty {
             self.upgrade = self.protocol();
         }
         Ok(())
     }
 
-    /// The one protocol that is asked for. `h2c` would let a client talk past us, a list leaves open what is spoken.
+    /// Returns the single requested upgrade protocol. `h2c` would let the client bypass the proxy's checks, and a list
+    /// is ambiguous.
     fn protocol(&mut self) -> Option<Span> {
         let asked: Vec<&[u8]> = self.fields.all(Name::Upgrade).collect();
         let [protocol] = asked[..] else { return None };
         let is_known = !protocol.is_empty() && protocol.iter().all(|&b| is_token(b) || b == b'/');
-        let leads_past = ["h2c", "h2"].iter().any(|name| protocol.eq_ignore_ascii_case(name.as_bytes()));
-        let protocol = (is_known && !leads_past).then(|| protocol.to_vec())?;
+        let is_http2 = ["h2c", "h2"].iter().any(|name| protocol.eq_ignore_ascii_case(name.as_bytes()));
+        let protocol = (is_known && !is_http2).then(|| protocol.to_vec())?;
         Some(self.fields.keep(&protocol))
     }
 }
 
-/// A response's head. Filled by [`Response::parse`], again and again.
+/// A response head. [`Response::parse`] overwrites it, so it can be reused.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
     /// The status.
     pub status: StatusCode,
-    /// How its body is delimited. A response to HEAD has no body, whatever its fields say.
+    /// The body framing. A response to HEAD has no body, regardless of its fields.
     pub framing: Option<Framing>,
-    /// Whether its connection may be used again once its body has come.
+    /// Whether the connection may be reused after the body.
     pub keep_alive: bool,
     /// All fields, in order.
     pub fields: Fields,
@@ -234,15 +237,15 @@ pub struct Response {
 }
 
 impl Response {
-    /// Reads a whole head, the answer to a request with `method`.
+    /// Parses the complete head of the response to a `method` request.
     pub fn parse(&mut self, head: &[u8], method: &Method) -> Result<(), Malformed> {
-        let mut room = [const { MaybeUninit::uninit() }; FIELDS_MAX];
+        let mut buffer = [const { MaybeUninit::uninit() }; FIELDS_MAX];
         let mut parsed = httparse::Response::new(&mut []);
         let config = httparse::ParserConfig::default();
-        match config.parse_response_with_uninit_headers(&mut parsed, head, &mut room) {
+        match config.parse_response_with_uninit_headers(&mut parsed, head, &mut buffer) {
             Ok(httparse::Status::Complete(n)) if n == head.len() => {}
             Ok(_) => return Err(Malformed::StartLine),
-            Err(error) => return Err(refused(error)),
+            Err(error) => return Err(from_httparse(error)),
         }
         let code = parsed.code.filter(|code| (100..600).contains(code));
         let status = code.and_then(|code| StatusCode::from_u16(code).ok());
@@ -252,12 +255,12 @@ impl Response {
         for field in parsed.headers.iter() {
             self.fields.push(field.name.as_bytes(), field.value);
         }
-        let told = FramingHeaders::of(&self.fields)?;
+        let summary = FramingHeaders::of(&self.fields)?;
         let is_http11 = parsed.version == Some(1);
         let bodiless = self.status.is_informational()
             || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             || *method == Method::HEAD;
-        self.framing = Some(match (told.chunked, told.length) {
+        self.framing = Some(match (summary.chunked, summary.length) {
             (true, Some(_)) => return Err(Malformed::TwoFramings),
             (true, None) if !is_http11 => return Err(Malformed::OldCoding),
             _ if bodiless => Framing::Empty,
@@ -265,24 +268,24 @@ impl Response {
             (false, Some(length)) => Framing::Length(length),
             (false, None) => Framing::UntilClose,
         });
-        self.keep_alive = !told.close && (is_http11 || told.keep_alive);
+        self.keep_alive = !summary.close && (is_http11 || summary.keep_alive);
         Ok(())
     }
 
-    /// Whether `protocol` and nothing else is what it switches to (RFC 9110 §7.8).
+    /// Whether the Upgrade header names exactly `protocol` (RFC 9110 §7.8).
     pub fn is_switch_to(&self, protocol: &[u8]) -> bool {
         let mut named = self.fields.all(Name::Upgrade);
         named.next().is_some_and(|name| name.eq_ignore_ascii_case(protocol)) && named.next().is_none()
     }
 
-    /// What follows the status: for people, and often empty.
+    /// Returns the reason phrase, which is often empty.
     #[inline]
     pub fn reason(&self) -> &[u8] {
         self.fields.at(self.reason)
     }
 }
 
-/// What the fields of a head say about its connection and its body.
+/// A summary of the fields that affect the connection and the body framing.
 #[derive(Default)]
 struct FramingHeaders {
     length: Option<u64>,
@@ -292,32 +295,33 @@ struct FramingHeaders {
     close: bool,
     keep_alive: bool,
     upgrade: bool,
-    /// Whether any is another one behind a gateway interface: the client's own `X_Forwarded_For` would be ours there.
+    /// Whether a field is an underscore spelling of a reserved name. A CGI application would mistake a client's
+    /// `X_Forwarded_For` for the proxy's header.
     disguised: bool,
 }
 
 impl FramingHeaders {
     fn of(fields: &Fields) -> Result<FramingHeaders, Malformed> {
-        let mut told = FramingHeaders::default();
+        let mut summary = FramingHeaders::default();
         let mut coded = false;
         for field in fields.iter() {
             match field.name {
-                Name::ContentLength if told.length.is_some() => return Err(Malformed::Length),
-                Name::ContentLength => told.length = Some(length(field.value)?),
+                Name::ContentLength if summary.length.is_some() => return Err(Malformed::Length),
+                Name::ContentLength => summary.length = Some(length(field.value)?),
                 Name::TransferEncoding if coded || !field.value.eq_ignore_ascii_case(b"chunked") => {
                     return Err(Malformed::Coding);
                 }
-                Name::TransferEncoding => (coded, told.chunked) = (true, true),
-                Name::Host => told.hosts = told.hosts.saturating_add(1),
-                Name::Connection => told.connection(field.value)?,
+                Name::TransferEncoding => (coded, summary.chunked) = (true, true),
+                Name::Host => summary.hosts = summary.hosts.saturating_add(1),
+                Name::Connection => summary.connection(field.value)?,
                 Name::Other if field.text.contains(&b'_') => match Name::of(&hyphenated(field.text)) {
                     Name::ContentLength | Name::TransferEncoding => return Err(Malformed::Field),
-                    name => told.disguised |= name != Name::Other,
+                    name => summary.disguised |= name != Name::Other,
                 },
                 _ => {}
             }
         }
-        Ok(told)
+        Ok(summary)
     }
 
     fn connection(&mut self, value: &[u8]) -> Result<(), Malformed> {
@@ -341,9 +345,9 @@ fn length(value: &[u8]) -> Result<u64, Malformed> {
     Ok(value.iter().fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0')))
 }
 
-/// `uri-host [":" port]` (RFC 9110 §7.2): no user, no path, and a port only where one may stand. Nor anything that is
-/// percent-encoded: no name of DNS needs it, and only some readers decode it. In brackets there is an address of IPv6,
-/// without a zone, which is nobody else's.
+/// Validates `uri-host [":" port]` (RFC 9110 §7.2). User info and paths are rejected. So is percent-encoding, which DNS
+/// names do not need and only some parsers decode. Brackets must contain an IPv6 address without a zone, because zones
+/// are local to one host.
 fn is_host(host: &[u8]) -> bool {
     let (name, port) = match host.strip_prefix(b"[") {
         Some(rest) => {
@@ -364,7 +368,7 @@ fn is_host(host: &[u8]) -> bool {
     }
 }
 
-fn refused(error: httparse::Error) -> Malformed {
+fn from_httparse(error: httparse::Error) -> Malformed {
     match error {
         httparse::Error::TooManyHeaders => Malformed::TooMany,
         httparse::Error::Version => Malformed::Version,

@@ -1,22 +1,23 @@
-//! HTTP/1, strictly: bytes in, what they mean out. Pure; no socket, no clock.
+//! A strict HTTP/1 codec. It does no I/O and reads no clock.
 //!
 //! ```text
-//! bytes ─▶ lines (where a head ends) ─▶ head (what it says) ─▶ framing (how its body is delimited)
+//! bytes ─▶ lines (find the head end) ─▶ head (parse fields) ─▶ framing (how its body is delimited)
 //!                                                                 │
-//! bytes ────────────────────────────────────────────────────▶ body (what of them is its data)
+//! bytes ────────────────────────────────────────────────────▶ body (extract the data)
 //! ```
 //!
-//! [`Request::parse`] and [`Response::parse`] read a head, [`BodyDecoder`] its body, and [`RequestDecoder`] a whole connection:
-//! that is the machine that corpus and fuzzers drive. Sources: RFC 9110 (fields), RFC 9112 (messages).
+//! [`Request::parse`] and [`Response::parse`] parse a head, and [`BodyDecoder`] decodes a body. [`RequestDecoder`]
+//! decodes all requests of a connection, and is what the corpus tests and fuzzers run. The codec follows RFC 9110
+//! (fields) and RFC 9112 (messages).
 //!
-//! # What two readers could read differently is refused
-//! Request smuggling lives on leniency: a proxy and a server each repair a flaw, in different ways, and disagree
-//! about where a request ends. So nothing is repaired here. A refused message has a [`Malformed`] that says why,
-//! and nothing that follows the flaw is ever handed out.
+//! # Ambiguous messages are rejected
+//! Request smuggling relies on lenient parsers: a proxy and a server repair the same defect differently and disagree
+//! about where a request ends. This codec repairs nothing. It rejects the message with a [`Malformed`] error and never
+//! returns input that follows the defect.
 //!
 //! # Why not hyper
-//! It drops Content-Length beside Transfer-Encoding without a word, and takes bare line feeds; nobody behind it can
-//! tell. Its two tasks and channels per request also cost more than all of the parsing.
+//! hyper silently drops Content-Length when Transfer-Encoding is present and accepts bare line feeds, and its caller
+//! cannot detect either case. Its two tasks and channels per request also cost more than all of the parsing.
 
 mod body;
 #[cfg(any(test, feature = "differential"))]

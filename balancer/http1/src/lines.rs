@@ -1,28 +1,28 @@
-//! Where a head ends, found while its bytes come in, each looked at once.
+//! Finds the end of a message head in one pass over the incoming bytes.
 //!
-//! A head is parsed when it is complete and not before: a client that sends one byte at a time would else have it
-//! parsed as many times. What can be refused without parsing is refused here, as soon as it is there: a client that
-//! speaks TLS or ends its lines with a bare line feed would else wait for an answer until a time-out.
+//! A head is parsed only once it is complete. Otherwise a client that sends one byte at a time would cause one parse
+//! per byte. Errors that need no parsing are reported immediately, so a client that sends TLS or bare line feeds does
+//! not have to wait for a timeout.
 
 use std::ops::Range;
 
 use crate::fields::is_token;
 use crate::malformed::Malformed;
 
-/// See the file's head. One for each head.
+/// An incremental search for the end of a head. Use a new scanner for each head.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeadScanner {
-    /// Bytes before it have been looked at.
+    /// Number of bytes already scanned.
     seen: usize,
-    /// Where the line begins that has not ended yet.
+    /// Start of the current, incomplete line.
     line: usize,
-    /// Where the head begins: after empty lines, which RFC 9112 §2.2 asks to skip before a request.
+    /// Start of the head, after any leading empty lines (RFC 9112 §2.2).
     start: usize,
 }
 
 impl HeadScanner {
-    /// Looks at what is new in `bytes`, all that has come since the last head. Returns where the head is once all of
-    /// it is there, with the empty line that ends it. `max` is its longest.
+    /// Scans the new part of `bytes`, which holds all input since the previous head. Returns the range of the head,
+    /// including the final empty line, once it is complete. A head longer than `max` bytes is an error.
     pub fn scan(&mut self, bytes: &[u8], max: usize) -> Result<Option<Range<usize>>, Malformed> {
         if bytes.is_empty() {
             return Ok(None);
@@ -50,7 +50,7 @@ impl HeadScanner {
         }
     }
 
-    /// Neither a method nor a version begins with anything else: most likely it is TLS.
+    /// Rejects a first byte that cannot start a method or version. The usual cause is a TLS handshake.
     fn check_first(&self, bytes: &[u8]) -> Result<(), Malformed> {
         match bytes.get(self.start) {
             Some(&first) if !is_token(first) && !b"\r\n".contains(&first) => Err(Malformed::StartLine),

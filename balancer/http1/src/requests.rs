@@ -1,7 +1,7 @@
-//! A client's side of one connection: requests and their bodies, one after the other.
+//! Decoding of the request stream on a downstream connection.
 //!
-//! The caller owns the bytes and gives all that it has and that was not consumed yet. What it does with an event, and
-//! when it asks for the next one, is its own business: nothing here waits.
+//! The caller owns the buffer and passes all unconsumed bytes on each call. The decoder never blocks, so the caller
+//! decides when to fetch the next event.
 
 use crate::body::{BodyDecoder, BodyRanges};
 use crate::head::Request;
@@ -9,7 +9,7 @@ use crate::lines::HeadScanner;
 use crate::malformed::Malformed;
 use crate::trailer::check_request_trailer;
 
-/// See the file's head.
+/// Decodes the requests of one connection and their bodies, in order.
 #[derive(Clone, Debug, Default)]
 pub struct RequestDecoder {
     state: State,
@@ -20,7 +20,7 @@ pub struct RequestDecoder {
 enum State {
     Head(HeadScanner),
     Body(BodyDecoder),
-    /// After a refusal, or a request that was the last: whatever comes is not looked at.
+    /// All input is ignored, after an error or the last request.
     Closed,
 }
 
@@ -30,29 +30,29 @@ impl Default for State {
     }
 }
 
-/// What comes next on a connection.
+/// The result of one decoding step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// More bytes are needed.
     More,
-    /// A head is complete: it is in the request given.
+    /// A head is complete and has been parsed into the `request` argument.
     Head,
-    /// Data of the body: its places are in the pieces given, counted from the first byte given.
+    /// Body data is available. The `pieces` argument holds its ranges, relative to the start of the input.
     Data,
-    /// The body is complete, as is one that is empty.
+    /// The body is complete. Also returned for an empty body.
     End,
-    /// Nothing will come any more.
+    /// The connection carries no more requests.
     Closed,
 }
 
 impl RequestDecoder {
-    /// A connection of which nothing has come. A head is at most so long.
+    /// Creates a decoder that accepts heads of up to `head_bytes_max` bytes.
     pub fn new(head_bytes_max: usize) -> RequestDecoder {
         RequestDecoder { state: State::default(), head_bytes_max }
     }
 
-    /// Looks at `bytes` and returns how many of them are done with, and what they mean. After an error, and after a
-    /// request that does not keep its connection, the connection is closed: nothing is handed out any more.
+    /// Decodes `bytes` and returns the number of bytes consumed and the next event. After an error or a request without
+    /// keep-alive, every call returns [`Event::Closed`].
     pub fn advance(
         &mut self,
         bytes: &[u8],
@@ -66,8 +66,8 @@ impl RequestDecoder {
         result
     }
 
-    /// The request is done with. Returns whether another one may come: its body has been read, and it keeps its
-    /// connection. If not, the connection is closed.
+    /// Ends the current request. Returns true if another may follow, which requires a fully read body and keep-alive.
+    /// Otherwise the decoder is closed.
     #[inline]
     pub fn finish(&mut self, request: &Request) -> bool {
         let goes_on = request.keep_alive && self.body().is_some_and(BodyDecoder::is_done);
@@ -75,7 +75,7 @@ impl RequestDecoder {
         goes_on
     }
 
-    /// The body that is being read, from its head to its end.
+    /// Returns the decoder of the current body, between the head and the end of a request.
     #[inline]
     pub fn body(&self) -> Option<&BodyDecoder> {
         match &self.state {

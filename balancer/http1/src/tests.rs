@@ -1,4 +1,4 @@
-//! The corpus, one line per case, and properties that hold for anything that comes.
+//! Codec tests: a corpus of messages, and property tests on arbitrary input.
 
 use proptest::prelude::*;
 
@@ -7,23 +7,23 @@ use super::*;
 mod corpus;
 mod hostile;
 
-use crate::differential::{HEAD_BYTES_MAX, Received, told, told_in};
+use crate::differential::{HEAD_BYTES_MAX, Received, summarize, summarize_reads};
 
 #[test]
-fn chunk_heads_are_hexadecimal() {
+fn chunk_headers_are_hexadecimal() {
     let text = |len| String::from_utf8(chunk_header(len, &mut [0; 18]).to_vec()).expect("digits");
     assert_eq!([0, 9, 10, 255, 65_536].map(text), ["0\r\n", "9\r\n", "a\r\n", "ff\r\n", "10000\r\n"]);
     assert_eq!(text(usize::MAX), "ffffffffffffffff\r\n");
 }
 
 #[test]
-fn tiny_chunks_come_in_several_turns() {
+fn tiny_chunks_take_several_calls() {
     let mut body = BodyDecoder::new(Framing::Chunked);
     let input = b"1\r\nx\r\n".repeat(40);
     let (mut pieces, mut rest, mut turns, mut data) = (BodyRanges::default(), &input[..], 0, 0);
     while !rest.is_empty() {
         pieces.clear();
-        rest = &rest[body.decode(rest, &mut pieces).expect("it is well-formed")..];
+        rest = &rest[body.decode(rest, &mut pieces).expect("the body is well-formed")..];
         turns += 1;
         data += pieces.len();
     }

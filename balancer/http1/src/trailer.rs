@@ -3,7 +3,8 @@
 use crate::fields::{FIELDS_MAX, Name, hyphenated};
 use crate::malformed::Malformed;
 
-/// Whether `lines`, each with its end, are fields that may stand after a body. Services name the request there, too.
+/// Checks that the CRLF-terminated `lines` are fields allowed in trailers. X-Request-Id is allowed because services
+/// send it there.
 pub fn check_trailer(lines: &[u8]) -> Result<(), Malformed> {
     check_names(lines, |name| {
         let frames = matches!(Name::of(&hyphenated(name)), Name::ContentLength | Name::TransferEncoding);
@@ -11,7 +12,7 @@ pub fn check_trailer(lines: &[u8]) -> Result<(), Malformed> {
     })
 }
 
-/// The same after a request's body, where none may be another one behind a gateway interface either, as in a request's head.
+/// Checks request trailers. As in a request head, underscore spellings of reserved names are rejected too.
 pub fn check_request_trailer(lines: &[u8]) -> Result<(), Malformed> {
     check_names(lines, |name| is_allowed_in_trailer(Name::of(&hyphenated(name))))
 }
@@ -21,8 +22,8 @@ fn check_names(lines: &[u8], may: impl Fn(&[u8]) -> bool) -> Result<(), Malforme
         return Ok(());
     }
     let whole = [lines, b"\r\n"].concat();
-    let mut room = [httparse::EMPTY_HEADER; FIELDS_MAX];
-    match httparse::parse_headers(&whole, &mut room) {
+    let mut buffer = [httparse::EMPTY_HEADER; FIELDS_MAX];
+    match httparse::parse_headers(&whole, &mut buffer) {
         Ok(httparse::Status::Complete((n, fields)))
             if n == whole.len() && fields.iter().all(|f| may(f.name.as_bytes())) =>
         {
@@ -32,8 +33,8 @@ fn check_names(lines: &[u8], may: impl Fn(&[u8]) -> bool) -> Result<(), Malforme
     }
 }
 
-/// Fields that may not stand after a body: whoever merges them into the head would frame, route or authorise the
-/// message anew (RFC 9110 §6.5.1).
+/// Whether a field is allowed in trailers. A recipient that merged the other fields into the head could change the
+/// framing, routing or authorisation of the message (RFC 9110 §6.5.1).
 fn is_allowed_in_trailer(name: Name) -> bool {
     name == Name::Other || name == Name::Date
 }

@@ -10,8 +10,8 @@ pub fn write_status_line(out: &mut Vec<u8>, is_http11: bool, status: http::Statu
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes one field: a line with its end.
-#[inline(always)] // Most names are constants, which are then written without a call.
+/// Writes one field line, including the CRLF.
+#[inline(always)] // Most names are constants, so inlining avoids a call to copy them.
 pub fn write_field(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     out.extend_from_slice(name);
     out.extend_from_slice(b": ");

@@ -1,5 +1,4 @@
-//! What a request belongs to, where that decides who gets it: a key to hash, or a session. Pure, but for the clock of
-//! signed sessions.
+//! Extracts the hash key or sticky session of a request. It does no I/O, but reads the clock for signed sessions.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,19 +8,19 @@ use crate::pool::{Entry, Pool};
 use crate::route::Route;
 use balancer_http1::Request;
 
-/// The session cookie's name, the original's.
+/// Name of the unsigned session cookie, kept for compatibility with the original balancer.
 const SESSION: &str = "SESSIONID";
 
-/// See the file's head.
+/// The hash key or session that ties a request to an endpoint.
 #[derive(Debug, Default)]
 pub struct Affinity {
     key: Option<Key>,
-    /// The cookie that the client is to keep, as `NAME=VALUE`.
+    /// The cookie to set on the client, as `NAME=VALUE`.
     cookie: Option<String>,
 }
 
 impl Affinity {
-    /// Of a request that takes `route`, from the address `client`.
+    /// Computes the affinity of a request on `route` from the address `client`.
     pub fn of(route: &Route, request: &Request, client: &str) -> Affinity {
         match route.load_balancing.strategy {
             Strategy::ConsistentHash => {
@@ -32,18 +31,18 @@ impl Affinity {
         }
     }
 
-    /// What to pick by.
+    /// Returns the key for the picker.
     pub fn key(&self) -> Option<Key> {
         self.key
     }
 
-    /// The cookie that the client is told to keep, as `NAME=VALUE`.
+    /// Returns the cookie to set on the client, as `NAME=VALUE`.
     pub fn cookie(&self) -> Option<&str> {
         self.cookie.as_deref()
     }
 
-    /// The request goes to `entry` of `pool`: a client without a signed session, or with one whose endpoint is gone for
-    /// good, is told to come back to it. One whose endpoint is only down or overloaded keeps its session.
+    /// Issues a signed session for the picked `entry` if the client has none or its endpoint has left service. A
+    /// session whose endpoint is only down or overloaded is kept.
     pub fn update_session(&mut self, route: &Route, pool: &Pool, entry: &Entry) {
         let Some(signer) = route.load_balancing.signer.as_deref() else { return };
         if route.load_balancing.strategy != Strategy::StickySessions {
@@ -69,8 +68,8 @@ fn hashed(on: &HashOn, request: &Request, client: &str) -> Option<Key> {
     Some(Key::of(bytes))
 }
 
-/// With a signer: the session that is signed, else whatever a client from before brings, else none yet. Without: the
-/// client's own, or a new one.
+/// With a signer, uses the signed session, or else an existing unsigned cookie, or else no key. Without a signer, uses
+/// the client's cookie or creates one.
 fn session(route: &Route, request: &Request) -> Affinity {
     let signer: Option<&Signer> = route.load_balancing.signer.as_deref();
     let brought = || headers::cookie(&request.fields, SESSION);
@@ -88,7 +87,7 @@ fn session(route: &Route, request: &Request) -> Affinity {
     }
 }
 
-/// In seconds since 1970.
+/// Returns the Unix time in seconds.
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

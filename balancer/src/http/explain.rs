@@ -1,5 +1,5 @@
-//! What would become of a request, and why: the same reading of its head, the same route, the same pick, and nothing is
-//! sent. Pure but for the draw of what is left to chance.
+//! Explains how a request would be handled, without sending it. It uses the same parser, routing and picker as the
+//! proxy, including their random choices.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -19,24 +19,24 @@ use balancer_http1::Request;
 #[cfg(test)]
 mod tests;
 
-/// A request that nobody sends.
+/// A hypothetical request to explain.
 #[derive(Clone, Debug)]
 pub struct Question {
-    /// Its method.
+    /// The method.
     pub method: String,
-    /// Its path, and its query behind a question mark.
+    /// The path and optional query.
     pub path: String,
-    /// Its Host.
+    /// The Host header.
     pub host: String,
-    /// Its other fields.
+    /// The other headers.
     pub fields: Vec<(String, String)>,
     /// The client's address.
     pub client: String,
-    /// The ids of endpoints that it was tried at in vain.
+    /// IDs of the endpoints to treat as already tried.
     pub tried: Vec<String>,
 }
 
-/// See the file's head.
+/// The route, endpoint and outcome of a request, with the reason for each.
 #[derive(Debug, Serialize)]
 pub struct Explanation {
     outcome: Outcome,
@@ -50,19 +50,19 @@ pub struct Explanation {
     endpoints: Vec<Candidate>,
 }
 
-/// What becomes of the request.
+/// How the request would be handled.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
-    /// It goes to an endpoint.
+    /// Forwarded to an endpoint.
     Forwarded,
-    /// It waits, or is answered with 503: every endpoint has as many as it may have.
+    /// Queued or rejected with 503, because every endpoint is at its request limit.
     Full,
-    /// It is answered with 503.
+    /// Rejected with 503, because no endpoint is available.
     NobodyThere,
-    /// It is refused.
+    /// Rejected as malformed, unsupported or unroutable.
     Refused,
-    /// The balancer answers it.
+    /// Answered by the balancer itself.
     AnsweredHere,
 }
 
@@ -79,7 +79,7 @@ struct PassedOver {
     why: String,
 }
 
-/// One endpoint, whether it may have the request, and why.
+/// An endpoint and the reason why it is or is not eligible.
 #[derive(Debug, Serialize)]
 struct Candidate {
     id: String,
@@ -88,24 +88,24 @@ struct Candidate {
     why: String,
     weight: u32,
     in_flight: u32,
-    /// Of the turns; null for one that takes none.
+    /// The endpoint's share of the traffic. Null if it is not in rotation.
     share: Option<f64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Verdict {
-    /// It gets the request.
+    /// Receives the request.
     Picked,
-    /// It could.
+    /// Eligible, but not picked.
     Candidate,
-    /// It could if all candidates failed.
+    /// Used only if all candidates fail.
     Spare,
-    /// It cannot.
+    /// Not eligible.
     LeftOut,
 }
 
-/// Explains what `table` makes of a request.
+/// Explains how `table` would handle a request.
 pub fn explain(table: &Table, question: &Question) -> Explanation {
     let mut request = Request::default();
     if let Err(why) = request.parse(&head(question)) {
@@ -138,7 +138,7 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
         Action::Respond(own) => Explanation::without_endpoint(
             table,
             Outcome::AnsweredHere,
-            format!("the route answers {}", own.status),
+            format!("the route responds with {}", own.status),
         ),
         Action::Forward(_) | Action::NoRoute => {
             Explanation::without_endpoint(table, Outcome::Refused, routes.explain_match(found))
@@ -150,14 +150,14 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
         strategy: route.load_balancing.strategy.name(),
     };
     if let Some(rate) = &route.rate {
-        explanation.why += &format!("; but 429 beyond {}", rate.limit);
+        explanation.why += &format!("; rejected with 429 above {}", rate.limit);
     }
     explanation.route = found.is_ok().then(chosen);
     explanation.routes_passed_over = passed_over;
     explanation
 }
 
-/// What a request of `route` meets.
+/// Explains the endpoint pick for a request on a forwarding route.
 fn forwarded(table: &Table, route: &Route, question: &Question, request: &Request) -> Explanation {
     let load_balancing = &route.load_balancing;
     let tried = |e: &&Entry| question.tried.iter().any(|id| **id == *e.endpoint.id);
@@ -176,10 +176,10 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
         Some(Key::Hash(key)) => route.draw(key),
         Some(Key::Sticky(session)) => route.draw(session.key()),
     };
-    // From the target that has its turn, or from the next that has anybody.
+    // Start at the drawn target and fall back to the next one that has endpoints.
     let mut selectors: Vec<usize> = route.targets(draw).map(|target| target.selector).collect();
     if let Some(Key::Sticky(session)) = key {
-        // A session that names its endpoint goes where that is.
+        // A signed session prefers the target that contains its endpoint.
         selectors.sort_by_key(|&n| table.pools[n].index_of(session.endpoint).is_none());
     }
     let mut picks =
@@ -202,19 +202,19 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
             let queue = match load_balancing.queue {
                 Queue { size: 0, .. } => "there is no queue".to_owned(),
                 Queue { size, timeout } => {
-                    let patience = humantime::format_duration(timeout);
-                    format!("it waits for up to {patience}, unless {size} do already")
+                    let wait = humantime::format_duration(timeout);
+                    format!("the request waits up to {wait} in a queue of {size}")
                 }
             };
-            (n, None, Outcome::Full, format!("every endpoint has as many requests as it may have; {queue}"))
+            (n, None, Outcome::Full, format!("every endpoint is at its request limit; {queue}"))
         }
         None => match spare().filter(|_| !tried.is_empty()) {
             Some((n, entry)) => {
-                let why = "all of the rotation was tried; it may still answer".to_owned();
+                let why = "all endpoints in rotation were tried; using a fallback".to_owned();
                 (n, Some(entry), Outcome::Forwarded, why)
             }
             None => {
-                let why = "no endpoint of this route takes requests".to_owned();
+                let why = "the route has no available endpoint".to_owned();
                 (selectors.first().copied().unwrap_or_default(), None, Outcome::NobodyThere, why)
             }
         },
@@ -222,8 +222,8 @@ fn forwarded(table: &Table, route: &Route, question: &Question, request: &Reques
     if route.is_split() {
         let takes = named(&table.routes.selectors()[target]);
         let is_drawn = key.is_none() || affinity.cookie().is_some();
-        let chance = if is_drawn { "; another draw may lead elsewhere" } else { "" };
-        why = format!("of the route's targets {takes} have their turn{chance}; there: {why}");
+        let chance = if is_drawn { "; the pick is random and may differ" } else { "" };
+        why = format!("the traffic split selects {takes}{chance}; within that target: {why}");
     }
     let (pool, selector) = (&table.pools[target], &table.routes.selectors()[target]);
     let evaluator = Evaluator::new(pool, selector, load_balancing, &tried, picked, &why);
@@ -251,25 +251,25 @@ impl Explanation {
     }
 }
 
-/// Why the strategy names `entry`.
+/// Describes why the strategy picked `entry`.
 fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> String {
     let by_load = "of two endpoints drawn by weight";
-    let draws = "another draw may lead elsewhere";
+    let draws = "the pick is random and may differ";
     match (strategy, affinity.key()) {
-        (Strategy::RoundRobin, _) => "it has the next turn, by weight".to_owned(),
-        (Strategy::LeastConnections, _) => "it has the fewest requests in flight for its weight".to_owned(),
+        (Strategy::RoundRobin, _) => "next in weighted round-robin order".to_owned(),
+        (Strategy::LeastConnections, _) => "fewest requests in flight relative to weight".to_owned(),
         (Strategy::LeastRequest, _) => {
-            format!("{by_load} it has the fewer requests in flight for its weight; {draws}")
+            format!("fewer requests in flight relative to weight, {by_load}; {draws}")
         }
-        (Strategy::PeakEwma, _) => format!("{by_load} it is likely to answer sooner; {draws}"),
-        (Strategy::Random, _) => format!("by chance, by weight; {draws}"),
+        (Strategy::PeakEwma, _) => format!("lower expected latency {by_load}; {draws}"),
+        (Strategy::Random, _) => format!("drawn by weight; {draws}"),
         (Strategy::ConsistentHash | Strategy::StickySessions, None) => {
             format!(
-                "the request brings nothing to hash; {by_load} it has the fewer requests in flight; {draws}"
+                "the request has no hash key; fewer requests in flight {by_load}; {draws}"
             )
         }
         (Strategy::StickySessions, Some(_)) if affinity.cookie().is_some() => {
-            format!("the request brings no session, and is given one that leads to it; {draws}")
+            format!("the request has no session and gets a new one for this endpoint; {draws}")
         }
         (Strategy::ConsistentHash | Strategy::StickySessions, Some(key)) => {
             let owner = match key {
@@ -278,22 +278,22 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
             };
             match owner.map(|i| &pool.entries()[i]) {
                 Some(owner) if owner.endpoint.key == entry.endpoint.key => {
-                    "what the request brings belongs to it".to_owned()
+                    "the request's key maps to this endpoint".to_owned()
                 }
                 Some(owner) => format!(
-                    "what the request brings belongs to {}, which is passed over ({}, {} in flight); this one is next",
+                    "the request's key maps to {}, which is skipped ({}, {} in flight); this endpoint is next",
                     owner.endpoint.id,
                     owner.health.name(),
                     owner.endpoint.in_flight()
                 ),
-                None => "what the request brings belongs to an endpoint that has gone; this one is next"
+                None => "the request's key maps to a removed endpoint; this endpoint is next"
                     .to_owned(),
             }
         }
     }
 }
 
-/// Judges endpoints, one after the other.
+/// Computes the verdict for each endpoint.
 struct Evaluator<'a> {
     here: HashMap<u64, f64>,
     known: HashMap<u64, &'a Entry>,
@@ -347,41 +347,41 @@ impl<'a> Evaluator<'a> {
         let Some(entry) = self.known.get(&key).copied() else {
             return (Verdict::LeftOut, format!("the request goes to {}", named(self.selector)));
         };
-        let stands = format!("it is {}: {}", entry.health.name(), entry.why);
+        let health = format!("state is {}: {}", entry.health.name(), entry.why);
         if self.picked.is_some_and(|picked| picked.endpoint.key == key) {
             return (Verdict::Picked, self.how.to_owned());
         }
         if self.tried.contains(&key) {
-            return (Verdict::LeftOut, "it was tried already".to_owned());
+            return (Verdict::LeftOut, "already tried".to_owned());
         }
         if entry.health.tier().is_none() {
-            return (Verdict::LeftOut, stands);
+            return (Verdict::LeftOut, health);
         }
         let in_flight = entry.endpoint.in_flight();
         if in_flight >= self.load_balancing.requests_max {
             return (
                 Verdict::LeftOut,
-                format!("it has {in_flight} requests in flight, as many as it may have"),
+                format!("at its limit with {in_flight} requests in flight"),
             );
         }
         if self.here.contains_key(&key) {
             return match entry.health {
-                HealthStatus::Up => (Verdict::Candidate, "it takes requests".to_owned()),
-                _ => (Verdict::Candidate, format!("{stands}; it takes requests, as nobody is better")),
+                HealthStatus::Up => (Verdict::Candidate, "in rotation".to_owned()),
+                _ => (Verdict::Candidate, format!("{health}; in rotation because no endpoint is healthier")),
             };
         }
         if self.peers.contains(&key) {
-            let why = format!("it is in zone {:?}, and there are enough nearer", entry.zone);
+            let why = format!("in zone {:?}; the local zone has enough endpoints", entry.zone);
             return (Verdict::Spare, why);
         }
         match self.spares.contains(&key) {
-            true => (Verdict::Spare, format!("{stands}; others are better")),
-            false => (Verdict::LeftOut, stands),
+            true => (Verdict::Spare, format!("{health}; healthier endpoints are preferred")),
+            false => (Verdict::LeftOut, health),
         }
     }
 }
 
-/// Which instances a selector means.
+/// Describes the instances that a selector matches.
 pub fn named(selector: &Selector) -> String {
     match (&selector.service, &selector.version) {
         (None, None) => "every instance".to_owned(),
@@ -391,7 +391,7 @@ pub fn named(selector: &Selector) -> String {
     }
 }
 
-/// The head that a client would send.
+/// Builds the request head that a client would send.
 fn head(question: &Question) -> Vec<u8> {
     let Question { method, path, host, .. } = question;
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\n");

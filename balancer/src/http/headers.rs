@@ -1,4 +1,4 @@
-//! What happens to headers on the way through. Pure: a head as it came in, the bytes of one to send out.
+//! Rewrites and serialises request and response heads for forwarding.
 //!
 //! RFC 9110 §7.6.1 (hop-by-hop fields) and §7.8 (upgrades), RFC 6265 (cookies).
 
@@ -12,35 +12,35 @@ use crate::telemetry::span::{self, RequestSpan};
 #[cfg(test)]
 mod tests;
 
-/// The type of the balancer's own texts.
+/// The content type of the balancer's own text responses.
 pub const PLAIN: &str = "text/plain; charset=utf-8";
 
-/// Longest request id taken over from a client: it goes into logs.
+/// Maximum length of a client-supplied request ID, which is written to logs.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// For a request on its way to an endpoint.
+/// The inputs for the head of an upstream request.
 pub struct UpstreamRequestParts<'a> {
     /// The client's address.
     pub client: &'a str,
-    /// What it came by: `http` or `https`.
+    /// The downstream scheme: `http` or `https`.
     pub scheme: &'a str,
     /// The path and the query.
     pub target: &'a str,
-    /// The host that the endpoint is told instead of the request's.
+    /// Replaces the request's Host header.
     pub host_override: Option<&'a str>,
-    /// Changes to its fields.
+    /// The route's request header edits.
     pub edits: &'a HeaderEdits,
-    /// The path in front of the request's reply: empty or `/segment...`.
+    /// The prefix for the request's path: empty or `/segment...`.
     pub base_path: &'a str,
-    /// The host of a request that names none, as HTTP/1.0 allows; HTTP/1.1, which endpoints are spoken to in, does not.
+    /// The default host. HTTP/1.0 clients may omit Host, but upstream requests use HTTP/1.1, which requires it.
     pub host: &'a str,
-    /// Names the request in logs, here and at the endpoint.
+    /// The request ID, for the logs of the balancer and the endpoint.
     pub id: &'a str,
-    /// Its trace, if it is traced here; else what the client says of one passes as it is.
+    /// The request's span. Without one, the client's trace headers are forwarded unchanged.
     pub span: Option<&'a RequestSpan>,
 }
 
-/// Writes the head for an endpoint. Its body is framed as it came: by a length, or by chunks.
+/// Writes the upstream request head. The body keeps its framing: Content-Length or chunked.
 pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(request.method.as_str().as_bytes());
     out.push(b' ');
@@ -52,7 +52,7 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     let host = request.host().unwrap_or(parts.host.as_bytes());
     write_field(out, b"host", parts.host_override.map_or(host, str::as_bytes));
     let edits = (!parts.edits.is_empty()).then_some(parts.edits);
-    // What a route sets must have no double there.
+    // Drop every spelling of a header that the route sets, so that the endpoint sees no duplicate.
     let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_any_spelling(name));
     let nominated = Nominated::by(&request.fields);
     let (mut named_host, mut named_proto) = (drops(b"x-forwarded-host"), drops(b"x-forwarded-proto"));
@@ -79,7 +79,7 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     }
     match request.framing {
         Framing::Length(n) => number(out, b"content-length", n),
-        // Without a word about it a GET has no body.
+        // Without this header, the endpoint would assume that there is no body.
         Framing::Chunked => write_field(out, b"transfer-encoding", b"chunked"),
         Framing::Empty | Framing::UntilClose => {}
     }
@@ -104,7 +104,7 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     out.extend_from_slice(b"\r\n");
 }
 
-/// The client's request id, if it brings one that can stand in a log.
+/// Returns the client's request ID if there is exactly one and it is safe to log.
 pub fn request_id(fields: &Fields) -> Option<&str> {
     let mut ids = fields.all(Name::XRequestId);
     let (Some(id), None) = (ids.next(), ids.next()) else { return None };
@@ -112,29 +112,29 @@ pub fn request_id(fields: &Fields) -> Option<&str> {
     std::str::from_utf8(id).ok().filter(|_| is_good)
 }
 
-/// For a response on its way to a client.
+/// The inputs for the head of a downstream response.
 pub struct DownstreamResponseParts<'a> {
-    /// Whether the client speaks HTTP/1.1.
+    /// Whether the client uses HTTP/1.1.
     pub is_http11: bool,
-    /// How its body is framed there.
+    /// The downstream body framing.
     pub framing: Framing,
     /// Whether the connection may be used again.
     pub keep_alive: bool,
-    /// A session to give to the client, as `NAME=VALUE`.
+    /// The session cookie to set, as `NAME=VALUE`.
     pub session: Option<&'a str>,
-    /// Changes to its fields.
+    /// The route's response header edits.
     pub edits: &'a HeaderEdits,
     /// The protocol that both sides switch to.
     pub upgrade: Option<&'a [u8]>,
-    /// Now, for a response without a date.
+    /// The current date, used if the response has no Date header.
     pub date: &'a str,
 }
 
-/// Writes an endpoint's head for the client.
+/// Writes the downstream head for an endpoint's response.
 pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out: &mut Vec<u8>) {
     write_status_line(out, to.is_http11, response.status, response.reason());
     let nominated = Nominated::by(&response.fields);
-    // A length says nothing where there cannot be a body (RFC 9110 §8.6).
+    // 1xx and 204 responses must not have a Content-Length (RFC 9110 §8.6).
     let has_length = !response.status.is_informational() && response.status != http::StatusCode::NO_CONTENT;
     let (mut dated, mut own_session) = (false, false);
     let edits = (!to.edits.is_empty()).then_some(to.edits);
@@ -154,7 +154,7 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
     if !dated && !response.status.is_informational() {
         write_field(out, b"date", to.date.as_bytes());
     }
-    // An application's own cookie of that name is its own business.
+    // If the application sets a cookie of the same name, it takes precedence.
     if let Some(key) = to.session.filter(|_| !own_session) {
         out.extend_from_slice(b"set-cookie: ");
         out.extend_from_slice(key.as_bytes());
@@ -170,7 +170,7 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
     out.extend_from_slice(b"\r\n");
 }
 
-/// Writes the head of a response that comes before the one that counts (RFC 9110 §15.2).
+/// Writes the head of an interim (1xx) response (RFC 9110 §15.2).
 pub fn interim(response: &Response, out: &mut Vec<u8>) {
     let to = DownstreamResponseParts {
         is_http11: true,
@@ -184,28 +184,28 @@ pub fn interim(response: &Response, out: &mut Vec<u8>) {
     to_downstream(response, &to, out);
 }
 
-/// Adds `fields`, whole ones, to a head that has been written to its end.
+/// Inserts the CRLF-terminated lines `fields` before the final empty line of `head`.
 pub fn add(fields: &[u8], head: &mut Vec<u8>) {
     head.truncate(head.len().saturating_sub(2));
     head.extend_from_slice(fields);
     head.extend_from_slice(b"\r\n");
 }
 
-/// An answer of the balancer's own.
+/// A response generated by the balancer.
 pub struct LocalReplyParts<'a> {
     /// The status.
     pub status: http::StatusCode,
-    /// The type of its text.
+    /// The content type of the body.
     pub content_type: &'a str,
-    /// The text, which others may share.
+    /// The body, which may be shared between replies.
     pub body: Bytes,
     /// The request's id, if there is a request.
     pub id: Option<&'a str>,
-    /// Further fields, each a line with its end.
+    /// Additional CRLF-terminated header lines.
     pub headers: &'a [u8],
 }
 
-/// Writes the head of `reply`; the rest is as [`DownstreamResponseParts`] has it.
+/// Writes the head of `reply`. The other arguments are as in [`DownstreamResponseParts`].
 pub fn local_reply(
     reply: &LocalReplyParts<'_>,
     is_http11: bool,
@@ -216,7 +216,7 @@ pub fn local_reply(
     let reason = reply.status.canonical_reason().unwrap_or_default();
     write_status_line(out, is_http11, reply.status, reason.as_bytes());
     write_field(out, b"content-type", reply.content_type.as_bytes());
-    // It says nothing where there cannot be a body (RFC 9110 §8.6).
+    // Omit Content-Length for statuses that have no body (RFC 9110 §8.6).
     if !matches!(reply.status, http::StatusCode::NO_CONTENT | http::StatusCode::NOT_MODIFIED) {
         number(out, b"content-length", reply.body.len() as u64);
     }
@@ -236,7 +236,7 @@ pub fn local_reply(
     out.extend_from_slice(b"\r\n");
 }
 
-/// Whether a response is a stream of events, which may rest for as long as nothing happens.
+/// Whether a response is a stream of server-sent events, which may be idle indefinitely.
 pub fn is_event_stream(fields: &Fields) -> bool {
     let kind = fields.first(Name::ContentType).unwrap_or_default();
     let essence = kind.split(|&b| b == b';').next().unwrap_or_default();
@@ -262,7 +262,7 @@ fn is_same_cookie(cookie: &[u8], pair: &str) -> bool {
     cookie_name(cookie) == cookie_name(pair.as_bytes())
 }
 
-/// What `Connection` names besides what every connection knows.
+/// The fields that `Connection` lists as hop-by-hop, besides its standard options.
 struct Nominated<'a>(Option<&'a Fields>);
 
 impl<'a> Nominated<'a> {
@@ -274,8 +274,8 @@ impl<'a> Nominated<'a> {
         Nominated(any.then_some(fields))
     }
 
-    /// Whether it names `field`, which then ends here. Not asked for what is ours, or says how the message is framed, where it
-    /// goes and who sent it: nobody can take that back.
+    /// Whether `Connection` lists `field`, which is then dropped. Callers skip this check for the balancer's own
+    /// headers and for framing, routing and client identity headers, so that a peer cannot remove those.
     fn has(&self, field: &[u8]) -> bool {
         let options = self.0.into_iter().flat_map(|fields| fields.all(Name::Connection)).flat_map(list_items);
         options.into_iter().any(|option| option.eq_ignore_ascii_case(field))

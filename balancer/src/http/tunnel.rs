@@ -1,4 +1,4 @@
-//! Upgraded connections: bytes both ways until both sides are done, or nothing moves for too long.
+//! Relays an upgraded connection in both directions until both sides close or it times out.
 
 use std::cell::Cell;
 use std::io;
@@ -15,19 +15,20 @@ use tracing::debug;
 #[cfg(test)]
 mod tests;
 
-/// One side of a tunnel: its socket, and what it sent ahead of the switch.
+/// One side of a tunnel: its stream and the bytes already read from it.
 type Side<'a, S> = (&'a mut S, &'a mut Vec<u8>);
 
-/// Joins both sides, which have switched, until nothing has moved for `idle`. Returns how many bytes went up and down.
+/// Relays bytes until both sides close or the tunnel is inactive for `idle`. Returns the bytes sent upstream and
+/// downstream.
 ///
-/// A client that was sent all that its endpoint had to say has `farewell` to say more or to close, too. One that has vanished
-/// does neither, and would count as in flight until the kernel gives it up, a quarter of an hour later. An endpoint may go on
-/// for as long as it likes: a client's input may end long before the output.
+/// Once the endpoint has closed and all its data is sent, the shorter `close_timeout` applies. Otherwise a vanished
+/// client would count as in flight until the kernel gives up, about 15 minutes later. It does not apply when the client
+/// closes first, because the endpoint's output may continue long after the input ends.
 pub async fn run(
     downstream: Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
     upstream: Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
     idle: Duration,
-    farewell: Duration,
+    close_timeout: Duration,
 ) -> (u64, u64) {
     let last = Rc::new(Cell::new(Instant::now()));
     let (went_up, went_down, sent_all) = (Cell::new(0), Cell::new(0), Notify::new());
@@ -37,20 +38,20 @@ pub async fn run(
     let joined = async {
         up.write_all(downstream.1).await?;
         down.write_all(upstream.1).await?;
-        // Within TLS it would wait for whatever comes next.
+        // TLS would buffer these bytes until the next write.
         up.flush().await?;
         down.flush().await?;
         copy_bidirectional(&mut down, &mut up).await
     };
-    let left_alone = async {
+    let half_closed = async {
         sent_all.notified().await;
-        silence(&last, farewell).await;
+        silence(&last, close_timeout).await;
     };
     tokio::select! {
-        // An error is one of the sides leaving without a word, which ends the tunnel all the same.
+        // An error means that one side disconnected abruptly, which also ends the tunnel.
         _ = joined => {}
         () = silence(&last, idle) => debug!("tunnel was idle for too long"),
-        () = left_alone => debug!("a client did not close a tunnel that its endpoint had closed"),
+        () = half_closed => debug!("a client did not close a tunnel that its endpoint had closed"),
     }
     (went_up.get(), went_down.get())
 }
@@ -61,12 +62,12 @@ async fn silence(last: &Cell<Instant>, idle: Duration) {
     }
 }
 
-/// Notes when bytes last moved, and how many were taken.
+/// A stream that records the time of its last activity and the number of bytes written.
 struct Watched<'a, S> {
     stream: &'a mut S,
     last: Rc<Cell<Instant>>,
     taken: &'a Cell<u64>,
-    /// Told once all was taken and nothing more comes.
+    /// Notified when the write side has been flushed and shut down.
     ended: Option<&'a Notify>,
 }
 

@@ -1,6 +1,7 @@
-//! Bytes on their way: what has been read and not been used, what has been written and not been taken.
+//! Read and write buffers for connections.
 //!
-//! A connection that rests holds no buffer: a large one is borrowed from the worker for as long as bytes are in it.
+//! An idle connection holds no buffer. It borrows a large one from the worker's pool only while it has unconsumed
+//! bytes.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -13,28 +14,28 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 #[cfg(test)]
 mod tests;
 
-/// Room beyond the longest head, so that a page of 64 KiB and its head come in one read.
-const ROOM: usize = 4 * 1024;
+/// Capacity beyond the head limit, so that a 64 KiB body and its head fit in one read.
+const EXTRA_BYTES: usize = 4 * 1024;
 
-/// Buffers kept for later. Each read that is under way has one; more than this rarely are at once.
+/// Maximum free buffers in the pool. Each read in progress uses one, and there are rarely more at once.
 const KEPT_MAX: usize = 64;
 
-/// What waits for more is copied out of a large buffer if it is no longer than this.
+/// While waiting for more input, up to this many bytes are copied out so that the large buffer can be released.
 const SMALL_MAX: usize = 8 * 1024;
 
-/// Slices written at once.
+/// Maximum slices per vectored write.
 const SLICES_MAX: usize = 24;
 
-/// The large buffers of one worker.
+/// A worker's pool of large read buffers.
 pub struct BufferPool {
     free: RefCell<Vec<Box<[u8]>>>,
     size: usize,
 }
 
 impl BufferPool {
-    /// Buffers that have room for a head of `head_bytes_max` and more.
+    /// Creates a pool whose buffers are somewhat larger than `head_bytes_max`.
     pub fn new(head_bytes_max: usize) -> Rc<BufferPool> {
-        Rc::new(BufferPool { free: RefCell::default(), size: head_bytes_max + ROOM })
+        Rc::new(BufferPool { free: RefCell::default(), size: head_bytes_max + EXTRA_BYTES })
     }
 
     #[inline]
@@ -51,10 +52,10 @@ impl BufferPool {
     }
 }
 
-/// What has been read from a socket and not been used.
+/// Bytes read from a socket and not yet consumed.
 pub struct ReadBuffer {
-    home: Rc<BufferPool>,
-    /// Holds the bytes if it is there, else `small` does. Without bytes neither has any memory, and both places are 0.
+    pool: Rc<BufferPool>,
+    /// Holds the bytes if present; otherwise `small` does. When empty, neither is allocated and both offsets are 0.
     large: Option<Box<[u8]>>,
     small: Vec<u8>,
     from: usize,
@@ -62,12 +63,12 @@ pub struct ReadBuffer {
 }
 
 impl ReadBuffer {
-    /// Nothing yet.
-    pub fn new(home: Rc<BufferPool>) -> ReadBuffer {
-        ReadBuffer { home, large: None, small: Vec::new(), from: 0, to: 0 }
+    /// Creates an empty buffer.
+    pub fn new(pool: Rc<BufferPool>) -> ReadBuffer {
+        ReadBuffer { pool, large: None, small: Vec::new(), from: 0, to: 0 }
     }
 
-    /// The bytes.
+    /// Returns the unconsumed bytes.
     pub fn bytes(&self) -> &[u8] {
         match &self.large {
             Some(large) => &large[self.from..self.to],
@@ -75,30 +76,30 @@ impl ReadBuffer {
         }
     }
 
-    /// Whether there are none.
+    /// Whether all bytes have been consumed.
     pub fn is_empty(&self) -> bool {
         self.bytes().is_empty()
     }
 
-    /// The first `n` bytes have been used.
+    /// Discards the first `n` bytes.
     pub fn consume(&mut self, n: usize) {
         self.from += n;
-        assert!(self.from <= self.small.len().max(self.to), "used {n} bytes beyond what was read");
+        assert!(self.from <= self.small.len().max(self.to), "consuming {n} bytes exceeds the buffered input");
         if self.is_empty() {
             self.release();
         }
     }
 
-    /// Reads once. Ready with 0 at the end of the stream, or if there is no room because nothing was used.
+    /// Reads once. Returns 0 at the end of the stream or if the buffer is full.
     pub fn poll_fill(
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> Poll<io::Result<usize>> {
-        // Most reads find nothing, and nothing waits: then this is a buffer taken and given back, and no more.
+        // Most reads find no data and have none buffered, so they only borrow and return a buffer.
         let mut large = match self.large.take() {
             Some(large) => large,
-            None if self.small.is_empty() => self.home.take(),
+            None if self.small.is_empty() => self.pool.take(),
             None => self.enlarged(),
         };
         if self.to == large.len() {
@@ -109,36 +110,36 @@ impl ReadBuffer {
         let result = Pin::new(stream).poll_read(cx, &mut free);
         let read = free.filled().len();
         self.to += read;
-        // While something is waited for, a large buffer is of use to others.
+        // Release the large buffer while waiting, so that other connections can use it.
         match self.to - self.from {
-            0 => self.home.give_back(large),
+            0 => self.pool.give_back(large),
             ..=SMALL_MAX if read == 0 => self.shrink(large),
             _ => self.large = Some(large),
         }
         result.map_ok(|()| read)
     }
 
-    /// A large buffer, into which the bytes have moved.
+    /// Moves the bytes into a large buffer and returns it.
     #[cold]
     fn enlarged(&mut self) -> Box<[u8]> {
-        let (mut large, small) = (self.home.take(), std::mem::take(&mut self.small));
+        let (mut large, small) = (self.pool.take(), std::mem::take(&mut self.small));
         let bytes = &small[self.from..];
         large[..bytes.len()].copy_from_slice(bytes);
         (self.from, self.to) = (0, bytes.len());
         large
     }
 
-    /// Moves the bytes out of `large`, and gives it back.
+    /// Copies the bytes out of `large` and returns it to the pool.
     #[cold]
     fn shrink(&mut self, large: Box<[u8]>) {
         self.small = large[self.from..self.to].to_vec();
         (self.from, self.to) = (0, 0);
-        self.home.give_back(large);
+        self.pool.give_back(large);
     }
 
     fn release(&mut self) {
         if let Some(large) = self.large.take() {
-            self.home.give_back(large);
+            self.pool.give_back(large);
         }
         self.small = Vec::new();
         (self.from, self.to) = (0, 0);
@@ -151,7 +152,7 @@ impl Drop for ReadBuffer {
     }
 }
 
-/// What has been written and the socket has not taken yet.
+/// Output that the socket has not accepted yet.
 #[derive(Default)]
 pub struct WriteBuffer {
     waiting: Vec<u8>,
@@ -159,19 +160,18 @@ pub struct WriteBuffer {
 }
 
 impl WriteBuffer {
-    /// Whether the socket has taken everything.
+    /// Whether no output is pending.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Bytes that the socket has not taken.
+    /// Returns the number of pending bytes.
     pub fn len(&self) -> usize {
         self.waiting.len() - self.from
     }
 
-    /// Writes `slices`, after everything before them, and keeps what the socket does not take now. Ready with the
-    /// number of bytes of them that it took. Nothing may be waiting if there are to be no copies: see
-    /// [`WriteBuffer::poll_flush`].
+    /// Writes `slices` after any pending output and buffers the part that the socket does not accept. Returns how many
+    /// bytes of `slices` were written. To avoid copying, call [`WriteBuffer::poll_flush`] first.
     pub fn send(
         &mut self,
         cx: &mut Context<'_>,
@@ -200,7 +200,7 @@ impl WriteBuffer {
         Ok(taken)
     }
 
-    /// Ready once the socket has taken everything, also what TLS has made of it.
+    /// Writes all pending output and flushes the stream, including buffered TLS records.
     pub fn poll_flush(
         &mut self,
         cx: &mut Context<'_>,
@@ -229,8 +229,8 @@ fn write(
     if let [one] = slices {
         return stream.poll_write(cx, one);
     }
-    let mut room = [IoSlice::new(&[]); SLICES_MAX];
+    let mut io_slices = [IoSlice::new(&[]); SLICES_MAX];
     let count = slices.len().min(SLICES_MAX);
-    room.iter_mut().zip(slices).for_each(|(room, slice)| *room = IoSlice::new(slice));
-    stream.poll_write_vectored(cx, &room[..count])
+    io_slices.iter_mut().zip(slices).for_each(|(slot, slice)| *slot = IoSlice::new(slice));
+    stream.poll_write_vectored(cx, &io_slices[..count])
 }

@@ -1,8 +1,8 @@
-//! Time limits, coarse and cheap: one clock per worker looks at all of them now and then.
+//! Cheap, coarse timeouts. One task per worker checks all deadlines periodically.
 //!
-//! A request passes through half a dozen limits and reaches none of them. A timer of the runtime for each would have
-//! to be entered and taken out again each time; here setting one is writing a number. Nor is the time asked for each
-//! time: what a limit counts from is as coarse as the clock that looks at it.
+//! A typical request sets about six deadlines and reaches none. A runtime timer would have to be registered and removed
+//! for each, whereas setting a deadline here is one store. Deadlines also start from the cached clock, which is as
+//! coarse as the check.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -11,24 +11,25 @@ use std::time::{Duration, Instant};
 
 use crate::clock;
 
-/// How often the clock looks, and so how late a limit may be noticed.
+/// Interval between checks, which is the resolution of deadlines.
 const TICK: Duration = Duration::from_millis(50);
 
-/// Tasks that are woken before others have a turn. The limits of thousands of slow clients may end with one tick, and closing a
-/// connection costs as much as a request.
-const DUE_AT_ONCE: usize = 8;
+/// Number of tasks woken before yielding. Thousands of slow clients may time out in one tick, and closing a connection
+/// costs as much as a request.
+const WAKE_BATCH: usize = 8;
 
-/// For how long that may go on, and so how much later limits are noticed then. A worker that is overloaded must be rid of them.
-const CROWD_WITHIN: Duration = Duration::from_millis(250);
+/// How long one tick keeps yielding, which bounds the extra delay. After that an overloaded worker wakes all expired
+/// tasks at once.
+const YIELD_TIME_MAX: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests;
 
-/// All limits of one worker.
+/// The deadlines of one worker.
 #[derive(Default)]
 pub struct Deadlines {
     slots: RefCell<Vec<Slot>>,
-    /// Slots that nobody has.
+    /// Indexes of unused slots.
     free: RefCell<Vec<usize>>,
 }
 
@@ -39,32 +40,32 @@ struct Slot {
 }
 
 impl Deadlines {
-    /// A limit that is not set.
+    /// Allocates a deadline that is not set yet.
     pub fn add(self: &Rc<Self>) -> Deadline {
         let slot = self.free.borrow_mut().pop().unwrap_or_else(|| {
             self.slots.borrow_mut().push(Slot::default());
             self.slots.borrow().len() - 1
         });
-        Deadline { home: self.clone(), slot }
+        Deadline { deadlines: self.clone(), slot }
     }
 
-    /// Wakes whoever waits beyond its limit, now and then, for ever.
+    /// Wakes the tasks with expired deadlines on every tick. Never returns.
     pub async fn run(&self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             let (now, begun) = (clock::refresh(), tokio::time::Instant::now());
-            for some in self.wakers(|slot| slot.at.is_some_and(|at| at <= now)).chunks(DUE_AT_ONCE) {
+            for some in self.wakers(|slot| slot.at.is_some_and(|at| at <= now)).chunks(WAKE_BATCH) {
                 some.iter().for_each(Waker::wake_by_ref);
-                if begun.elapsed() < CROWD_WITHIN {
+                if begun.elapsed() < YIELD_TIME_MAX {
                     tokio::task::yield_now().await;
                 }
             }
         }
     }
 
-    /// Wakes everybody: something has changed that all have to look at.
+    /// Wakes all tasks, so that they notice a change in shared state.
     pub fn wake_all(&self) {
         self.wakers(|_| true).into_iter().for_each(Waker::wake);
     }
@@ -74,21 +75,21 @@ impl Deadlines {
     }
 }
 
-/// One task's limit. A task waits for one thing at a time; the latest limit replaces the one before.
+/// The deadline of one task. A task waits for one thing at a time, so each new deadline replaces the previous one.
 pub struct Deadline {
-    home: Rc<Deadlines>,
+    deadlines: Rc<Deadlines>,
     slot: usize,
 }
 
 impl Deadline {
-    /// Ready once `at` is past by a tick, since it may count from a tick too early; until then the task is woken no later
-    /// than another tick after it, unless a crowd is.
+    /// Returns `Ready` one tick after `at`, because `at` may be based on a clock that was one tick stale. The task is
+    /// woken within one more tick, unless many deadlines expire together.
     pub fn poll(&self, cx: &mut Context<'_>, at: Instant) -> Poll<()> {
         let at = at + TICK;
         if at <= clock::now() {
             return Poll::Ready(());
         }
-        let mut slots = self.home.slots.borrow_mut();
+        let mut slots = self.deadlines.slots.borrow_mut();
         let slot = &mut slots[self.slot];
         slot.at = Some(at);
         if !slot.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
@@ -97,15 +98,15 @@ impl Deadline {
         Poll::Pending
     }
 
-    /// Nothing is waited for any more.
+    /// Cancels the deadline.
     pub fn clear(&self) {
-        self.home.slots.borrow_mut()[self.slot].at = None;
+        self.deadlines.slots.borrow_mut()[self.slot].at = None;
     }
 }
 
 impl Drop for Deadline {
     fn drop(&mut self) {
-        self.home.slots.borrow_mut()[self.slot] = Slot::default();
-        self.home.free.borrow_mut().push(self.slot);
+        self.deadlines.slots.borrow_mut()[self.slot] = Slot::default();
+        self.deadlines.free.borrow_mut().push(self.slot);
     }
 }

@@ -1,8 +1,8 @@
-//! Where requests arrive: the listeners in force, which change while running, and what each worker has of them.
+//! The set of listeners, which can change at runtime, and each worker's listening sockets.
 //!
-//! [`Listeners`] publishes the whole set. Each worker takes its own socket of every listener that is new to it, and lets
-//! go of those that have left the set: not before it has accepted whoever had begun to connect there, and may believe that
-//! it is connected. A listener that stays keeps its sockets, whatever its connections have to do first.
+//! [`Listeners`] publishes the set. Each worker takes its own socket of every new listener and closes the sockets of
+//! removed ones. Before closing, it accepts the clients that have started a handshake, because they may consider
+//! themselves connected. A listener that stays in the set keeps its sockets even if its settings change.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -24,25 +24,25 @@ use crate::config::listeners::Listener;
 #[cfg(test)]
 mod tests;
 
-/// Connections that the kernel completes ahead of us.
+/// Length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
 
-/// Connections that one socket lets in after its time is up. So many can have been made by then: the kernel has one more wait
-/// than it was asked to. Any beyond are newcomers, who would keep the socket open for ever where they cannot be turned away.
+/// Maximum connections that a closing socket accepts after its deadline. The kernel queues one more than the backlog.
+/// Further connections are new, and would keep the socket open indefinitely if the SYN filter is unavailable.
 const LATE_MAX: i32 = BACKLOG + 1;
 
-/// Why requests cannot be listened for.
+/// A failure to open a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// The address cannot be had.
+    /// The address cannot be bound.
     #[error("cannot listen on {0} for requests")]
     Address(SocketAddr, #[source] io::Error),
     /// A certificate cannot be used.
-    #[error("cannot speak TLS on {0}")]
+    #[error("cannot set up TLS on {0}")]
     Tls(SocketAddr, #[source] CertificateError),
 }
 
-/// Whether `listener` could be listened on as far as its files tell.
+/// Checks that the certificate files of `listener` are usable, without binding its address.
 pub fn check(listener: &Listener) -> Result<(), ListenError> {
     acceptor(listener).map(drop)
 }
@@ -51,13 +51,13 @@ fn acceptor(listener: &Listener) -> Result<Arc<Acceptor>, ListenError> {
     Acceptor::new(listener).map(Arc::new).map_err(|e| ListenError::Tls(listener.address, e))
 }
 
-/// One address with a socket for each worker, among which the kernel spreads connections.
+/// An address with one socket per worker. The kernel distributes connections among the sockets.
 struct BoundListener {
-    /// As it was asked for: port 0 picks one.
+    /// The configured address, where port 0 means any free port.
     configured: SocketAddr,
     address: SocketAddr,
     acceptor: ArcSwap<Acceptor>,
-    /// Those that no worker has taken yet, by its number.
+    /// The sockets that workers have not taken yet, by worker index.
     sockets: Mutex<Vec<Option<std::net::TcpListener>>>,
 }
 
@@ -71,35 +71,35 @@ impl BoundListener {
     }
 }
 
-/// What a change came to, as URLs.
+/// The result of [`Listeners::change`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changed {
-    /// Where requests arrive now and did not before.
+    /// URLs of the listeners that were opened.
     pub opened: Vec<String>,
-    /// Where they do not any more.
+    /// URLs of the listeners that were closed.
     pub closed: Vec<String>,
 }
 
-/// See the file's head.
+/// The current set of listeners, shared by all workers.
 pub struct Listeners {
     workers: usize,
     bound_listeners: watch::Sender<Vec<Arc<BoundListener>>>,
-    /// Left the set; workers may still be accepting the last connections there.
+    /// Removed listeners on which workers may still be accepting the last connections.
     leaving: Mutex<Vec<Weak<BoundListener>>>,
 }
 
 impl Listeners {
-    /// None yet, for so many workers.
+    /// Creates an empty set for `workers` workers.
     pub fn new(workers: usize) -> Listeners {
         Listeners { workers, bound_listeners: watch::Sender::default(), leaving: Mutex::default() }
     }
 
-    /// Listens on `wanted` and nowhere else. If that cannot be, nothing changes.
+    /// Replaces the set of listeners with `wanted`. On error, nothing changes.
     ///
-    /// Fails if anybody else listens there, even if they would share the port: two balancers on one port by
-    /// mistake would be half of the requests going astray.
+    /// Fails if another process listens on an address, even with `SO_REUSEPORT`. Two balancers that shared a port by
+    /// mistake would each receive half of the requests.
     pub fn change(&self, wanted: &[Listener]) -> Result<Changed, ListenError> {
-        // Held until the end: one change at a time.
+        // The lock is held until the end to serialise changes.
         let mut leaving = self.leaving();
         let mut before = self.bound_listeners.borrow().clone();
         leaving.retain(|bound_listener| bound_listener.strong_count() > 0);
@@ -133,12 +133,12 @@ impl Listeners {
         Ok(changed)
     }
 
-    /// Where requests arrive, as URLs.
+    /// Returns the URLs of all listeners.
     pub fn urls(&self) -> Vec<String> {
         self.bound_listeners.borrow().iter().map(|bound_listener| bound_listener.url()).collect()
     }
 
-    /// The certificates of all that speak TLS.
+    /// Returns the certificates of all TLS listeners.
     pub fn certificates(&self) -> Vec<Arc<Certificates>> {
         let acceptors = self
             .bound_listeners
@@ -149,7 +149,7 @@ impl Listeners {
         acceptors.iter().filter_map(|acceptor| acceptor.certificates().cloned()).collect()
     }
 
-    /// What the worker with this number has of them.
+    /// Returns the view of the listeners for the worker with this index.
     pub fn for_worker(&self, worker: usize) -> WorkerListeners {
         WorkerListeners {
             worker,
@@ -172,21 +172,21 @@ impl Listeners {
     }
 }
 
-/// Whether a connection could come to both.
+/// Whether a connection could match both addresses.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let is_any = one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() == other.port() && (is_any || one.ip() == other.ip())
 }
 
-/// So many sockets for `address`, and which one that is. `is_ours` if a listener of ours has it, or had it a moment ago:
-/// then nobody else does.
+/// Binds `count` sockets to `address` and returns them with the bound address. `is_ours` means that this process
+/// listens there or just did, so the check for other processes is skipped.
 fn sockets(
     address: SocketAddr,
     count: usize,
     is_ours: bool,
 ) -> io::Result<(SocketAddr, Vec<std::net::TcpListener>)> {
     if address.port() != 0 && !is_ours {
-        // It does not listen: whoever connected to it would be reset.
+        // Probe for other processes. The probe does not listen, because a client that connected to it would be reset.
         drop(bound(address, false)?);
     }
     let first = bind(address)?;
@@ -209,27 +209,27 @@ fn bound(address: SocketAddr, shared: bool) -> io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
-    // Each connection that is accepted has it, too.
+    // Accepted connections inherit this option.
     socket.set_tcp_nodelay(true)?;
     socket.bind(&address.into())?;
     Ok(socket)
 }
 
-/// A connection that was made.
+/// An accepted connection.
 pub struct Accepted {
-    /// Its socket.
+    /// The socket.
     pub stream: TcpStream,
-    /// From whom it is.
+    /// The address of the peer.
     pub peer: SocketAddr,
-    /// What it has to go through before it may speak HTTP.
+    /// The steps that precede HTTP on this connection, such as the TLS handshake.
     pub acceptor: Arc<Acceptor>,
 }
 
-/// What happens at a worker's sockets.
+/// An event on a worker's listening sockets.
 pub enum Event {
-    /// Somebody came, or could not be let in. The permit is for as long as the connection lasts.
+    /// The result of an accept. The permit must be held for the lifetime of the connection.
     Accepted(OwnedSemaphorePermit, io::Result<Accepted>),
-    /// Listeners have come or gone: [`WorkerListeners::refresh`].
+    /// The set of listeners changed. Call [`WorkerListeners::refresh`].
     Changed,
 }
 
@@ -238,7 +238,7 @@ pub struct WorkerListeners {
     worker: usize,
     bound_listeners: watch::Receiver<Vec<Arc<BoundListener>>>,
     own: Vec<OwnSocket>,
-    /// Who was looked at last, so that a busy one leaves time for the others.
+    /// Index of the socket polled last. Polling rotates so that a busy socket cannot starve the others.
     turn: usize,
 }
 
@@ -248,7 +248,7 @@ struct OwnSocket {
 }
 
 impl WorkerListeners {
-    /// Takes the sockets that are new, and returns those that are to be let go of.
+    /// Takes the sockets of new listeners and returns those of removed listeners.
     pub fn refresh(&mut self) -> Vec<ClosingListener> {
         let bound_listeners = self.bound_listeners.borrow_and_update().clone();
         for bound_listener in &bound_listeners {
@@ -256,9 +256,9 @@ impl WorkerListeners {
                 Some(Ok(socket)) => {
                     self.own.push(OwnSocket { bound_listener: bound_listener.clone(), socket })
                 }
-                // It is closed, and other workers have what would have come to it.
+                // The socket is now closed, so the kernel sends its connections to other workers.
                 Some(Err(error)) => {
-                    warn!(%error, address = %bound_listener.address, "a worker cannot listen")
+                    warn!(%error, address = %bound_listener.address, "worker cannot use its listening socket")
                 }
                 None => {}
             }
@@ -269,15 +269,15 @@ impl WorkerListeners {
         self.own.extract_if(.., |own| !stays(own)).map(OwnSocket::close).collect()
     }
 
-    /// All of them, to be let go of.
+    /// Starts closing all sockets and returns them.
     pub fn close(mut self) -> Vec<ClosingListener> {
         let mut all = self.refresh();
         all.extend(self.own.into_iter().map(OwnSocket::close));
         all
     }
 
-    /// Waits for what happens next. There is one permit for whoever comes first, to whichever socket: at the limit, none of
-    /// them keeps it from the others.
+    /// Waits for the next event. One permit is acquired for all sockets together, so at the connection limit an idle
+    /// socket cannot withhold it from the others.
     pub async fn next(&mut self, permits: &Arc<Semaphore>) -> Event {
         let WorkerListeners { bound_listeners, own, turn, .. } = self;
         let comes = async {
@@ -307,34 +307,34 @@ fn poll_accept(own: &[OwnSocket], turn: &mut usize, cx: &mut Context<'_>) -> Pol
 impl OwnSocket {
     fn close(self) -> ClosingListener {
         if let Err(error) = drop_new_syns(&self.socket) {
-            debug!(%error, "cannot turn away who connects while a listener closes");
+            debug!(%error, "cannot block new connections on a closing listener");
         }
         ClosingListener { socket: self.socket, bound_listener: self.bound_listener, late_left: LATE_MAX }
     }
 }
 
-/// Lets nobody begin to connect any more; whoever has begun goes on. Somebody whom the kernel connects between our last look
-/// and the close would find the connection reset, and would not know what became of the request. Who is turned away asks
-/// again after a second, and is refused.
+/// Drops new SYNs and lets handshakes in progress finish. A connection completed between the last accept and the close
+/// would be reset, leaving the outcome of its request unknown. A client whose SYN is dropped retransmits after a second
+/// and is refused.
 fn drop_new_syns(socket: &TcpListener) -> io::Result<()> {
-    // Classic BPF over the TCP header (RFC 9293 §3.1): drop it if its 14th byte has SYN.
+    // Classic BPF on the TCP header (RFC 9293 §3.1): drop the segment if the SYN flag in the 14th byte is set.
     let program = [(0x30, 0, 0, 13), (0x45, 0, 1, 0x02), (0x06, 0, 0, 0), (0x06, 0, 0, u32::MAX)];
     let program = program.map(|(code, jt, jf, k)| SockFilter::new(code, jt, jf, k));
     SockRef::from(socket).attach_filter(&program)
 }
 
-/// A socket that lets in whoever has begun to connect, and then closes.
+/// A listening socket that accepts the connections in progress and then closes.
 pub struct ClosingListener {
-    // Closed before the entrance is dropped, by which is known whether somebody still listens.
+    // Declared first so that it closes before `bound_listener`, whose reference count shows that the address is in use.
     socket: TcpListener,
     bound_listener: Arc<BoundListener>,
-    /// Of [`LATE_MAX`].
+    /// How many of the [`LATE_MAX`] late accepts remain.
     late_left: i32,
 }
 
 impl ClosingListener {
-    /// The next connection that is made by `until`, if there is one. In the end it asks the kernel itself: the runtime may
-    /// not have heard of all of them yet.
+    /// Returns the next connection established by `until`, if any. After the deadline it calls `accept` directly,
+    /// because the runtime may not have noticed every queued connection.
     pub async fn next(&mut self, until: Instant) -> io::Result<Option<Accepted>> {
         if Instant::now() >= until {
             if self.late_left == 0 {

@@ -1,11 +1,12 @@
-//! A worker's TCP connections, whose short writes leave together.
+//! TCP connections whose short writes are batched per worker.
 //!
-//! Under load a worker hears of dozens of sockets at once, and each makes it write to another. Those writes wait in the
-//! [`WriteBatch`] until all tasks that are ready have had their turn, never for anything to come, and cost one call to the kernel.
+//! Under load, dozens of sockets become readable at once, and each causes a write to another socket. These writes are
+//! queued in the [`WriteBatch`] until all ready tasks have run, and are then sent with one system call. A batch never
+//! waits for future writes.
 //!
-//! To its user a [`Socket`] is a buffered writer that flushes by itself. What the kernel does not take from the outbox, for
-//! whatever reason, goes back to its socket and is written in the ordinary way: so it is there that room is waited for and errors
-//! are heard of, and without a [`Ring`] nothing is different but the cost.
+//! A [`Socket`] behaves like a buffered writer that flushes itself. Bytes that the kernel does not accept from a batch
+//! return to their socket and use an ordinary write, which handles backpressure and errors. Without a [`Ring`], only
+//! the cost differs.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::future::poll_fn;
@@ -30,13 +31,12 @@ pub use ring::Ring;
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// A write of no more than this is copied into one piece: that costs less than a call to the kernel, and less than it costs the
-/// kernel to walk the slices.
+/// Writes up to this size are copied into one buffer. The copy is cheaper than a system call or a vectored write.
 const SHORT_BYTES_MAX: usize = 4 * 1024;
 
-/// A connection. Dropping it closes it, after what it has in the outbox was sent.
+/// A TCP connection. Dropping it closes the connection after its queued write has been sent.
 pub struct Socket {
-    /// Shared with the outbox for as long as a write is there: its descriptor cannot become another client's meanwhile.
+    /// Shared with the batch while a write is queued, so that the descriptor cannot be reused for another client.
     state: Rc<RefCell<State>>,
     batch: Rc<WriteBatch>,
     batches_next: bool,
@@ -48,44 +48,45 @@ struct State {
     written: Written,
 }
 
-/// Where the last write is. There is no further one until the kernel has it.
+/// The state of the last write. The next write waits until the kernel has accepted it.
 enum Written {
-    /// With the kernel.
+    /// Accepted by the kernel.
     Taken,
-    /// In the outbox. The `writer` is woken if it comes back, or once it was taken if that `is_awaited`.
+    /// Queued in the batch. `writer` is woken if bytes are returned, or on completion if `is_awaited` is set.
     Queued { writer: Waker, is_awaited: bool },
-    /// This much of it has come back.
+    /// The bytes that the kernel did not accept from the batch.
     Returned(Vec<u8>),
 }
 
 impl Socket {
-    /// One that writes at once.
+    /// Wraps `tcp`. Writes are not batched by default.
     pub fn new(tcp: TcpStream, batch: Rc<WriteBatch>) -> Socket {
         let state = Rc::new(RefCell::new(State { tcp, written: Written::Taken }));
         Socket { state, batch, batches_next: false, is_last: false }
     }
 
-    /// The next write goes by way of the outbox, if it is short. That it succeeds then does not say that a byte was sent.
+    /// Batches the next write if it is short. The success of a batched write does not mean that any byte was sent.
     pub fn batch_next(&mut self) {
         self.batches_next = true;
     }
 
-    /// What is written from now on leaves together with the connection's end, which has to follow at once.
+    /// Holds back further writes so that they share a segment with the FIN. The caller must close the connection right
+    /// after them.
     pub fn cork_until_close(&mut self) {
         self.is_last = true;
     }
 
-    /// Whether the kernel has all that was written.
+    /// Whether the kernel has accepted all written bytes.
     pub fn is_flushed(&self) -> bool {
         matches!(self.state.borrow().written, Written::Taken)
     }
 
-    /// Whether the last write is in the outbox, and so leaves in a moment.
+    /// Whether the last write is queued in the batch and about to be sent.
     pub fn is_queued(&self) -> bool {
         matches!(self.state.borrow().written, Written::Queued { .. })
     }
 
-    /// What is below, for all but writing.
+    /// Returns the underlying stream. Do not write to it.
     pub fn tcp(&self) -> Ref<'_, TcpStream> {
         Ref::map(self.state.borrow(), |state| &state.tcp)
     }
@@ -98,7 +99,7 @@ impl Socket {
     ) -> Poll<io::Result<usize>> {
         let tcp = &mut self.state.borrow_mut().tcp;
         if self.is_last {
-            // Failing to do so costs a segment, nothing else.
+            // A failure only costs one extra segment.
             let _ = SockRef::from(&*tcp).set_tcp_cork(true);
         }
         match slices {
@@ -118,7 +119,8 @@ impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut state = self.state.borrow_mut();
         if let Written::Returned(_) = state.written {
-            // Who waits for an answer need not flush the question. If that fails, the read tells of the end, after any last words.
+            // Flush here, so that a task can wait for a response without flushing its request. If the write fails, the
+            // read returns any remaining data and then reports the close.
             let _ = state.poll_flush(cx);
         }
         Pin::new(&mut state.tcp).poll_read(cx, buf)
@@ -179,7 +181,7 @@ impl State {
         }
     }
 
-    /// The kernel has taken what was in the outbox, but for `rest`.
+    /// Records that the kernel accepted the queued write except for `rest`.
     fn sent(&mut self, rest: &[u8]) {
         let now = if rest.is_empty() { Written::Taken } else { Written::Returned(rest.to_vec()) };
         if let Written::Queued { writer, is_awaited } = std::mem::replace(&mut self.written, now)
@@ -190,17 +192,17 @@ impl State {
     }
 }
 
-/// The writes of one worker that wait for each other. It takes none unless it [runs](Outbox::run).
+/// The queued writes of one worker. Writes are batched only while [`WriteBatch::run`] is running.
 #[derive(Default)]
 pub struct WriteBatch {
     ring: RefCell<Option<Ring>>,
-    /// Fewer than [`SENDS_MAX`], each for another socket.
+    /// Fewer than [`SENDS_MAX`] writes, at most one per socket.
     writes: RefCell<Vec<Write>>,
-    /// Theirs.
+    /// The data of the queued writes.
     bytes: RefCell<Vec<u8>>,
-    /// The task that runs it, until that is woken.
+    /// The waker of the sending task. Taken when the task is woken.
     sender: Cell<Option<Waker>>,
-    /// For a write that leaves at once.
+    /// Scratch buffer for unbatched writes.
     gathered: RefCell<Vec<u8>>,
 }
 
@@ -211,8 +213,8 @@ struct Write {
 }
 
 impl WriteBatch {
-    /// Sends what is written through `ring`, for ever. As a task of its own: the first write wakes it, and so it comes after
-    /// all that were ready by then.
+    /// Sends batches through `ring` and never returns. Run it as its own task: the first queued write wakes it, so it
+    /// runs after all tasks that were ready at that time.
     pub async fn run(self: Rc<Self>, ring: Ring) {
         self.ring.replace(Some(ring));
         poll_fn(|cx| {
@@ -248,7 +250,7 @@ impl WriteBatch {
         let mut taken = [0; SENDS_MAX];
         match ring.send(messages, &mut taken) {
             Ok(ring) => *self.ring.borrow_mut() = Some(ring),
-            Err(error) => warn!(%error, "io_uring has failed; this worker goes on without it"),
+            Err(error) => warn!(%error, "io_uring failed; this worker continues without it"),
         }
         for (Write { to, place, .. }, taken) in writes.drain(..).zip(taken) {
             to.borrow_mut().sent(&bytes[place][taken..]);
@@ -257,7 +259,7 @@ impl WriteBatch {
     }
 }
 
-/// Appends `slices` to `bytes`. Returns where they stand.
+/// Appends `slices` to `bytes` and returns their range.
 fn gather(slices: &[IoSlice<'_>], bytes: &mut Vec<u8>) -> Range<usize> {
     let from = bytes.len();
     slices.iter().for_each(|slice| bytes.extend_from_slice(slice));

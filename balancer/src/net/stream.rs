@@ -1,4 +1,4 @@
-//! A client's connection: plain, or within TLS. What reads and writes it need not know.
+//! A downstream connection, with or without TLS.
 
 use std::mem::MaybeUninit;
 
@@ -8,10 +8,10 @@ use tokio_util::either::Either;
 
 use super::socket::Socket;
 
-/// TCP, or TLS over it. The latter is boxed: most connections are plain, and its state is large.
+/// A TCP or TLS stream. The TLS state is boxed because it is large and most connections are plaintext.
 pub type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
-/// The socket below.
+/// Returns the underlying socket.
 pub fn socket(stream: &mut Stream) -> &mut Socket {
     match stream {
         Either::Left(stream) => stream,
@@ -19,17 +19,17 @@ pub fn socket(stream: &mut Stream) -> &mut Socket {
     }
 }
 
-/// Whether there is nothing but TCP.
+/// Whether the connection is plaintext.
 pub fn is_plain(stream: &Stream) -> bool {
     matches!(stream, Either::Left(_))
 }
 
-/// Whether something has come, as of this moment: also what the runtime has not heard of yet.
+/// Whether the kernel has unread data, including data that the runtime has not noticed yet.
 pub fn has_unread_data(stream: &mut Stream) -> bool {
     matches!(SockRef::from(&*socket(stream).tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
 }
 
-/// What requests come by: `http` or `https`.
+/// Returns the URL scheme of the connection: `http` or `https`.
 pub fn scheme(stream: &Stream) -> &'static str {
     match stream {
         Either::Left(_) => "http",

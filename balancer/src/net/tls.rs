@@ -1,7 +1,7 @@
-//! TLS for clients: certificates from files, chosen by the name that a client asks for, replaced while running.
+//! Downstream TLS certificates: loading from files, selection by SNI, and reloading.
 //!
-//! A certificate that cannot be used is an error with the file's name, at start; later the one before stays in force.
-//! Which names a certificate is for is read from it, so that nobody has to repeat them.
+//! At startup, an unusable certificate is an error that names the file. On a reload, the previous certificates stay in
+//! use. Host names are read from each certificate and need no configuration.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -23,10 +23,10 @@ use crate::config::listeners::{Certificate, Tls};
 #[cfg(test)]
 mod tests;
 
-/// What is spoken within, the preferred first.
+/// ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Why a certificate cannot be used; says which and what to do.
+/// An unusable certificate or key file, with its path and the cause.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {why}")]
 pub struct CertificateError {
@@ -40,40 +40,40 @@ impl CertificateError {
     }
 }
 
-/// When each file last changed, in seconds and nanoseconds, and how long it is: what has to differ for a second look to be of
-/// use. Whose file it is and who may read it counts, too: tools often see to that last.
-type TimestampCache = Vec<Option<(i64, i64, u64)>>;
+/// The ctime (seconds and nanoseconds) and size of each file, used to detect changes. The ctime also covers ownership
+/// and permissions, which tools often set last.
+type FileStamps = Vec<Option<(i64, i64, u64)>>;
 
-/// The certificates of one listener. They can be loaded anew while it serves.
+/// The certificates of one listener. They can be reloaded while it is serving.
 pub struct Certificates {
     settings: Tls,
-    chosen: Arc<Choice>,
-    /// As of the last look.
-    stamp: Mutex<TimestampCache>,
+    resolver: Arc<Resolver>,
+    /// The file metadata at the last check.
+    stamp: Mutex<FileStamps>,
 }
 
 #[derive(Debug)]
-struct Choice(ArcSwap<Names>);
+struct Resolver(ArcSwap<Names>);
 
-/// Whose certificate is asked for.
+/// Certificates indexed by server name.
 #[derive(Debug)]
 struct Names {
     first: Arc<CertifiedKey>,
-    /// By name in lower case; `*.example.com` stands for one label.
+    /// Keyed by lowercase name. The wildcard in `*.example.com` matches one label.
     by_name: HashMap<String, Arc<CertifiedKey>>,
 }
 
 impl Certificates {
-    /// Reads and checks all of them.
+    /// Loads and validates all certificates.
     pub fn load(settings: &Tls) -> Result<Certificates, CertificateError> {
-        // First: what changes while it is read is read again.
+        // Read the metadata first, so that a file that changes during loading is loaded again.
         let stamp = Mutex::new(stamp(settings));
         let names = Names::load(&settings.certificates)?;
-        let chosen = Arc::new(Choice(ArcSwap::from_pointee(names)));
-        Ok(Certificates { settings: settings.clone(), chosen, stamp })
+        let resolver = Arc::new(Resolver(ArcSwap::from_pointee(names)));
+        Ok(Certificates { settings: settings.clone(), resolver, stamp })
     }
 
-    /// As [`Certificates::reload`], if a file has changed since this was last asked.
+    /// Calls [`Certificates::reload`] if a file has changed since the last check.
     pub fn reload_if_changed(&self) -> Option<Result<(), CertificateError>> {
         let now = stamp(&self.settings);
         let mut seen = self.stamp.lock().unwrap_or_else(PoisonError::into_inner);
@@ -84,13 +84,13 @@ impl Certificates {
         Some(self.reload())
     }
 
-    /// Reads all of them again. If one cannot be used, those before stay.
+    /// Reloads all certificates. If any is unusable, the previous set stays in use.
     pub fn reload(&self) -> Result<(), CertificateError> {
-        self.chosen.0.store(Arc::new(Names::load(&self.settings.certificates)?));
+        self.resolver.0.store(Arc::new(Names::load(&self.settings.certificates)?));
         Ok(())
     }
 
-    /// What handshakes go by.
+    /// Builds a TLS acceptor that uses these certificates.
     pub fn acceptor(&self) -> tokio_rustls::TlsAcceptor {
         let versions: &[&rustls::SupportedProtocolVersion] = match self.settings.allow_tls12 {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
@@ -99,20 +99,20 @@ impl Certificates {
         let provider = Arc::new(ring::default_provider());
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
-            .expect("ring speaks both")
+            .expect("ring supports TLS 1.2 and 1.3")
             .with_no_client_auth()
-            .with_cert_resolver(self.chosen.clone());
+            .with_cert_resolver(self.resolver.clone());
         config.alpn_protocols = PROTOCOLS.iter().map(|p| p.to_vec()).collect();
         tokio_rustls::TlsAcceptor::from(Arc::new(config))
     }
 }
 
-fn stamp(settings: &Tls) -> TimestampCache {
+fn stamp(settings: &Tls) -> FileStamps {
     let files = settings.certificates.iter().flat_map(|c| [&c.cert, &c.key]);
     files.map(|file| std::fs::metadata(file).ok().map(|m| (m.ctime(), m.ctime_nsec(), m.len()))).collect()
 }
 
-impl ResolvesServerCert for Choice {
+impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load().find(hello.server_name()))
     }
@@ -123,13 +123,13 @@ impl Names {
         let (mut first, mut by_name) = (None, HashMap::new());
         for certificate in certificates {
             let (key, names) = read(certificate)?;
-            // Of two for one name the earlier counts.
+            // If two certificates cover the same name, the first one is used.
             for name in names {
                 by_name.entry(name).or_insert_with(|| key.clone());
             }
             first.get_or_insert(key);
         }
-        let none = || CertificateError { path: "tls".into(), why: "there is no certificate".into() };
+        let none = || CertificateError { path: "tls".into(), why: "no certificate is configured".into() };
         Ok(Names { first: first.ok_or_else(none)?, by_name })
     }
 
@@ -143,7 +143,7 @@ impl Names {
     }
 }
 
-/// A certificate with its key, and the names it is for.
+/// Loads a certificate and its key, and returns them with the certificate's DNS names.
 fn read(certificate: &Certificate) -> Result<(Arc<CertifiedKey>, Vec<String>), CertificateError> {
     let Certificate { cert, key } = certificate;
     let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(cert)
@@ -152,7 +152,7 @@ fn read(certificate: &Certificate) -> Result<(Arc<CertifiedKey>, Vec<String>), C
     let Some(own) = chain.first() else {
         return Err(CertificateError::new(
             cert,
-            "holds no certificate; PEM begins with -----BEGIN CERTIFICATE-----",
+            "contains no certificate; PEM begins with -----BEGIN CERTIFICATE-----",
         ));
     };
     let names = webpki::EndEntityCert::try_from(own)
@@ -165,7 +165,7 @@ fn read(certificate: &Certificate) -> Result<(Arc<CertifiedKey>, Vec<String>), C
     let certified = CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|e| {
         CertificateError::new(
             key,
-            format!("is not the key of {}, or of a kind unknown here: {e}", cert.display()),
+            format!("is not the key of {} or has an unsupported type: {e}", cert.display()),
         )
     })?;
     Ok((Arc::new(certified), names))

@@ -1,5 +1,4 @@
-//! What is noted about one request for the access log and for traces. Made only if there is one of them: otherwise a
-//! request pays a look at an `Option`.
+//! Per-request records for the access log and tracing. If both are disabled, a request only checks an `Option`.
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,7 +14,7 @@ use crate::trace::Tracer;
 use crate::trace::context::TraceId;
 use balancer_http1::Request;
 
-/// What a worker tells of requests with.
+/// A worker's access log buffer and tracer.
 pub struct Telemetry {
     log: Option<RefCell<LogBuffer>>,
     tracer: Option<Tracer>,
@@ -24,7 +23,7 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// Writes with `log` and traces with `tracer`; `None` if there is neither.
+    /// Returns `None` if there is neither a `log` nor a `tracer`.
     pub fn new(log: Option<LogBuffer>, tracer: Option<Tracer>) -> Option<Telemetry> {
         let any = log.is_some() || tracer.is_some();
         any.then(|| Telemetry {
@@ -35,7 +34,7 @@ impl Telemetry {
         })
     }
 
-    /// The head of a request is complete.
+    /// Starts the record of a request whose head is complete.
     pub fn open(&self, request: &Request, from: &ClientInfo<'_>, request_id: &str) -> Box<RequestRecord> {
         let mut record = self.records.take();
         record.begin();
@@ -46,7 +45,7 @@ impl Telemetry {
         record
     }
 
-    /// A request has ended.
+    /// Ends the record, submits its spans and writes its log line.
     pub fn close(&self, mut record: Box<RequestRecord>, end: &RequestEnd<'_>) {
         if let (Some(span), Some(tracer)) = (record.end_span(end), &self.tracer) {
             span.ended(end, record.began.elapsed(), record.reason.map(Reason::name), tracer);
@@ -58,12 +57,12 @@ impl Telemetry {
         self.records.give_back(record);
     }
 
-    /// A head was refused before it was a request.
+    /// Logs a request whose head was rejected.
     pub fn log_rejected_request(&self, client: &str, status: u16, why: &str) {
         self.write_refused(client, Some(status), Reason::Malformed, why);
     }
 
-    /// A connection did not get as far as a head.
+    /// Logs a connection that failed before its first request.
     pub fn log_rejected_connection(&self, client: &str, why: &str) {
         self.write_refused(client, None, Reason::Handshake, why);
     }
@@ -76,7 +75,7 @@ impl Telemetry {
         self.records.give_back(record);
     }
 
-    /// Hands lines over now and then, for ever.
+    /// Flushes the log buffer periodically. Returns only if the access log is disabled.
     pub async fn flush(&self) {
         let Some(log) = &self.log else { return };
         let mut ticks = tokio::time::interval(FLUSH_INTERVAL);
@@ -87,9 +86,9 @@ impl Telemetry {
     }
 }
 
-/// See the file's head.
+/// The log fields, timings and span of one request.
 pub struct RequestRecord {
-    /// The line as far as it is known.
+    /// The partly written log line.
     line: Vec<u8>,
     /// Failed attempts, as members of a JSON array.
     failed: Vec<u8>,
@@ -162,10 +161,10 @@ impl RequestRecord {
         self.line.push(b'\n');
     }
 
-    /// Notes the last attempt.
+    /// Records the last attempt in the span and returns the span.
     fn end_span(&mut self, end: &RequestEnd<'_>) -> Option<RequestSpan> {
         let mut span = self.span.take()?;
-        // One that failed has been noted.
+        // A failed attempt has already been recorded.
         if let Some(endpoint) = end.endpoint.filter(|_| !self.attempt_failed) {
             let after = self.attempt_began.duration_since(self.began);
             let outcome = match self.first_byte {
@@ -194,7 +193,7 @@ impl RequestRecord {
         self.line.push(b'\n');
     }
 
-    /// An attempt begins.
+    /// Records the start of an attempt.
     pub fn start_attempt(&mut self) {
         (self.attempt_began, self.attempt_failed) = (Instant::now(), false);
         self.connect = None;
@@ -203,17 +202,17 @@ impl RequestRecord {
         }
     }
 
-    /// The trace of the request, if it is traced here.
+    /// Returns the request's span, if tracing is enabled.
     pub fn span(&self) -> Option<&RequestSpan> {
         self.span.as_ref()
     }
 
-    /// A connection was made for the attempt that goes on.
+    /// Records the connect time of the current attempt.
     pub fn connected(&mut self) {
         self.connect = Some(self.attempt_began.elapsed());
     }
 
-    /// The attempt at `endpoint` failed because of what it did.
+    /// Records that the attempt at `endpoint` failed. `what` describes the failure.
     pub fn attempt_failed(&mut self, endpoint: &Endpoint, what: &str) {
         let took = self.attempt_began.elapsed();
         self.attempt_failed = true;
@@ -230,17 +229,17 @@ impl RequestRecord {
             .end();
     }
 
-    /// The head of a response is there.
+    /// Records the arrival of the first response head.
     pub fn response_started(&mut self) {
         self.first_byte.get_or_insert_with(|| self.began.elapsed());
     }
 
-    /// So much of both bodies has passed.
+    /// Sets the number of request and response body bytes forwarded.
     pub fn set_body_bytes(&mut self, bytes: (u64, u64)) {
         self.body_bytes = bytes;
     }
 
-    /// Why it did not end as it should have. The first reason counts.
+    /// Sets the reason code of a failed request. Only the first call has an effect.
     pub fn set_reason(&mut self, reason: Reason) {
         self.reason.get_or_insert(reason);
     }

@@ -1,5 +1,5 @@
-//! A request's place in its trace: the one that it came with goes on, or one begins here. Each attempt is a step of its own,
-//! which the endpoint is told of.
+//! Trace spans for a request. The request continues the client's trace or starts a new one. Each attempt gets a child
+//! span, whose ID is sent to the endpoint.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,12 +10,12 @@ use crate::trace::context::{SpanId, TraceId, TraceParent, join_tracestate};
 use crate::trace::{Kind, Span, Tracer, Value};
 use balancer_http1::Request;
 
-/// Whether a field says what this file writes anew.
+/// Whether `name` is a trace context header, which [`RequestSpan::write`] replaces.
 pub fn is_trace_header(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"traceparent") || name.eq_ignore_ascii_case(b"tracestate")
 }
 
-/// The parent that a request names; two are none (§3.2.2 of the recommendation).
+/// Parses the request's `traceparent`. A repeated header is ignored (W3C Trace Context §3.2.2).
 pub fn parent(request: &Request) -> Option<TraceParent> {
     let mut all = request.fields.get_all(b"traceparent");
     match (all.next(), all.next()) {
@@ -24,24 +24,24 @@ pub fn parent(request: &Request) -> Option<TraceParent> {
     }
 }
 
-/// See the file's head.
+/// The server span of a request and the client spans of its attempts.
 pub struct RequestSpan {
-    /// The step that the balancer is.
+    /// The context of the balancer's server span.
     here: TraceParent,
     came_from: Option<SpanId>,
     state: Vec<u8>,
     began: SystemTime,
     attempt: SpanId,
     attempts: u32,
-    /// What is known of the request, if it is recorded.
+    /// Empty unless the trace is sampled.
     request_attributes: Vec<(&'static str, Value)>,
     method: String,
-    /// Steps that are over.
+    /// The spans of finished attempts.
     spans: Vec<Span>,
 }
 
 impl RequestSpan {
-    /// Of a request whose head came just now.
+    /// Starts the span of a request whose head has just arrived.
     pub fn begin(request: &Request, from: &ClientInfo<'_>, tracer: &Tracer) -> RequestSpan {
         let came = parent(request);
         let here = match came {
@@ -55,7 +55,7 @@ impl RequestSpan {
         };
         let values = request.fields.get_all(b"tracestate");
         RequestSpan {
-            // Without a parent it belongs to nobody (§3.3).
+            // `tracestate` is discarded without a valid `traceparent` (§3.3).
             state: if came.is_some() { join_tracestate(values) } else { Vec::new() },
             came_from: came.map(|parent| parent.span),
             began: SystemTime::now(),
@@ -68,18 +68,18 @@ impl RequestSpan {
         }
     }
 
-    /// The trace.
+    /// Returns the trace ID.
     pub fn trace(&self) -> TraceId {
         self.here.trace
     }
 
-    /// An attempt begins.
+    /// Starts the span of a new attempt.
     pub fn start_attempt(&mut self) {
         self.attempt = SpanId::random();
         self.attempts += 1;
     }
 
-    /// Writes the fields that tell an endpoint of the current attempt.
+    /// Writes the trace context headers for the current attempt.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"traceparent: ");
         TraceParent { span: self.attempt, ..self.here }.write(out);
@@ -91,7 +91,8 @@ impl RequestSpan {
         }
     }
 
-    /// The current attempt, which began `after` the request, has ended: with a status, or by what the endpoint did.
+    /// Ends the current attempt with a status or an error description. `after` is its start time relative to the
+    /// request.
     pub fn end_attempt(
         &mut self,
         endpoint: &Endpoint,
@@ -124,7 +125,7 @@ impl RequestSpan {
         self.spans.push(Span { parent, began, took, attributes, error, ..step });
     }
 
-    /// The request has ended.
+    /// Ends the request's span and submits all spans if the trace is sampled.
     pub fn ended(mut self, end: &RequestEnd<'_>, took: Duration, reason: Option<&str>, tracer: &Tracer) {
         if !self.here.is_sampled {
             return;
@@ -147,7 +148,7 @@ impl RequestSpan {
         self.spans.into_iter().for_each(|span| tracer.submit(span));
     }
 
-    /// A step of this trace about which nothing else is known yet.
+    /// Returns a span of this trace with default values.
     fn step(&self, id: SpanId, kind: Kind) -> Span {
         Span {
             trace: self.here.trace,

@@ -13,22 +13,22 @@ use super::retry::{Fault, is_idempotent};
 use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::socket::Socket;
 
-/// What leads to an endpoint: a connection of its own, or a pipe to a stream of a connection that others use, too.
+/// A dedicated TCP connection, or an in-memory pipe to a stream of a shared HTTP/2 connection.
 pub type Transport = Either<Socket, DuplexStream>;
 
 /// One connection for one request. Dropping it closes the connection.
 pub struct UpstreamConnection {
-    /// Its socket.
+    /// The transport.
     pub stream: Transport,
-    /// What the endpoint has sent and nobody has looked at.
+    /// Unconsumed input from the endpoint.
     pub input: ReadBuffer,
-    /// What it has not taken yet.
+    /// Output that the endpoint has not accepted yet.
     pub output: WriteBuffer,
-    /// Whether it served a request before: then its end says nothing about the endpoint.
+    /// Whether the connection served an earlier request. If so, a close does not indicate an endpoint failure.
     pub reused: bool,
-    /// Whether anything of a response has come.
+    /// Whether any byte of a response has arrived.
     pub received_bytes: bool,
-    /// In the stream at the other end of a pipe. How it failed is told there, and need not be guessed.
+    /// The HTTP/2 stream behind a pipe, which reports the exact cause of a failure.
     pub(super) guard: Option<h2c::StreamGuard>,
     pub(super) key: u64,
     pub(super) lines: HeadScanner,
@@ -36,7 +36,7 @@ pub struct UpstreamConnection {
 }
 
 impl UpstreamConnection {
-    /// How the attempt failed, whose response did not come because the endpoint broke off.
+    /// Classifies an attempt in which the connection closed before the response.
     pub fn fault(&self) -> Fault {
         match self.guard.as_ref().and_then(h2c::StreamGuard::fault) {
             Some(fault) => fault,
@@ -45,13 +45,13 @@ impl UpstreamConnection {
         }
     }
 
-    /// Whether a request with `method` that was sent over it may have to be sent again: if its effect may come twice, or if
-    /// the endpoint can say that there was none.
+    /// Whether a `method` request sent on this connection might be retried: the method is idempotent, or the endpoint
+    /// can report that it did not process the request.
     pub fn may_repeat(&self, method: &Method) -> bool {
         self.guard.is_some() || is_idempotent(method)
     }
 
-    /// Whether all of a body that is delimited like that has come.
+    /// Whether the whole body with this framing is already buffered.
     pub fn has_buffered_body(&self, framing: Framing) -> bool {
         match framing {
             Framing::Empty => true,
@@ -60,7 +60,7 @@ impl UpstreamConnection {
         }
     }
 
-    /// Ready once a response's head is in `response`: an interim one, or the one that `method` asked for.
+    /// Reads the next interim or final response head into `response`. `method` is the method of the request.
     pub fn poll_head(
         &mut self,
         cx: &mut Context<'_>,

@@ -5,30 +5,30 @@ use std::time::Duration;
 
 use balancer_http1::Malformed;
 
-/// Why no connection could be made.
+/// A failure to connect to an endpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// Nothing listens there.
+    /// The connection was refused or reset.
     #[error("refused the connection")]
     Refused,
-    /// Nothing answers there.
-    #[error("could not be connected to within {}", humantime::format_duration(*.0))]
+    /// The connect timeout expired.
+    #[error("did not accept a connection within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
-    /// This machine has run out of descriptors or ports; no endpoint is to blame.
-    #[error("could not be connected to for want of resources: {0}")]
+    /// The balancer's host has run out of file descriptors or ports. This does not count against the endpoint.
+    #[error("is unreachable because the balancer is out of resources: {0}")]
     Local(io::Error),
-    /// Anything else.
-    #[error("could not be connected to: {0}")]
+    /// Any other error.
+    #[error("is unreachable: {0}")]
     Other(io::Error),
 }
 
-/// Why there is no head of a response.
+/// A failure to read a response head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeadError {
-    /// The endpoint closed before it was complete.
+    /// The endpoint closed the connection before the head was complete.
     #[error("closed the connection without a response")]
     Closed,
-    /// What came is not HTTP, or could be read in two ways.
-    #[error("sent what is not HTTP: {0}")]
+    /// The response is invalid or ambiguous HTTP.
+    #[error("sent an invalid response: {0}")]
     Malformed(Malformed),
 }

@@ -1,20 +1,18 @@
-//! HTTP/2 to endpoints that speak it by prior knowledge (RFC 9113 §3.3), gRPC above all: a few connections to each, which
-//! many requests share.
+//! Upstream HTTP/2 with prior knowledge (RFC 9113 §3.3), mainly for gRPC. Requests share a few connections per
+//! endpoint.
 //!
-//! Whoever carries a request out speaks HTTP/1 to every endpoint. To one of these it does so through a pipe in memory: a
-//! task at the other end reads the request, asks over a stream of its own and writes the response as HTTP/1. So
-//! attempts, time limits, backpressure, trailers and whatever else is decided about a request are the same
-//! for both. Whoever has the pipe has a [`StreamGuard`] in the stream, too: it says that the response has ended, or is dropped, and
-//! then the stream is reset, whatever its task waits for.
+//! The forwarding code uses HTTP/1 for every endpoint. For an HTTP/2 endpoint it writes to an in-memory pipe. A task at
+//! the other end sends the request on a new stream and writes the response back as HTTP/1. Retries, timeouts,
+//! backpressure and trailers therefore work the same for both protocols. The owner of the pipe also holds a
+//! [`StreamGuard`]. Dropping the guard before the response has ended resets the stream, even if its task is blocked.
 //!
 //! # Why not hyper
-//! It sends a body from a task of its own, which notices that nobody wants the request any more only when the endpoint
-//! takes more of it: one that takes nothing would hold the stream for as long as the connection lasts.
+//! hyper sends a body from a separate task, which notices a cancelled request only when the endpoint accepts more data.
+//! An endpoint that stops reading would hold the stream for the lifetime of the connection.
 //!
 //! # Why not PING
-//! gRPC's servers take a client that sends one now and then on a connection without data for an attacker
-//! (`too_many_pings`), and close it with the calls that wait on it. The kernel is asked instead: what it sent must be
-//! acknowledged, and a connection that rests is probed.
+//! gRPC servers treat periodic PINGs on a quiet connection as abuse (`too_many_pings`) and close it, failing its calls.
+//! TCP keepalive and `TCP_USER_TIMEOUT` detect dead endpoints instead.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -43,35 +41,35 @@ use crate::clock;
 use crate::{grpc, header_map};
 use balancer_http1::{BodyDecoder, BodyRanges, Framing, HeadScanner, chunk_header, write_status_line};
 
-/// Requests on one connection at a time, at most; an endpoint may allow fewer. One more opens another connection.
+/// Maximum concurrent requests per connection; an endpoint may allow fewer. Further requests open another connection.
 const STREAMS_MAX: usize = 100;
 
-/// What an endpoint may send of one response before it is taken. There is room for that of each: clients that read slowly
-/// keep nothing from the others on the connection.
+/// Receive window per stream. The connection window covers all streams, so a slow client cannot stall the others.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX as u32 * STREAM_WINDOW_BYTES;
 
-/// What small messages may cost beyond their bytes until they are taken, each up to 256. By its own reckoning h2 would end the
-/// connection for a single client that does not read a stream of them.
+/// Budget for the overhead of unread small DATA frames, which is up to 256 bytes each. With its default, h2 would close
+/// the connection when a single client stops reading a stream of small messages.
 const SMALL_FRAMES_BYTES: usize = 64 << 20;
 
-/// What is kept of one request while the endpoint does not take it.
+/// Maximum bytes buffered per request while the endpoint does not accept them.
 const SEND_BYTES_MAX: usize = 128 * 1024;
 
-/// What is in a pipe each way, at most.
+/// Capacity of a pipe in each direction.
 const PIPE_BYTES: usize = 32 * 1024;
 
-/// What is read from a pipe at once.
+/// Size of one read from a pipe.
 const READ_BYTES: usize = 16 * 1024;
 
-/// How long what was sent may stay unacknowledged, and how often a connection that rests is probed.
+/// How long sent data may stay unacknowledged, and the keepalive interval of an idle connection.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 
-/// How long an endpoint has to end its stream after the whole response: until then it is not reset.
+/// How long an endpoint may take to end its stream after a complete response, before the stream is reset.
 const END_STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a path and a query must not have as it is (RFC 3986 §3.3 and §3.4), and clients send all the same.
+/// Characters that must be percent-encoded in a path or query (RFC 3986 §3.3 and §3.4), but that clients send
+/// unencoded.
 const UNWISE: &AsciiSet =
     &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
@@ -82,30 +80,30 @@ pub struct Connections {
     head_bytes_max: u32,
 }
 
-/// Those to one endpoint.
+/// The connections to one endpoint.
 #[derive(Default)]
 struct H2Pool {
     list: RefCell<Vec<Rc<Connection>>>,
-    /// Held while another one is made, which others then share.
+    /// Held while connecting, so that concurrent requests share the new connection.
     connecting: tokio::sync::Mutex<()>,
 }
 
-/// What moves the bytes of a connection; nothing once that has ended.
+/// The future that performs a connection's I/O. `None` after the connection has ended.
 type Driver = Rc<RefCell<Option<client::Connection<TcpStream>>>>;
 
 struct Connection {
     sender: SendRequest<Bytes>,
-    /// Knows how many the endpoint allows at a time.
+    /// Also provides the endpoint's limit on concurrent streams.
     driver: Driver,
-    /// Requests that use it.
+    /// Number of requests in flight.
     open: Cell<usize>,
-    /// When the last one of them ended.
+    /// When the last request ended.
     since: Cell<Instant>,
-    /// Whether it takes no more: the endpoint said so, or it broke.
+    /// Whether the connection is closed to new requests, after a GOAWAY or an error.
     retired: Cell<bool>,
 }
 
-/// A place on a connection, for one request.
+/// A reservation for one stream on a connection.
 pub struct StreamPermit(Rc<Connection>);
 
 impl Drop for StreamPermit {
@@ -116,19 +114,19 @@ impl Drop for StreamPermit {
 }
 
 impl Connections {
-    /// None yet.
+    /// Creates an empty set of connections.
     pub fn new(idle: Duration, head_bytes_max: usize) -> Connections {
         let head_bytes_max = u32::try_from(head_bytes_max).unwrap_or(u32::MAX);
         Connections { pools: RefCell::default(), idle, head_bytes_max }
     }
 
-    /// A place on a connection to the endpoint `key`, if there is one.
+    /// Reserves a stream on an existing connection to the endpoint `key`, if one has capacity.
     pub fn take(&self, key: u64) -> Option<StreamPermit> {
         self.pools.borrow().get(&key)?.permit()
     }
 
-    /// A place, on a new connection if there is none: then `connect` makes the TCP connection. Whoever asks meanwhile
-    /// waits and shares it.
+    /// Reserves a stream, and uses `connect` to open a connection if none has capacity. Concurrent callers wait for
+    /// that connection and share it.
     pub async fn permit(
         &self,
         key: u64,
@@ -148,11 +146,11 @@ impl Connections {
         Ok(connection.permit())
     }
 
-    /// Begins to speak HTTP/2.
+    /// Performs the HTTP/2 handshake.
     async fn handshake(&self, stream: TcpStream) -> Result<(SendRequest<Bytes>, Driver), h2::Error> {
         let socket = socket2::SockRef::from(&stream);
         let keepalive = socket2::TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY);
-        // Without it a dead endpoint is noticed by time limits alone.
+        // If this fails, only timeouts detect a dead endpoint.
         let _ = socket.set_tcp_keepalive(&keepalive).and(socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT)));
         let (sender, mut connection) = client::Builder::new()
             .enable_push(false)
@@ -164,8 +162,8 @@ impl Connections {
             .max_header_list_size(self.head_bytes_max)
             .handshake::<_, Bytes>(stream)
             .await?;
-        // First of all an endpoint says how many requests it takes at a time (§3.4). Of more than that, sent before, it would
-        // refuse some, or they would wait until others end. If it closes instead, whoever asks hears of it.
+        // Wait for the endpoint's initial SETTINGS with its stream limit (§3.4). Requests sent earlier could exceed the
+        // limit and be refused or delayed. If the endpoint closes instead, the first request gets the error.
         poll_fn(|cx| {
             let has_ended = Pin::new(&mut connection).poll(cx).is_ready();
             match has_ended || connection.max_concurrent_send_streams() > 0 {
@@ -182,17 +180,16 @@ impl Connections {
                 None => Poll::Ready(Ok(())),
             });
             let ended = ended.await;
-            // Only then those learn of it who still have a sender.
+            // Remaining senders see the close only once the connection is dropped.
             *driven.borrow_mut() = None;
             if let Err(error) = ended {
-                debug!(%error, "an HTTP/2 connection to an endpoint broke");
+                debug!(%error, "upstream HTTP/2 connection failed");
             }
         });
         Ok((sender, driver))
     }
 
-    /// Drops connections that have been idle for long, are closed, or lead to endpoints not among `keys`. What is under
-    /// way on them ends first.
+    /// Drops connections that are expired, closed or lead to endpoints not in `keys`. Requests in flight finish first.
     pub fn sweep(&self, keys: &HashSet<u64>, now: Instant) {
         self.pools.borrow_mut().retain(|key, pool| {
             let is_used = |c: &Rc<Connection>| {
@@ -200,19 +197,19 @@ impl Connections {
             };
             let mut list = pool.list.borrow_mut();
             list.retain(|c| keys.contains(key) && is_used(c));
-            // Somebody may be making one.
+            // Keep the pool while a request is connecting.
             !list.is_empty() || Rc::strong_count(pool) > 1
         });
     }
 
-    /// Drops every connection once nothing is under way on it.
+    /// Drops every connection after its requests have finished.
     pub fn clear(&self) {
         self.pools.borrow_mut().clear();
     }
 }
 
 impl H2Pool {
-    /// On the connection that has most to do and can do more: the others get a chance to grow old.
+    /// Reserves a stream on the busiest connection with capacity, so that surplus connections expire.
     fn permit(&self) -> Option<StreamPermit> {
         let mut list = self.list.borrow_mut();
         list.retain(|c| c.open.get() > 0 || c.is_usable());
@@ -222,7 +219,7 @@ impl H2Pool {
 
 impl Connection {
     fn is_usable(&self) -> bool {
-        // Fails once the endpoint has said that it goes away, or the connection broke.
+        // Fails after a GOAWAY or a connection error.
         let asked = || self.sender.clone().poll_ready(&mut Context::from_waker(Waker::noop()));
         !self.retired.get() && !matches!(asked(), Poll::Ready(Err(_)))
     }
@@ -233,7 +230,7 @@ impl Connection {
         self.is_usable() && self.open.get() < allowed.min(STREAMS_MAX)
     }
 
-    /// Opens a stream with the head of a request; `is_over` if nothing follows.
+    /// Opens a stream and sends the request head. `is_over` means that no body follows.
     async fn send_request(&self, request: Request<()>, is_over: bool) -> Result<Stream, h2::Error> {
         self.sender.clone().ready().await?.send_request(request, is_over)
     }
@@ -247,30 +244,30 @@ impl Connection {
 /// Both halves of a stream.
 type Stream = (ResponseFuture, SendStream<Bytes>);
 
-/// How an attempt failed, once that is known; nothing if it broke off and nobody can say more.
+/// The cause of a failed attempt. `None` if there was no failure or its cause is unknown.
 type FaultCell = Rc<Cell<Option<Fault>>>;
 
-/// What whoever has the pipe has in its stream. Dropping it resets the stream.
+/// The pipe owner's handle to its stream. Dropping it resets the stream.
 pub struct StreamGuard {
     fault_cell: FaultCell,
     ended: oneshot::Sender<()>,
 }
 
 impl StreamGuard {
-    /// How the attempt failed, where that is known.
+    /// Returns the cause of the failure, if known.
     pub fn fault(&self) -> Option<Fault> {
         self.fault_cell.get()
     }
 
-    /// The whole response has come: its stream may end by itself.
+    /// Marks the response as complete, so that the stream can end without a reset.
     pub fn end(self) {
-        // It may have ended already.
+        // The stream task may have finished already.
         let _ = self.ended.send(());
     }
 }
 
-/// Begins a request at `permit`. What is written to the pipe is the request and what can be read is the response, both
-/// as HTTP/1.
+/// Starts a request with `permit`. The caller writes the request to the pipe and reads the response from it, both as
+/// HTTP/1.
 pub fn open(permit: StreamPermit) -> (DuplexStream, StreamGuard) {
     let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
     let (fault_cell, (ended, end)) = (FaultCell::default(), oneshot::channel());
@@ -285,7 +282,7 @@ pub fn open(permit: StreamPermit) -> (DuplexStream, StreamGuard) {
     (ours, guard)
 }
 
-/// Returns when nobody waits for the stream any more.
+/// Returns when the guard is dropped, or [`END_STREAM_TIMEOUT`] after the response has ended.
 async fn abandoned(end: oneshot::Receiver<()>) {
     if end.await.is_ok() {
         tokio::time::sleep(END_STREAM_TIMEOUT).await;
@@ -333,20 +330,20 @@ async fn forward(pipe: DuplexStream, permit: &StreamPermit, fault_cell: &FaultCe
     }
 }
 
-/// What an error means for its request, and whether its connection takes no more.
+/// Returns the fault for the request, and whether the connection must be retired.
 fn classify(error: &h2::Error) -> (Option<Fault>, bool) {
     let is_reset = error.is_reset();
     let fault = if is_declined(error) { Some(Fault::Declined) } else { is_reset.then_some(Fault::Broke) };
     (fault, !is_reset)
 }
 
-/// Whether the endpoint says that a request had no effect: it refused the stream, or that is beyond the last one that it
-/// will look at (RFC 9113 §8.7).
+/// Whether the endpoint guarantees that it did not process the request: it sent REFUSED_STREAM, or a GOAWAY with a
+/// lower last stream ID (RFC 9113 §8.7).
 fn is_declined(error: &h2::Error) -> bool {
     error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
 }
 
-/// A request as it is written to a pipe.
+/// Reads an HTTP/1 request from a pipe.
 struct PipeReader {
     read: ReadHalf<DuplexStream>,
     bytes: BytesMut,
@@ -354,11 +351,11 @@ struct PipeReader {
 }
 
 impl PipeReader {
-    /// The head, unless the other side gave up, or what it wrote cannot be said in HTTP/2.
+    /// Reads the head. Fails if the pipe closes or the request cannot be represented in HTTP/2.
     async fn head(&mut self) -> Result<Request<()>, Fault> {
         let mut lines = HeadScanner::default();
         let place = loop {
-            // It was written here: however long it is, the client's was within its limits.
+            // No size limit is needed: the balancer wrote this head, and the client's head was already checked.
             if let Some(place) = lines.scan(&self.bytes, usize::MAX).map_err(|_| Fault::InvalidForHttp2)? {
                 break place;
             }
@@ -372,9 +369,9 @@ impl PipeReader {
         Ok(request)
     }
 
-    /// Sends the body on. Never returns: how the request ends is told by its response and its [`StreamGuard`].
+    /// Forwards the body. Stays pending afterwards, because the response or the [`StreamGuard`] ends the request.
     async fn send(mut self, mut stream: SendStream<Bytes>) {
-        // An endpoint that wants no more of a body may still answer: what comes is dropped.
+        // An endpoint that stops accepting the body may still respond, so the rest of the body is discarded.
         let mut takes = !self.body.is_done();
         let mut places = BodyRanges::default();
         loop {
@@ -393,10 +390,10 @@ impl PipeReader {
                     None => stream.send_data(Bytes::new(), true),
                 };
                 if let Err(error) = ended {
-                    debug!(%error, "an endpoint wants no more of a request");
+                    debug!(%error, "endpoint stopped accepting the request body");
                 }
             }
-            // Nothing comes behind the body.
+            // No data follows the body.
             self.bytes.clear();
             if !self.more().await {
                 return pending().await;
@@ -410,7 +407,7 @@ impl PipeReader {
     }
 }
 
-/// Sends `data` as far as the endpoint opens its window. Returns whether it takes more.
+/// Sends `data` as the flow control window allows. Returns false if the stream accepts no more data.
 async fn send_data_frames(stream: &mut SendStream<Bytes>, mut data: Bytes) -> bool {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
@@ -422,7 +419,7 @@ async fn send_data_frames(stream: &mut SendStream<Bytes>, mut data: Bytes) -> bo
     true
 }
 
-/// Reads a head of HTTP/1 that was written here.
+/// Converts an HTTP/1 request head written by the balancer to HTTP/2.
 fn to_http2(head: &[u8]) -> Option<(Request<()>, Framing)> {
     let (start, lines) = head.split_at(memchr::memchr(b'\n', head)? + 1);
     let mut words = start.split(|&b| b == b' ');
@@ -434,10 +431,10 @@ fn to_http2(head: &[u8]) -> Option<(Request<()>, Framing)> {
         (None, Some(length)) => Framing::Length(length.to_str().ok()?.parse().ok()?),
         (None, None) => Framing::Empty,
     };
-    // A connection has no fields in HTTP/2 (RFC 9113 §8.2.2), and no others of them are written here.
+    // HTTP/2 forbids connection-specific fields (RFC 9113 §8.2.2). The balancer writes only these two.
     fields.remove(header::CONNECTION);
     fields.remove(header::UPGRADE);
-    // Trailers are taken, and gRPC's servers refuse who does not say so.
+    // The balancer accepts trailers, and gRPC servers reject requests without this header.
     fields.insert(header::TE, HeaderValue::from_static("trailers"));
     let uri = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target(path)?);
     let request = Request::builder().version(Version::HTTP_2).method(method).uri(uri.build().ok()?);
@@ -446,13 +443,13 @@ fn to_http2(head: &[u8]) -> Option<(Request<()>, Framing)> {
     Some((request, framing))
 }
 
-/// A path and a query as HTTP/2 has them: as they came, unless they have what would have had to be encoded.
+/// Converts a path and query for HTTP/2. They are percent-encoded only if they are invalid as received.
 fn target(text: &str) -> Option<PathAndQuery> {
     let encoded = || PathAndQuery::try_from(utf8_percent_encode(text, UNWISE).to_string());
     PathAndQuery::try_from(text).or_else(|_| encoded()).ok()
 }
 
-/// Writes a response as HTTP/1 has it. A broken one has no end.
+/// Writes a response as HTTP/1. If the stream fails, the response is left incomplete.
 async fn write_response(
     response: Response<RecvStream>,
     head_only: bool,
@@ -469,7 +466,7 @@ async fn write_response(
     text.extend_from_slice(match (is_delimited, is_chunked) {
         (true, _) => b"",
         (false, true) => b"transfer-encoding: chunked\r\n",
-        // One that is over with its head, as an error of gRPC, is so for the client, too.
+        // A response that ends with its head, such as a gRPC error, must also do so for the client.
         (false, false) => b"content-length: 0\r\n",
     });
     text.extend_from_slice(b"\r\n");
@@ -495,14 +492,15 @@ async fn write_response(
     Ok(())
 }
 
-/// Whether a response says that trailers follow. HTTP/1 has none behind a length, so it has to go on in chunks, as does a request
-/// that names its trailers; h2 holds either to the length that it said.
+/// Whether a response announces trailers. HTTP/1 allows trailers only in chunked bodies, so the Content-Length is
+/// dropped, as for a request that announces trailers. h2 still enforces the declared length.
 fn announces_trailers(response: &HeaderMap) -> bool {
     response.contains_key(header::TRAILER)
         || response.get(header::CONTENT_TYPE).is_some_and(|kind| grpc::is_grpc_content_type(kind.as_bytes()))
 }
 
-/// A response's head as HTTP/1 has it, up to what says how its body is delimited. h2 takes none with a connection's fields.
+/// Formats a response head as HTTP/1, without the framing header and final empty line. h2 has already rejected
+/// connection-specific fields.
 fn head(parts: &http::response::Parts) -> Vec<u8> {
     let mut text = Vec::with_capacity(256);
     write_status_line(&mut text, true, parts.status, b"");

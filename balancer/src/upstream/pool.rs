@@ -1,9 +1,8 @@
-//! Connections to endpoints: one worker's own, kept between requests.
+//! The per-worker pool of upstream connections.
 //!
-//! # Why not a pooled client
-//! A pool that connects and retries by itself hides whether a byte of the request was sent, and that decides
-//! whether the request may be sent again. Here a connection is taken, used for one request, and given back only
-//! after its response has ended.
+//! # Why not a pooled HTTP client
+//! A client that connects and retries internally hides whether any byte of a request was sent, which determines whether
+//! a retry is safe. Here a connection is taken for one request and returned only after the response has ended.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -31,11 +30,11 @@ use crate::table::Table;
 #[cfg(test)]
 mod tests;
 
-/// The process (`EMFILE`) or the system (`ENFILE`) has no file descriptor left; std has no kind for them.
+/// `EMFILE` and `ENFILE`: the process or system is out of file descriptors. std has no `ErrorKind` for them.
 const NO_DESCRIPTORS: [i32; 2] = [24, 23];
 
-/// A connection that rested for longer is looked at by the kernel itself before it is used. It is then that endpoints lose
-/// patience, and it costs nothing where it would be felt: under load connections do not rest.
+/// A connection idle for longer than this is checked with a system call before reuse, because endpoints close idle
+/// connections. Under load, connections are reused sooner and skip the check.
 const PEEK_AFTER_IDLE: Duration = Duration::from_secs(1);
 
 struct IdleConnection {
@@ -46,7 +45,7 @@ struct IdleConnection {
 /// The connections of one worker.
 pub struct ConnectionPool {
     kept: RefCell<HashMap<u64, Vec<IdleConnection>, RandomState>>,
-    /// Those over which many requests go at a time.
+    /// Multiplexed HTTP/2 connections.
     shared: h2c::Connections,
     buffers: Rc<BufferPool>,
     batch: Rc<WriteBatch>,
@@ -57,7 +56,7 @@ pub struct ConnectionPool {
 }
 
 impl ConnectionPool {
-    /// None yet.
+    /// Creates an empty pool.
     pub fn new(limits: &Limits, buffers: Rc<BufferPool>, batch: Rc<WriteBatch>) -> ConnectionPool {
         ConnectionPool {
             kept: RefCell::default(),
@@ -71,21 +70,21 @@ impl ConnectionPool {
         }
     }
 
-    /// A connection to the endpoint `key` from an earlier request, if there is one.
+    /// Takes a pooled connection to the endpoint `key`, if there is one.
     ///
-    /// Only a request that `may_repeat` waits for others to be sent with. Any other is lost if the endpoint closes meanwhile, and
-    /// has to know whether a byte of it has left.
+    /// The write is batched only if `may_repeat` is set. Any other request would be lost if the endpoint closed during
+    /// the delay, and its caller must know whether any byte was sent.
     pub fn take(&self, key: u64, may_repeat: bool) -> Option<UpstreamConnection> {
         if let Some(permit) = self.shared.take(key) {
             return Some(self.stream(key, permit, true));
         }
         let mut kept = self.kept.borrow_mut();
         let list = kept.get_mut(&key)?;
-        // The one used last: the others get a chance to grow old.
+        // Take the most recently used connection, so that surplus ones expire.
         while let Some(mut kept) = list.pop() {
-            let rested = clock::now().duration_since(kept.since);
-            let is_free = if rested < PEEK_AFTER_IDLE { is_idle } else { is_idle_by_peek };
-            if rested < self.idle && is_free(&kept.stream) {
+            let idle_for = clock::now().duration_since(kept.since);
+            let is_free = if idle_for < PEEK_AFTER_IDLE { is_idle } else { is_idle_by_peek };
+            if idle_for < self.idle && is_free(&kept.stream) {
                 if may_repeat {
                     kept.stream.batch_next();
                 }
@@ -95,12 +94,12 @@ impl ConnectionPool {
         None
     }
 
-    /// A new connection to `endpoint`; where many requests share one, perhaps one that was made meanwhile.
+    /// Connects to `endpoint`. For HTTP/2, it may share a connection that another request has just opened.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<UpstreamConnection, ConnectError> {
         self.connect_within(endpoint, self.connect_timeout).await
     }
 
-    /// A new connection to `endpoint`, by `until` at the latest.
+    /// Connects to `endpoint`, and gives up at `until` at the latest.
     pub async fn connect_until(
         &self,
         endpoint: &Endpoint,
@@ -125,10 +124,10 @@ impl ConnectionPool {
         Ok(self.link(key, Either::Left(socket), false))
     }
 
-    /// Keeps `link` for a later request, unless there are enough. Its last response has ended, and nothing came
-    /// after it.
+    /// Returns `link` to the pool, or closes it if the pool is full. Its response must be complete, with no bytes after
+    /// it.
     pub fn give_back(&self, link: UpstreamConnection) {
-        assert!(link.input.is_empty() && link.output.is_empty(), "something is still under way");
+        assert!(link.input.is_empty() && link.output.is_empty(), "a connection was returned to the pool with buffered data");
         if let Some(guard) = link.guard {
             return guard.end();
         }
@@ -183,18 +182,18 @@ async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectE
     let connected = tokio::time::timeout(limit, TcpStream::connect(address));
     let stream = connected.await.map_err(|_| ConnectError::Timeout(limit))?.map_err(classify)?;
     endpoint.record_connect();
-    // Failing to switch off Nagle's algorithm costs latency, nothing else.
+    // A failure to disable Nagle's algorithm only adds latency.
     let _ = stream.set_nodelay(true);
     Ok(stream)
 }
 
-/// Neither closed nor sending what nobody asked for, which the next request would take for its response. Asks the
-/// kernel only if it has told of something.
+/// Whether the connection is open and has no unsolicited data, which the next request would mistake for its response.
+/// Makes a system call only if the runtime has seen a readiness event.
 fn is_idle(stream: &Socket) -> bool {
     matches!(stream.tcp().try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
-/// As [`is_idle`], as of this moment: what has come since the runtime last asked the kernel counts, too.
+/// Like [`is_idle`], but always makes a system call, so it also detects events that the runtime has not seen yet.
 fn is_idle_by_peek(stream: &Socket) -> bool {
     let peeked = SockRef::from(&*stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
     matches!(peeked, Err(error) if error.kind() == ErrorKind::WouldBlock)

@@ -1,10 +1,13 @@
-//! Whether a failed attempt may be followed by another. Pure.
+//! Retry decisions and the retry budget.
 //!
-//! The rule: a request is sent again only if it cannot have had an effect (nothing was sent) or may have its
-//! effect twice (its method is idempotent, RFC 9110 §9.2.2) and it can be sent again (nothing of its body is lost)
-//! and no byte of a response reached the client (then there is no failed attempt but a broken response).
-//! Never to an endpoint already tried, but for one case: a kept connection that turned out to be closed says
-//! nothing about its endpoint, so that one may be asked again on a fresh connection.
+//! A request is retried only if all of the following hold:
+//!
+//! - It had no effect because nothing was sent, or its method is idempotent (RFC 9110 §9.2.2).
+//! - Its whole body is still available.
+//! - No byte of a response has reached the client.
+//!
+//! A retry goes to an endpoint that has not been tried, with one exception. A closed pooled connection does not
+//! indicate an endpoint failure, so the same endpoint may be tried again on a new connection.
 
 use std::time::{Duration, Instant};
 
@@ -20,24 +23,24 @@ mod tests;
 /// How an attempt failed before any byte of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// No connection could be made.
+    /// Connecting failed.
     Connect,
     /// The connection closed before a byte was written.
     Unsent,
-    /// The endpoint says that it did nothing, as HTTP/2 lets it.
+    /// The HTTP/2 endpoint reported that it did not process the request.
     Declined,
-    /// A connection kept from earlier closed after something was written.
+    /// A reused connection closed after bytes were written.
     Stale,
-    /// A fresh connection closed after something was written, or what came was not HTTP.
+    /// A new connection closed after bytes were written, or the response was not valid HTTP.
     Broke,
-    /// No response in time.
+    /// The response timed out.
     Timeout,
-    /// The request cannot be said in what the endpoint speaks: nobody was asked.
+    /// The request cannot be represented in HTTP/2 and was not sent.
     InvalidForHttp2,
 }
 
 impl Fault {
-    /// What it is called.
+    /// Returns the reason code.
     pub fn reason(self) -> Reason {
         match self {
             Fault::Connect => Reason::Connect,
@@ -50,25 +53,25 @@ impl Fault {
     }
 }
 
-/// What is left of a request's body.
+/// Whether a request body is still available for a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestBody {
-    /// There is none.
+    /// The request has no body.
     None,
-    /// All of it: what was sent was kept.
+    /// The whole body is available, because the bytes sent were retained.
     Whole,
-    /// Some was sent, and is gone.
+    /// Part of the body was sent and discarded.
     Consumed,
 }
 
 /// What to do after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryDecision {
-    /// Another attempt, at an endpoint not tried yet.
+    /// Retry at an untried endpoint.
     Elsewhere,
-    /// Another attempt on a fresh connection, at an endpoint not tried yet or, if there is none, at this one.
+    /// Retry on a new connection to an untried endpoint, or to the same one if there is no other.
     ElsewhereOrAgain,
-    /// Another attempt on a fresh connection at this endpoint, because the client belongs to it.
+    /// Retry on a new connection to the same endpoint, because the client has a session there.
     Again,
     /// No further attempt.
     GiveUp,
@@ -85,23 +88,24 @@ pub struct RetryState {
 }
 
 impl RetryState {
-    /// For a request with `method`; `sticky` if it has a session at its endpoint. No more than `allowed` is done.
+    /// Creates the state for a `method` request with the policy `allowed`. `sticky` means that it has a session at its
+    /// endpoint.
     pub fn new(method: &Method, sticky: bool, allowed: Retry) -> RetryState {
         let idempotent = is_idempotent(method) || failpoints::is(Bug::PostRetried);
         RetryState { allowed, idempotent, sticky, attempts: 0, replayed: false }
     }
 
-    /// Whether the request may have its effect twice.
+    /// Whether the request is idempotent.
     pub fn is_idempotent(&self) -> bool {
         self.idempotent
     }
 
-    /// Whether another attempt could follow one that failed by `fault`, with `body` left.
+    /// Whether a retry would be allowed after `fault`, given the state of the `body`.
     pub fn allows(&self, fault: Fault, body: RequestBody) -> bool {
         self.clone().after(fault, body) != RetryDecision::GiveUp
     }
 
-    /// Decides after an attempt failed by `fault`, with `body` left.
+    /// Records a failed attempt and decides whether to retry.
     pub fn after(&mut self, fault: Fault, body: RequestBody) -> RetryDecision {
         self.attempts += 1;
         if self.attempts >= self.allowed.attempts || body == RequestBody::Consumed {
@@ -127,34 +131,34 @@ impl RetryState {
     }
 }
 
-/// What further attempts may cost: a share of the requests, so that a failing service gets a little more load from us and
-/// not several times as much. After Finagle's retry budget: each request pays in, each further attempt pays out, and a
-/// little comes in with time, for services with few requests.
+/// Limits retries to a fraction of the requests, so that they cannot multiply the load on a failing service. As in
+/// Finagle's retry budget, each request deposits tokens and each retry withdraws one. Tokens also accrue over time, for
+/// services with little traffic.
 #[derive(Clone, Debug)]
 pub struct RetryBudget {
     tokens: f64,
     at: Instant,
 }
 
-/// Further attempts for each request.
+/// Retries earned per request.
 const SHARE: f64 = 0.2;
-/// Further attempts a second that anybody has.
+/// Retries earned per second, regardless of traffic.
 const PER_SECOND: f64 = 10.0;
-/// What can be saved: enough for every request that a busy worker has at one endpoint when that dies.
+/// Maximum balance: enough to retry all requests that a busy worker has in flight at an endpoint that crashes.
 const SAVED_MAX: f64 = 500.0;
 
 impl RetryBudget {
-    /// Enough for an endpoint that is dead when the first requests come.
+    /// Creates a budget with an initial balance, in case an endpoint is down when the first requests arrive.
     pub fn new(now: Instant) -> RetryBudget {
         RetryBudget { tokens: SAVED_MAX / 5.0, at: now }
     }
 
-    /// A request begins.
+    /// Adds the tokens for one request.
     pub fn deposit(&mut self) {
         self.tokens = (self.tokens + SHARE).min(SAVED_MAX);
     }
 
-    /// Whether a further attempt can be afforded, which then is paid for.
+    /// Withdraws the token for one retry. Returns false if the budget is exhausted.
     pub fn withdraw(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.at).min(Duration::from_secs(60));
         self.at = now;
@@ -167,7 +171,7 @@ impl RetryBudget {
     }
 }
 
-/// Whether a request may have its effect twice.
+/// Whether `method` is idempotent (RFC 9110 §9.2.2).
 pub fn is_idempotent(method: &Method) -> bool {
     matches!(
         *method,

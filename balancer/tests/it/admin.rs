@@ -275,12 +275,12 @@ async fn explain_reports_endpoint_verdicts_without_sending_a_request() {
     assert_eq!(verdict(&answer, other).0, "candidate");
     assert_eq!(
         verdict(&answer, "drained"),
-        ("left_out".into(), "it is draining: marked as draining in the registry".into())
+        ("left_out".into(), "state is draining: marked as draining in the registry".into())
     );
     // Explain a retry after a failed attempt.
     let answer = ask(&format!("?tried={idle}")).await.json();
     assert_eq!(answer["picked"], other);
-    assert_eq!(verdict(&answer, idle), ("left_out".into(), "it was tried already".into()));
+    assert_eq!(verdict(&answer, idle), ("left_out".into(), "already tried".into()));
     let answer = ask("?tried=b0&tried=b1").await.json();
     assert_eq!((&answer["outcome"], &answer["picked"]), (&"nobody_there".into(), &Value::Null), "{answer}");
     // The described request is validated as strictly as a real one.
@@ -371,7 +371,7 @@ async fn explain_reports_rate_limits_and_queues() {
                     rateLimit: { requests: 100, per: 1s, burst: 200, by: header, header: x-key } }\n";
     let (_registry, _backends, lb) = system_with(1, settings).await;
     let explained = async || client::get(lb.admin, "/v1/explain?host=a&path=/").await.unwrap().json();
-    let rate = "; but 429 beyond 100 requests in 1s, 200 at once, with the same x-key";
+    let rate = "; rejected with 429 above 100 requests in 1s, 200 at once, with the same x-key";
     let free = explained().await;
     assert_eq!((&free["outcome"], &free["picked"]), (&"forwarded".into(), &"b0".into()));
     assert!(free["why"].as_str().is_some_and(|why| why.ends_with(rate)), "{free}");
@@ -379,7 +379,7 @@ async fn explain_reports_rate_limits_and_queues() {
     eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     let full = explained().await;
     let why =
-        "every endpoint has as many requests as it may have; it waits for up to 1m, unless 9 do already";
+        "every endpoint is at its request limit; the request waits up to 1m in a queue of 9";
     assert_eq!((&full["outcome"], full["why"].as_str()), (&"full".into(), Some(&*format!("{why}{rate}"))));
     busy.abort();
 }

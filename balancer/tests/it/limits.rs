@@ -132,7 +132,7 @@ routes:
         }
         statuses.sort();
         assert_eq!(statuses, [200, status]);
-        let why = json!(format!("could not be connected to within {limit}"));
+        let why = json!(format!("did not accept a connection within {limit}"));
         for attempt in failed_attempts(&lb, path).await {
             assert_eq!((&attempt["endpoint"], &attempt["why"]), (&json!("full"), &why));
         }
@@ -145,7 +145,7 @@ async fn unterminated_response_head_fails_only_its_own_request() {
     const STALLED: &[u8] = b"HTTP/1.1 200 OK\r\nX: y\r\n";
     static OVERSIZED: LazyLock<Vec<u8>> = LazyLock::new(|| [STALLED, &b"X: y\r\n".repeat(100_000)].concat());
     let cases: [(&'static [u8], u16, &str); 2] = [
-        (&OVERSIZED, 502, "Bad gateway: backend tape sent what is not HTTP: the head is too long"),
+        (&OVERSIZED, 502, "Bad gateway: backend tape sent an invalid response: the head is too long"),
         (STALLED, 504, "Gateway timeout: backend tape did not respond within 1s"),
     ];
     for (answer, status, text) in cases {

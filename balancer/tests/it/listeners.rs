@@ -163,7 +163,7 @@ async fn certificate_is_reloaded_without_dropping_connections() {
 
     std::fs::write(path.join("a.example.pem"), "not a certificate").unwrap();
     eventually("the invalid certificate is logged", async || {
-        lb.log().contains("a.example.pem: holds no certificate")
+        lb.log().contains("a.example.pem: contains no certificate")
     })
     .await;
     connect(lb.http, "a.example", &old).await.expect("the previous certificate should stay in use");
@@ -270,7 +270,7 @@ fn check_reads_the_certificates() {
     };
     let (code, text) = run();
     assert_eq!(code, Some(78), "{text}");
-    assert!(text.contains("cannot speak TLS on 127.0.0.1:0: b.example.pem: cannot read"), "{text}");
+    assert!(text.contains("cannot set up TLS on 127.0.0.1:0: b.example.pem: cannot read"), "{text}");
     certificate(dir.path(), "b.example");
     let (code, text) = run();
     assert!(code == Some(0) && text.contains("https://127.0.0.1:0 http://127.0.0.1:0"), "{text}");

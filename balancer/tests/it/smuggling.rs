@@ -126,7 +126,7 @@ async fn ambiguous_responses_are_not_forwarded() {
         let got = client::post(lb.http, "/", "x").await.unwrap();
         assert_eq!(got.status, 502);
         assert!(
-            got.text().starts_with(&format!("Bad gateway: backend tape sent what is not HTTP: {why}")),
+            got.text().starts_with(&format!("Bad gateway: backend tape sent an invalid response: {why}")),
             "{}",
             got.text()
         );

@@ -62,7 +62,7 @@ async fn keep_alive_get_costs_about_four_syscalls_without_io_uring() {
 async fn io_uring_failure_fails_no_request() {
     let fault = ["-e", "inject=io_uring_enter:error=ENOMEM:when=10"];
     let Some(Traced { lb, .. }) = traced(3_000, true, &fault).await else { return };
-    eventually("the io_uring failure is logged", async || lb.log().contains("io_uring has failed")).await;
+    eventually("the io_uring failure is logged", async || lb.log().contains("io_uring failed")).await;
     assert!(
         !lb.metrics().await.lines().any(|l| l.starts_with("balancer_retries_total") && !l.ends_with(" 0"))
     );

@@ -1,20 +1,20 @@
-//! Messages and what they come to, from RFC 9110 and RFC 9112 and from what smuggled requests were made of.
+//! Messages and their expected results, based on RFC 9110, RFC 9112 and known request smuggling techniques.
 
 use super::*;
 
-/// Each line: what comes, and what it comes to.
+/// Each case is an input and its expected summary.
 #[track_caller]
 fn check(cases: &[(&str, &str)]) {
     let wrong: Vec<String> = cases
         .iter()
-        .map(|&(bytes, want)| (bytes, want, told(bytes.as_bytes())))
+        .map(|&(bytes, want)| (bytes, want, summarize(bytes.as_bytes())))
         .filter(|(_, want, got)| want != got)
         .map(|(bytes, want, got)| format!("{bytes:?}\n   want {want}\n    got {got}"))
         .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// A request with one more line.
+/// Builds a request with one additional header line.
 fn with(line: &str) -> String {
     format!("GET / HTTP/1.1\r\nHost: a\r\n{line}\r\n\r\n")
 }
@@ -61,7 +61,7 @@ fn start_lines() {
         ("GET / HT", "…"),
         ("\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", r#"GET / @a """#),
         ("\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", r#"GET / @a """#),
-        ("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", "400 a line that ends without carriage return and line feed"),
+        ("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", "400 line does not end with CRLF"),
         ("GET  / HTTP/1.1\r\nHost: a\r\n\r\n", "400 invalid start line"),
         ("GET /  HTTP/1.1\r\nHost: a\r\n\r\n", "505 unsupported HTTP version"),
         ("GET / HTTP/1.1 \r\nHost: a\r\n\r\n", "400 invalid start line"),
@@ -78,7 +78,7 @@ fn start_lines() {
         ("GET / HTTP/1.1.\r\nHost: a\r\n\r\n", "400 invalid start line"),
         ("GET / http/1.1\r\nHost: a\r\n\r\n", "505 unsupported HTTP version"),
         ("GET / HTTP/1.1\rHost: a\r\n\r\n", "400 invalid start line"),
-        ("GET / HTTP/1.1\nHost: a\r\n\r\n", "400 a line that ends without carriage return and line feed"),
+        ("GET / HTTP/1.1\nHost: a\r\n\r\n", "400 line does not end with CRLF"),
     ]);
 }
 
@@ -127,7 +127,7 @@ fn fields() {
         ("X: a\x7f", "400 invalid header field"),
         ("X: a\rb", "400 invalid header field"),
         ("X: a\r", "400 invalid header field"),
-        ("X: a\nContent-Length: 5", "400 a line that ends without carriage return and line feed"),
+        ("X: a\nContent-Length: 5", "400 line does not end with CRLF"),
         ("X\0: a", "400 invalid header field"),
         ("X\u{e9}: a", "400 invalid header field"),
         ("X(): a", "400 invalid header field"),
@@ -155,7 +155,7 @@ fn limits() {
     check(&[
         (&long(room), r#"GET / @a """#),
         (&long(room + 1), "431 the head is too long"),
-        // Refused before its end has come.
+        // Rejected before the head is complete.
         (&long(room + 1)[..HEAD_BYTES_MAX + 1], "431 the head is too long"),
         (&with(&vec!["X: a"; fields::FIELDS_MAX - 1].join("\r\n")), r#"GET / @a """#),
         (&with(&vec!["X: a"; fields::FIELDS_MAX].join("\r\n")), "431 too many header fields"),
@@ -425,7 +425,7 @@ fn responses() {
             "invalid Content-Length",
         ),
         ("GET", "HTTP/1.1 200 OK\r\nContent_Length: 2\r\n\r\nhi", "invalid header field"),
-        // There is nobody behind us to take it for another one.
+        // Underscore spellings are harmless in responses, which no CGI application reads.
         (
             "GET",
             "HTTP/1.1 200 OK\r\nX_Request_Id: 1\r\nContent-Length: 2\r\n\r\nhi",
@@ -451,7 +451,7 @@ fn responses() {
         (
             "GET",
             "HTTP/1.1 200 OK\nContent-Length: 2\n\nhi",
-            "a line that ends without carriage return and line feed",
+            "line does not end with CRLF",
         ),
         ("GET", "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", "invalid header field"),
         ("GET", "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", "invalid header field"),
@@ -464,6 +464,6 @@ fn responses() {
     ];
     for (method, bytes, want) in cases {
         let received = Received::of(&[bytes.as_bytes()], &method.parse().expect("a method"));
-        assert_eq!(received.told(), want, "{bytes:?}");
+        assert_eq!(received.summarize(), want, "{bytes:?}");
     }
 }

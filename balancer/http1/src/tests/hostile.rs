@@ -1,9 +1,9 @@
-//! Whatever comes: how it is cut into arrivals makes no difference, nothing panics, and what is understood has one
-//! meaning only.
+//! Property tests on arbitrary input: splitting it does not change the result, nothing panics, and accepted messages
+//! are unambiguous.
 
 use super::*;
 
-/// What messages are made of, and what they are made of when somebody wants to be misunderstood.
+/// Generates fragments of valid messages and of smuggling attempts.
 fn fragment() -> impl Strategy<Value = Vec<u8>> {
     let texts: &[&[u8]] = &[
         b"GET / HTTP/1.1\r\n",
@@ -52,7 +52,7 @@ const RESPONSES: [&str; 3] = [
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n5;a\r\nworld\r\n0\r\nX: y\r\n\r\n",
 ];
 
-/// Messages that are `good`, with a flaw here and there.
+/// Generates a mix of `good` messages and fragments, sometimes with one corrupted byte.
 fn stream(good: [&'static str; 3]) -> impl Strategy<Value = Vec<u8>> {
     let good = prop::sample::select(good.to_vec()).prop_map(|text: &str| text.as_bytes().to_vec());
     let part = prop_oneof![2 => good, 3 => fragment()];
@@ -70,25 +70,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
     #[test]
-    fn arrivals_make_no_difference(bytes in stream(REQUESTS), cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6)) {
+    fn splitting_input_does_not_change_result(bytes in stream(REQUESTS), cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6)) {
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
         cuts.extend([0, bytes.len()]);
         cuts.sort_unstable();
         let arrivals: Vec<&[u8]> = cuts.windows(2).map(|w| &bytes[w[0]..w[1]]).collect();
-        prop_assert_eq!(told_in(&arrivals), told(&bytes));
+        prop_assert_eq!(summarize_reads(&arrivals), summarize(&bytes));
         let single: Vec<&[u8]> = bytes.chunks(1).collect();
-        prop_assert_eq!(told_in(&single), told(&bytes));
+        prop_assert_eq!(summarize_reads(&single), summarize(&bytes));
     }
 
-    /// Where the first request is understood, a reader that is as lenient as can be finds the same body and the same
-    /// beginning of what follows.
+    /// If the first request is accepted, a lenient parser finds the same body and the same end.
     #[test]
-    fn who_is_careless_reads_no_other_request(bytes in stream(REQUESTS), cut in 0usize..64) {
+    fn lenient_parser_agrees_on_requests(bytes in stream(REQUESTS), cut in 0usize..64) {
         differential::check_requests(&bytes, cut);
     }
 
     #[test]
-    fn who_is_careless_reads_no_other_response(bytes in stream(RESPONSES), cut in 0usize..64) {
+    fn lenient_parser_agrees_on_responses(bytes in stream(RESPONSES), cut in 0usize..64) {
         differential::check_response(&bytes, cut);
     }
 }

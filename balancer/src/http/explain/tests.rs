@@ -9,7 +9,7 @@ use crate::picker::{HashOn, Signer};
 use crate::pool::{Address, Endpoint, RotationRules, Zones};
 use crate::route::{Limits, Routes};
 
-/// One route to endpoints given as `ID ZONE STANDING`, by id, of a balancer in zone `a`.
+/// Builds a table with one route for a balancer in zone `a`. Endpoints are `(id, zone, health)`, sorted by ID.
 fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthStatus)]) -> Table {
     let entries = endpoints.iter().zip(0..).map(|(&(id, zone, health), key)| {
         let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
@@ -26,7 +26,7 @@ fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthSt
     Table { revision: 1, pools: vec![pool], services, ..Table::without_pools(routes) }
 }
 
-/// What `table` makes of a GET with this cookie, whose turn is the first.
+/// Explains a GET with this cookie, at the first round-robin position.
 fn explained(table: &Table, cookie: &str) -> Explanation {
     let question = Question {
         method: "GET".into(),
@@ -45,7 +45,7 @@ fn check(table: &Table, want: Expect) {
 }
 
 #[test]
-fn every_endpoint_is_told_of_with_its_reason() {
+fn every_endpoint_has_a_verdict_and_reason() {
     use HealthStatus::*;
     let settings = Settings { requests_max: 2, ..Strategy::RoundRobin.into() };
     let some_up = table(
@@ -69,50 +69,50 @@ fn every_endpoint_is_told_of_with_its_reason() {
     check(
         &some_up,
         expect![[r#"
-            busy: LeftOut, it has 2 requests in flight, as many as it may have
-            down: Spare, it is down: its reason; others are better
-            drained: LeftOut, it is draining: its reason
-            ejected: Spare, it is ejected: its reason; others are better
-            failing: Spare, it is failing: its reason; others are better
-            far: Spare, it is in zone "b", and there are enough nearer
-            idle: Picked, it has the next turn, by weight
-            maintained: LeftOut, it is maintenance: its reason
-            next: Candidate, it takes requests
-            unproven: Spare, it is unproven: its reason; others are better
-            unusable: LeftOut, it is unusable: its reason
+            busy: LeftOut, at its limit with 2 requests in flight
+            down: Spare, state is down: its reason; healthier endpoints are preferred
+            drained: LeftOut, state is draining: its reason
+            ejected: Spare, state is ejected: its reason; healthier endpoints are preferred
+            failing: Spare, state is failing: its reason; healthier endpoints are preferred
+            far: Spare, in zone "b"; the local zone has enough endpoints
+            idle: Picked, next in weighted round-robin order
+            maintained: LeftOut, state is maintenance: its reason
+            next: Candidate, in rotation
+            unproven: Spare, state is unproven: its reason; healthier endpoints are preferred
+            unusable: LeftOut, state is unusable: its reason
         "#]],
     );
     let none_up = [("failing", "", Failing), ("new", "", Unproven), ("newer", "", Unproven)];
     check(
         &table(Strategy::RoundRobin, &none_up),
         expect![[r#"
-            failing: Spare, it is failing: its reason; others are better
-            new: Picked, it has the next turn, by weight
-            newer: Candidate, it is unproven: its reason; it takes requests, as nobody is better
+            failing: Spare, state is failing: its reason; healthier endpoints are preferred
+            new: Picked, next in weighted round-robin order
+            newer: Candidate, state is unproven: its reason; in rotation because no endpoint is healthier
         "#]],
     );
 }
 
 #[test]
-fn every_strategy_says_why_it_picked() {
+fn every_strategy_explains_its_pick() {
     let both = [("here", "", HealthStatus::Up), ("there", "", HealthStatus::Up)];
     let line = |strategy: &Strategy| {
         format!("{}: {}\n", strategy.name(), explained(&table(*strategy, &both), "SESSIONID=7").why)
     };
     expect![[r#"
-        round_robin: it has the next turn, by weight
-        least_connections: it has the fewest requests in flight for its weight
-        least_request: of two endpoints drawn by weight it has the fewer requests in flight for its weight; another draw may lead elsewhere
-        peak_ewma: of two endpoints drawn by weight it is likely to answer sooner; another draw may lead elsewhere
-        consistent_hash: what the request brings belongs to it
-        random: by chance, by weight; another draw may lead elsewhere
-        sticky_sessions: what the request brings belongs to it
+        round_robin: next in weighted round-robin order
+        least_connections: fewest requests in flight relative to weight
+        least_request: fewer requests in flight relative to weight, of two endpoints drawn by weight; the pick is random and may differ
+        peak_ewma: lower expected latency of two endpoints drawn by weight; the pick is random and may differ
+        consistent_hash: the request's key maps to this endpoint
+        random: drawn by weight; the pick is random and may differ
+        sticky_sessions: the request's key maps to this endpoint
     "#]]
     .assert_eq(&Strategy::value_variants().iter().map(line).collect::<String>());
 }
 
 #[test]
-fn a_request_that_belongs_elsewhere_or_to_nobody_says_so() {
+fn missing_or_unavailable_affinity_is_explained() {
     let by_header = Settings { hash_on: HashOn::Header("x-cart".into()), ..Strategy::ConsistentHash.into() };
     let signer = Arc::new(Signer::new(&["a secret of thirty-two bytes ...".to_owned()]).unwrap());
     let signed = Settings { signer: Some(signer.clone()), ..Strategy::StickySessions.into() };
@@ -122,17 +122,17 @@ fn a_request_that_belongs_elsewhere_or_to_nobody_says_so() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let session = |endpoint: u64| format!("LBSESSION={}", signer.issue(endpoint, now));
     let away = signed.pools[0].entries()[0].endpoint.id_hash;
-    let told = [
+    let explanations = [
         explained(&by_header, "a=b"),
         explained(&unsigned, "a=b"),
         explained(&signed, &session(away)),
         explained(&signed, &session(!away)),
     ];
     expect![[r#"
-        the request brings nothing to hash; of two endpoints drawn by weight it has the fewer requests in flight; another draw may lead elsewhere
-        the request brings no session, and is given one that leads to it; another draw may lead elsewhere
-        what the request brings belongs to away, which is passed over (down, 0 in flight); this one is next
-        what the request brings belongs to an endpoint that has gone; this one is next
+        the request has no hash key; fewer requests in flight of two endpoints drawn by weight; the pick is random and may differ
+        the request has no session and gets a new one for this endpoint; the pick is random and may differ
+        the request's key maps to away, which is skipped (down, 0 in flight); this endpoint is next
+        the request's key maps to a removed endpoint; this endpoint is next
     "#]]
-    .assert_eq(&told.map(|explanation| explanation.why + "\n").concat());
+    .assert_eq(&explanations.map(|explanation| explanation.why + "\n").concat());
 }

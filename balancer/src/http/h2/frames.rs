@@ -1,36 +1,35 @@
-//! A count of frames that ask for nothing, and a look at what is broken. Pure.
+//! Flood protection and size checks for downstream HTTP/2 frames.
 //!
-//! h2 bounds what it keeps: streams, heads and their CONTINUATIONs, resets of streams that nobody saw. What it does not
-//! bound is work: PINGs, SETTINGS, PRIORITYs, empty DATA, resets of streams that are being served (CVE-2019-9511 to 9518,
-//! CVE-2023-44487). Each costs the client nine bytes, and us an answer or a request cancelled.
+//! h2 bounds its memory use: streams, heads with their CONTINUATION frames, and resets of streams not yet accepted. It
+//! does not bound the work caused by PING, SETTINGS, PRIORITY, empty DATA and resets of active streams (CVE-2019-9511
+//! to 9518, CVE-2023-44487). Each costs the client nine bytes, but costs the balancer a reply or a cancelled request.
 //!
-//! Each such frame costs a credit. Credits come with time, and with what is sent to the client: one that is sent much, or
-//! many small pieces, has reason to measure its line and to open its windows often. Of a connection without credit nothing
-//! more is read: it is told to go (GOAWAY), and ends.
+//! Each such frame costs one credit. Credits accrue over time and with data sent to the client, because a client that
+//! receives much data or many small messages legitimately sends more PING and WINDOW_UPDATE frames. When the credits
+//! run out, the balancer stops reading, sends GOAWAY and closes the connection.
 //!
-//! h2 finds every broken frame, but has one name for most of them. Those whose size or setting is wrong it never sees: they
-//! end the connection with the error that RFC 9113 names. Heads and data, the most of what comes, are left to h2.
+//! h2 detects every invalid frame, but uses one error code for most of them. Frames with an invalid size or setting are
+//! therefore caught here, and end the connection with the code that RFC 9113 specifies. HEADERS and DATA, which are
+//! most of the traffic, are left to h2.
 
 use std::time::Instant;
 
 use h2::Reason;
 
-/// Credits that a connection begins with, and can save. A client that opens a thousand streams and changes its mind on
-/// each of them is within it.
+/// Initial and maximum credits of a connection. Enough for a client to open and cancel a thousand streams.
 const CREDITS_MAX: f64 = 2000.0;
 
-/// Credits that come with time: each second.
+/// Credits earned per second.
 const CREDITS_PER_SECOND: f64 = 200.0;
 
-/// Credits that come with each byte that is sent to the client. An answer to a PING is 17 bytes, and must not pay for
-/// the next one.
+/// Credits earned per byte sent to the client. A 17-byte PING acknowledgement must not pay for the next PING.
 const CREDITS_PER_BYTE: f64 = 1.0 / 64.0;
 
-/// Credits that come with each piece of a response, once the client is sent the end of it. gRPC's clients in Go open both
-/// windows and send a PING whenever data has come and the PING before was answered, however little that is.
+/// Credits earned per fully sent piece of a response. Go gRPC clients update both windows and send a PING whenever any
+/// data arrives and the previous PING was acknowledged.
 const CREDITS_PER_PIECE: f64 = 3.0;
 
-/// `PRI * HTTP/2.0`, two empty lines and `SM` between them.
+/// Length of the client connection preface.
 const PREFACE_BYTES: usize = 24;
 
 const HEAD_BYTES: usize = 9;
@@ -46,36 +45,36 @@ const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 
-/// Flags; the first stands for the end of a stream, too.
+/// Frame flags. ACK and END_STREAM use the same bit.
 const ACK: u8 = 0x1;
 const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 
-/// What a setting of this name begins with.
+/// The identifier of SETTINGS_INITIAL_WINDOW_SIZE.
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
-/// Data with as much padding as there can be is still data.
+/// A padded DATA frame longer than this must contain data.
 const PADDED_BYTES_MAX: usize = 256;
 
-/// Why nothing more of a connection is read.
+/// The reason why the balancer stopped reading a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionError {
-    /// Too many frames that ask for nothing.
-    #[error("a flood of frames")]
+    /// The client ran out of credits for control frames and empty frames.
+    #[error("too many control or empty frames")]
     Flood,
-    /// A frame that is an error of the connection, and which.
-    #[error("a broken frame: {0}")]
+    /// An invalid frame, with the error code for the GOAWAY.
+    #[error("invalid frame: {0}")]
     Broken(Reason),
 }
 
-/// Counts frames.
+/// Scans the incoming frames of a connection and tracks its credits.
 #[derive(Debug)]
 pub struct Frames {
-    /// Bytes that nobody looks at: the preface's, or a payload's.
+    /// Remaining bytes of the preface or payload to skip.
     skip: usize,
-    /// Settings that come before the next frame.
+    /// Remaining settings in the current SETTINGS frame.
     settings: usize,
-    /// What has come of a frame's head, or of a setting.
+    /// The partly received frame header or setting.
     part: [u8; HEAD_BYTES],
     have: usize,
     credits: f64,
@@ -83,13 +82,13 @@ pub struct Frames {
 }
 
 impl Frames {
-    /// A connection that begins at `now`.
+    /// Creates the state for a connection opened at `now`.
     pub fn new(now: Instant) -> Frames {
         let part = [0; HEAD_BYTES];
         Frames { skip: PREFACE_BYTES, settings: 0, part, have: 0, credits: CREDITS_MAX, at: now }
     }
 
-    /// `bytes` have come, by `now`. Fails if the connection may not go on.
+    /// Scans `bytes`, received at `now`. Fails if the connection must be closed.
     pub fn received(&mut self, mut bytes: &[u8], now: Instant) -> Result<(), ConnectionError> {
         let elapsed = now.saturating_duration_since(self.at).as_secs_f64();
         self.at = self.at.max(now);
@@ -111,7 +110,7 @@ impl Frames {
         if self.credits >= 0.0 { Ok(()) } else { Err(ConnectionError::Flood) }
     }
 
-    /// So many bytes have been sent, and with them the ends of so many pieces of responses.
+    /// Adds the credits for sent `bytes` and fully sent response `pieces`.
     pub fn sent(&mut self, bytes: usize, pieces: usize) {
         self.earn(bytes as f64 * CREDITS_PER_BYTE + pieces as f64 * CREDITS_PER_PIECE);
     }
@@ -120,7 +119,7 @@ impl Frames {
         self.credits = (self.credits + credits).min(CREDITS_MAX);
     }
 
-    /// The head of a frame is there.
+    /// Processes a complete frame header.
     fn frame(&mut self) -> Result<(), ConnectionError> {
         let [a, b, c, kind, flags, ..] = self.part;
         let payload = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -137,7 +136,7 @@ impl Frames {
         Ok(())
     }
 
-    /// A setting is there. Whatever else may be wrong with one has the name that h2 gives it.
+    /// Checks a complete setting. h2 reports the correct code for all other invalid settings.
     fn setting(&mut self) -> Result<(), ConnectionError> {
         self.settings -= 1;
         let is_beyond = self.part[..2] == INITIAL_WINDOW_SIZE && self.part[2] > 0x7f;
@@ -156,7 +155,7 @@ fn is_free(kind: u8, flags: u8, payload: usize) -> bool {
     }
 }
 
-/// Whether a frame is as long as one of its kind has to be (RFC 9113 §6).
+/// Whether the payload length is valid for the frame type (RFC 9113 §6).
 fn is_sized(kind: u8, flags: u8, payload: usize) -> bool {
     match kind {
         PRIORITY => payload == 5,

@@ -1,7 +1,7 @@
-//! Heads and trailers between HTTP/2 and HTTP/1 (RFC 9113 §8). Pure.
+//! Converts heads and trailers between HTTP/2 and HTTP/1 (RFC 9113 §8).
 //!
-//! A request's head becomes one of HTTP/1, which the strict codec judges. What it would not see any more is looked at
-//! here: two different hosts, and fields that belong to one connection, which HTTP/2 does not have.
+//! A request head is converted to HTTP/1 and validated by the strict codec. This module checks what the conversion
+//! would hide: conflicting hosts, and connection-specific fields, which HTTP/2 forbids.
 
 use http::header::{self, HeaderValue};
 use http::{HeaderMap, Method, Response, StatusCode, request};
@@ -9,25 +9,25 @@ use http::{HeaderMap, Method, Response, StatusCode, request};
 use crate::header_map;
 use balancer_http1::{Malformed, Name, Request, check_request_trailer};
 
-/// Why a request is refused before the codec sees it.
+/// The reason why an HTTP/2 request head was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeadError {
-    /// Which of them is meant is anybody's guess.
+    /// `:authority` and Host disagree, so the host is ambiguous.
     #[error(":authority and Host name different hosts")]
     TwoHosts,
-    /// It says nothing in HTTP/2, and a lot behind us.
-    #[error("a field of a connection, which HTTP/2 does not have")]
+    /// A connection-specific field, which has no meaning in HTTP/2 but would affect an HTTP/1 endpoint.
+    #[error("connection-specific header is not allowed in HTTP/2")]
     OfAConnection,
-    /// Only `trailers` may be asked for.
+    /// TE has a value other than `trailers`.
     #[error("unsupported TE")]
     Te,
-    /// The codec refuses it.
+    /// The HTTP/1 codec rejected the head.
     #[error(transparent)]
     Malformed(#[from] Malformed),
 }
 
 impl HeadError {
-    /// The status that the client is answered with.
+    /// Returns the status of the error response.
     pub fn status(self) -> StatusCode {
         match self {
             HeadError::Malformed(why) => why.status(),
@@ -36,7 +36,7 @@ impl HeadError {
     }
 }
 
-/// Takes over the head of a request, of which the same is asked as over HTTP/1; `is_over` if no body follows.
+/// Converts `head` into `request`, with the same validation as for HTTP/1. `is_over` means that no body follows.
 pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Result<(), HeadError> {
     check(&head.headers)?;
     let authority = head.uri.authority().map(|authority| authority.as_str().as_bytes());
@@ -53,7 +53,7 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
     let is_framed = match head.headers.get_all(header::CONTENT_LENGTH).iter().count() {
         0 => is_over,
         1 => is_over || !head.headers.contains_key(header::TRAILER),
-        // For the codec to refuse.
+        // Keep repeated Content-Length fields, so that the codec rejects them.
         _ => true,
     };
     let others = head.headers.iter().filter(|(name, _)| match **name {
@@ -71,7 +71,7 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
 }
 
 fn check(headers: &HeaderMap) -> Result<(), HeadError> {
-    if headers.keys().any(|name| is_of_a_connection(Name::of(name.as_str().as_bytes()))) {
+    if headers.keys().any(|name| is_connection_specific(Name::of(name.as_str().as_bytes()))) {
         return Err(HeadError::OfAConnection);
     }
     match headers.get_all(header::TE).iter().all(|te| te.as_bytes().eq_ignore_ascii_case(b"trailers")) {
@@ -80,18 +80,18 @@ fn check(headers: &HeaderMap) -> Result<(), HeadError> {
     }
 }
 
-/// RFC 9113 §8.2.2.
-fn is_of_a_connection(name: Name) -> bool {
+/// Whether a field is connection-specific (RFC 9113 §8.2.2).
+fn is_connection_specific(name: Name) -> bool {
     name.is_hop_by_hop() && !matches!(name, Name::Te | Name::ProxyAuthenticate | Name::ProxyAuthorization)
 }
 
-/// A client may send its cookies one by one, which nobody else may (RFC 9113 §8.2.3).
+/// Joins the Cookie fields. HTTP/2 clients may split them, but HTTP/1 allows only one (RFC 9113 §8.2.3).
 fn cookies(headers: &HeaderMap) -> Option<Vec<u8>> {
     let cookies: Vec<&[u8]> = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
     (!cookies.is_empty()).then(|| cookies.join(&b"; "[..]))
 }
 
-/// A response's head that was written for HTTP/1 by ourselves. `None` if it has what HTTP/2 cannot say.
+/// Converts an HTTP/1 response head written by the balancer. Returns `None` if HTTP/2 cannot represent it.
 pub fn from_http1(status: StatusCode, head: &[u8]) -> Option<Response<()>> {
     let mut response = Response::new(());
     *response.status_mut() = status;
@@ -100,7 +100,7 @@ pub fn from_http1(status: StatusCode, head: &[u8]) -> Option<Response<()>> {
     Some(response)
 }
 
-/// A request's trailers as lines of HTTP/1, each with its end.
+/// Validates request trailers and returns them as CRLF-terminated HTTP/1 lines.
 pub fn trailer(map: &HeaderMap) -> Result<Vec<u8>, Malformed> {
     let mut lines = Vec::new();
     header_map::write(map, &mut lines);

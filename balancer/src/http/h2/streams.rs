@@ -1,7 +1,7 @@
-//! What is under way on a client's HTTP/2 connection, and so until when it may go on as it is. Pure.
+//! Tracks activity on a downstream HTTP/2 connection to compute its idle deadline.
 //!
-//! A response has not ended when its last piece was handed over: h2 holds it for as long as the client opens no window. So
-//! each piece is counted until the socket has it, and a connection with any that is left does not rest.
+//! h2 buffers response data until the client opens its window, so a response is not finished when its last piece is
+//! passed to h2. Each piece is counted until it is written, and a connection with unsent pieces is not idle.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,28 +12,28 @@ use bytes::{Buf, Bytes};
 use super::frames::ConnectionError;
 use crate::clock;
 
-/// Of one connection.
+/// The activity counters and timestamps of one connection.
 pub struct Streams {
     /// Streams that are being served.
     served: Cell<usize>,
-    /// Pieces of responses that were handed over and not sent.
+    /// Response pieces that are queued but not yet sent.
     unsent: Cell<usize>,
-    /// Pieces that were sent to their end since anybody asked.
+    /// Pieces fully sent since the last call to `take_delivered`.
     delivered: Cell<usize>,
-    /// Whether the socket takes nothing.
+    /// Whether the last socket write would have blocked.
     is_blocked: Cell<bool>,
-    /// When something of it last ended or was sent; at first, when the connection began.
+    /// When a stream last ended or sent data. Initially the start of the connection.
     moved: Cell<Instant>,
-    /// When the socket last took something.
+    /// When the socket last accepted bytes.
     took: Cell<Instant>,
-    /// When the client last sent something.
+    /// When bytes were last received from the client.
     heard: Cell<Instant>,
     any: Cell<bool>,
     connection_error: Cell<Option<ConnectionError>>,
 }
 
 impl Streams {
-    /// None yet, on a connection that begins at `now`.
+    /// Creates the state for a connection opened at `now`.
     pub fn new(now: Instant) -> Rc<Streams> {
         Rc::new(Streams {
             served: Cell::new(0),
@@ -48,59 +48,59 @@ impl Streams {
         })
     }
 
-    /// Whether there ever was one.
+    /// Whether the client has opened any stream.
     pub fn any(&self) -> bool {
         self.any.get()
     }
 
-    /// The client has sent what it may not; no more of it is read.
+    /// Records a protocol violation by the client, which stops further reads.
     pub fn set_connection_error(&self, connection_error: ConnectionError) {
         self.connection_error.set(Some(connection_error));
     }
 
-    /// Whether it has, and what.
+    /// Returns the recorded protocol violation, if any.
     pub fn connection_error(&self) -> Option<ConnectionError> {
         self.connection_error.get()
     }
 
-    /// How many pieces were sent to their end since this was last asked. One that a reset has taken back was not.
+    /// Returns the number of pieces fully sent since the last call. Pieces discarded by a reset do not count.
     pub fn take_delivered(&self) -> usize {
         self.delivered.take()
     }
 
-    /// Whether the socket, asked to take something, did not.
+    /// Records whether the last socket write would have blocked.
     pub fn blocked(&self, is_blocked: bool) {
         self.is_blocked.set(is_blocked);
     }
 
-    /// The socket has taken something.
+    /// Records that the socket accepted bytes.
     pub fn took(&self) {
         self.took.set(clock::now());
     }
 
-    /// Whether the client has taken some of what is left of its responses since `then`, bit by bit: whatever stands behind that
-    /// has not reached it yet.
+    /// Whether output is pending and the client has read some since `then`. Frames queued behind that output have not
+    /// reached the client yet.
     pub fn is_taking(&self, then: Instant) -> bool {
         (self.unsent.get() > 0 || self.is_blocked.get()) && self.took.get() > then
     }
 
-    /// When to look again, as of `now`: with nothing under way it may rest for `rest`, and what is left of a response has to
-    /// move within `idle`. A time that is past says that it went on for too long.
+    /// Returns the time of the next check. A connection without streams may be idle for `rest`, and pending output must
+    /// make progress within `idle`. A time in the past means that the connection has timed out.
     pub fn until(&self, now: Instant, rest: Duration, idle: Duration) -> Instant {
         match (self.served.get(), self.unsent.get() > 0 || self.is_blocked.get()) {
             (0, false) => self.moved.get() + rest,
             (0, true) => self.moved.get() + idle,
-            // Each has limits of its own; when the last of them ends, nobody says so.
+            // Active streams have their own timeouts. The end of the last one is not signalled, so check again later.
             (1.., _) => now + rest.min(idle),
         }
     }
 
-    /// The client has sent something.
+    /// Records that bytes were received from the client.
     pub fn heard(&self) {
         self.heard.set(clock::now());
     }
 
-    /// When it last did.
+    /// Returns when bytes were last received from the client.
     pub fn heard_at(&self) -> Instant {
         self.heard.get()
     }
@@ -114,7 +114,7 @@ impl Streams {
 pub struct Stream(Rc<Streams>);
 
 impl Stream {
-    /// It begins.
+    /// Counts a stream as active until the returned value is dropped.
     pub fn open(streams: &Rc<Streams>) -> Stream {
         streams.served.set(streams.served.get() + 1);
         streams.any.set(true);
@@ -129,20 +129,20 @@ impl Drop for Stream {
     }
 }
 
-/// A piece of a response. It is dropped when all of it was sent, or the stream was reset.
+/// A piece of a response body. It is dropped when it has been fully sent or the stream is reset.
 pub struct Piece {
     data: Bytes,
     streams: Rc<Streams>,
 }
 
 impl Piece {
-    /// It is handed over.
+    /// Counts `data` as unsent until the piece is dropped.
     pub fn new(data: Bytes, streams: &Rc<Streams>) -> Piece {
         streams.unsent.set(streams.unsent.get() + 1);
         Piece { data, streams: streams.clone() }
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the piece has no data left.
     pub fn is_empty(&self) -> bool {
         self.data.is_empty()
     }
@@ -181,7 +181,7 @@ mod tests {
     const IDLE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_connection_rests_when_everything_was_sent() {
+    fn connection_is_idle_once_all_output_is_sent() {
         let began = clock::refresh();
         let streams = Streams::new(began);
         let now = began + Duration::from_secs(9);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pieces_that_were_sent_to_their_end_are_delivered() {
+    fn only_fully_sent_pieces_count_as_delivered() {
         let streams = Streams::new(clock::refresh());
         let piece = || Piece::new(Bytes::from_static(b"piece"), &streams);
         let (mut whole, mut reset) = (piece(), piece());

@@ -1,4 +1,4 @@
-//! What is pure: heads, and the count of frames. And a client that falls silent, on a clock that waits for nobody.
+//! Tests of head conversion and frame credits, and of unresponsive clients on a paused clock.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ fn check(request: http::request::Builder, is_over: bool, expected: Expect) {
 }
 
 #[test]
-fn a_head_of_http_2_becomes_one_of_http_1() {
+fn http2_head_converts_to_http1() {
     let uri = "http://shop.example:81/a?q=1";
     check(
         Request::get(uri).header("cookie", "a=1").header("x-a", "1").header("cookie", "b=2"),
@@ -83,7 +83,7 @@ fn a_head_of_http_2_becomes_one_of_http_1() {
 }
 
 #[test]
-fn what_could_be_read_in_two_ways_is_refused() {
+fn ambiguous_heads_are_rejected() {
     let two = || {
         expect![[r#"
             400 Bad Request :authority and Host name different hosts
@@ -93,7 +93,7 @@ fn what_could_be_read_in_two_ways_is_refused() {
     check(Request::get("http://a/").header("host", "a").header("host", "b"), true, two());
     let field = || {
         expect![[r#"
-            400 Bad Request a field of a connection, which HTTP/2 does not have
+            400 Bad Request connection-specific header is not allowed in HTTP/2
         "#]]
     };
     for name in ["connection", "keep-alive", "transfer-encoding", "upgrade", "proxy-connection"] {
@@ -109,7 +109,7 @@ fn what_could_be_read_in_two_ways_is_refused() {
 }
 
 #[test]
-fn heads_and_trailers_of_http_1_become_those_of_http_2() {
+fn http1_heads_and_trailers_convert_to_http2() {
     let head = b"HTTP/1.1 200 OK\r\nX-A: 1\r\nset-cookie: a=1\r\nset-cookie: b=2\r\nempty: \r\n\r\n";
     let response = heads::from_http1(StatusCode::OK, head).unwrap();
     let fields: Vec<String> =
@@ -122,11 +122,11 @@ fn heads_and_trailers_of_http_1_become_those_of_http_2() {
     assert_eq!(header_map::parse(&lines).unwrap(), trailers);
     for name in ["content-length", "x_forwarded_for"] {
         let trailers = HeaderMap::from_iter([(name.parse().unwrap(), "7".parse().unwrap())]);
-        assert!(heads::trailer(&trailers).is_err(), "{name} would say something else about the request");
+        assert!(heads::trailer(&trailers).is_err(), "{name} must be rejected in trailers");
     }
 }
 
-/// A frame's head and its payload.
+/// Builds a frame with a zero-filled payload.
 fn frame(kind: u8, flags: u8, payload: usize) -> Vec<u8> {
     let len = (payload as u32).to_be_bytes();
     let mut bytes = vec![len[1], len[2], len[3], kind, flags, 0, 0, 0, 1];
@@ -136,7 +136,7 @@ fn frame(kind: u8, flags: u8, payload: usize) -> Vec<u8> {
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// How many of `frame` a connection may send at once, up to ten thousand, however they are cut.
+/// Returns how many copies of `frame`, each split at `cut`, are accepted in one burst. Stops at 10,000.
 fn allowed(frame: &[u8], cut: usize) -> usize {
     let now = Instant::now();
     let mut frames = Frames::new(now);
@@ -150,7 +150,7 @@ fn allowed(frame: &[u8], cut: usize) -> usize {
 }
 
 #[test]
-fn frames_that_ask_for_nothing_are_counted() {
+fn control_and_empty_frames_cost_credits() {
     for cut in [0, 1, 5, 9, 10] {
         for (kind, flags, payload) in [
             (6, 0, 8),
@@ -172,7 +172,7 @@ fn frames_that_ask_for_nothing_are_counted() {
 }
 
 #[test]
-fn credit_comes_with_time_and_with_what_is_sent() {
+fn credits_accrue_with_time_and_sent_data() {
     let now = Instant::now();
     let mut frames = Frames::new(now);
     let ping = frame(6, 0, 8);
@@ -181,14 +181,14 @@ fn credit_comes_with_time_and_with_what_is_sent() {
     frames.received(&ping.repeat(200), later).unwrap();
     frames.sent(64 * 100, 0);
     frames.received(&ping.repeat(100), later).unwrap();
-    // A PING and both windows for each piece.
+    // Each piece pays for one PING and two window updates.
     frames.sent(0, 100);
     frames.received(&ping.repeat(300), later).unwrap();
     assert_eq!(frames.received(&ping, later), Err(ConnectionError::Flood));
 }
 
 #[test]
-fn a_broken_frame_is_called_by_its_name_however_it_is_cut() {
+fn invalid_frame_gets_its_error_code_at_any_split() {
     // The second of two settings: INITIAL_WINDOW_SIZE of 2^31.
     let mut settings = frame(4, 0, 12);
     settings[15..].copy_from_slice(&[0, 4, 0x80, 0, 0, 0]);
@@ -199,14 +199,14 @@ fn a_broken_frame_is_called_by_its_name_however_it_is_cut() {
         for cut in 0..all.len() {
             let now = Instant::now();
             let mut frames = Frames::new(now);
-            let told = frames.received(&all[..cut], now).and_then(|()| frames.received(&all[cut..], now));
-            assert_eq!(told, Err(ConnectionError::Broken(reason)), "{broken:?} {cut}");
+            let result = frames.received(&all[..cut], now).and_then(|()| frames.received(&all[cut..], now));
+            assert_eq!(result, Err(ConnectionError::Broken(reason)), "{broken:?} {cut}");
         }
     }
 }
 
 #[test]
-fn an_answer_of_ours_is_a_status_of_grpc() {
+fn local_reply_maps_to_grpc_status() {
     for (status, code) in
         [(503, "14"), (502, "14"), (504, "4"), (408, "4"), (400, "13"), (431, "8"), (405, "2")]
     {
@@ -224,7 +224,7 @@ fn an_answer_of_ours_is_a_status_of_grpc() {
 }
 
 #[test]
-fn calls_of_grpc_are_told_by_their_type() {
+fn grpc_calls_are_detected_by_content_type() {
     let is_call = |kind: &str| {
         let mut request = balancer_http1::Request::default();
         let head = format!("POST / HTTP/1.1\r\nhost: a\r\ncontent-type: {kind}\r\n\r\n");
@@ -236,10 +236,10 @@ fn calls_of_grpc_are_told_by_their_type() {
     assert!(!["application/grpc-web", "application/json", "text/plain"].iter().any(|kind| is_call(kind)));
 }
 
-/// What a scrape is answered with: two frames, for which no client has to open its windows.
+/// Size of the metrics response: two frames, which fit in the initial flow control windows.
 const SCRAPE_BYTES: usize = 30_000;
 
-/// A worker that has `table`, and tells nobody anything.
+/// Creates a worker with `table` and no access log or tracer.
 fn worker(table: Table) -> Rc<Worker> {
     let metrics = Arc::new(Metrics::new());
     let (reporter, _) = report::channel(metrics.reports_dropped.clone());
@@ -259,14 +259,14 @@ fn worker(table: Table) -> Rc<Worker> {
     }))
 }
 
-/// A connection's begin: the preface, SETTINGS, and a GET for `/` at `a`.
-const ASKS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
+/// The start of a connection: the preface, SETTINGS, and a GET for `/` on host `a`.
+const GET_ROOT: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
                       \0\0\0\x04\0\0\0\0\0\
                       \0\0\x06\x01\x05\0\0\0\x01\x82\x86\x84\x41\x01a";
 
-/// The only endpoint is busy, so that the request waits for as long as the client is there.
+/// The only endpoint is busy, so the request stays queued until the connection closes.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_answers_no_ping_is_gone_and_with_it_what_it_asked_for() {
+async fn unanswered_ping_closes_connection_and_cancels_request() {
     let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
     let endpoint = Arc::new(Endpoint::new(1, "busy", "web", address));
     let _held = endpoint.begin();
@@ -279,37 +279,38 @@ async fn a_client_that_answers_no_ping_is_gone_and_with_it_what_it_asked_for() {
     let (_silent, stream) = tokio::io::duplex(64 * 1024);
     let peer = Peer { address: "192.0.2.1".into(), scheme: "http" };
     let silence = async {
-        let mut served = Box::pin(serve(worker.clone(), stream, ASKS.to_vec(), peer));
+        let mut served = Box::pin(serve(worker.clone(), stream, GET_ROOT.to_vec(), peer));
         let early = timeout(Duration::from_secs(39), &mut served).await;
         assert!(
             early.is_err() && worker.pending_queue.waiting() == 1,
-            "20 s until it is asked, and 20 s to answer"
+            "the PING is sent after 20 s and times out after another 20 s"
         );
-        timeout(Duration::from_secs(20), served).await.expect("it is gone");
+        timeout(Duration::from_secs(20), served).await.expect("the connection should close");
         worker.tasks.close();
-        timeout(Duration::from_secs(1), worker.tasks.wait()).await.expect("nobody waits for its request");
+        timeout(Duration::from_secs(1), worker.tasks.wait()).await.expect("the request should be cancelled");
         assert_eq!(worker.pending_queue.waiting(), 0);
     };
     LocalSet::new().run_until(silence).await;
 }
 
-/// The same for `/metrics`.
-const SCRAPES: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
+/// Like `GET_ROOT`, for `/metrics`.
+const GET_METRICS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
                          \0\0\0\x04\0\0\0\0\0\
                          \0\0\x0f\x01\x05\0\0\0\x01\x82\x86\x04\x08/metrics\x41\x01a";
 
-/// It has large windows, and so nothing to say for minutes. A PING stands behind all that it was sent before.
+/// A client with large windows sends nothing for minutes, and a PING is queued behind the data that it has not read
+/// yet.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_reads_slowly_is_not_taken_to_be_gone() {
+async fn slow_reader_is_not_disconnected() {
     let worker = worker(Table::default());
     let (mut client, stream) = tokio::io::duplex(1024);
     let peer = Peer { address: "192.0.2.1".into(), scheme: "http" };
     let reading = async {
         let (mut ticks, mut bytes, mut taken) = (interval(Duration::from_secs(5)), [0; 1024], 0);
-        // That takes it more than a minute.
+        // This takes more than a minute.
         while taken < SCRAPE_BYTES / 2 {
             ticks.tick().await;
-            // Here nobody else looks at the clock.
+            // No other task refreshes the cached clock in this test.
             clock::refresh();
             taken += client.read(&mut bytes).await.unwrap();
         }
@@ -317,7 +318,7 @@ async fn a_client_that_reads_slowly_is_not_taken_to_be_gone() {
     let both = async {
         tokio::select! {
             () = reading => {}
-            () = serve(worker, stream, SCRAPES.to_vec(), peer) => panic!("it was cut off"),
+            () = serve(worker, stream, GET_METRICS.to_vec(), peer) => panic!("the slow client was disconnected"),
         }
     };
     LocalSet::new().run_until(both).await;

@@ -1,8 +1,8 @@
-//! The bytes of a client's HTTP/2 connection, between its socket and h2: what had been read before it was known to be
-//! HTTP/2 comes first, and frames are looked at on their way in.
+//! The I/O layer between a downstream socket and h2. It replays the bytes read during protocol detection and checks
+//! incoming frames.
 //!
-//! h2 writes each piece of a response by itself. Here they are collected until the connection has done all that there was to
-//! do, and leave with one call: a client that waits for many answers is woken once for all that are there.
+//! h2 writes each piece of a response separately. This layer buffers the writes until the connection has no more work
+//! and sends them with one system call, so a client with many streams is woken only once.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -16,10 +16,10 @@ use super::frames::{ConnectionError, Frames};
 use super::streams::Streams;
 use crate::clock;
 
-/// Bytes that are collected, at most. What is longer than that by itself is not copied.
+/// Maximum buffered output. Larger writes bypass the buffer.
 const COLLECTED_MAX: usize = 16 * 1024;
 
-/// See the file's head. A handle: h2 has one, and whoever drives the connection another.
+/// A shared handle to the connection's I/O. h2 holds one clone and the connection task holds another.
 pub struct Wire<S>(Rc<RefCell<Inner<S>>>);
 
 impl<S> Clone for Wire<S> {
@@ -35,19 +35,19 @@ struct Inner<S> {
     frames: Frames,
     streams: Rc<Streams>,
     collected: Vec<u8>,
-    /// How much of that the socket has taken.
+    /// Bytes of `collected` already written to the socket.
     sent: usize,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
-    /// A connection that begins, of which `early` has been read.
+    /// Wraps `stream`. `early` holds the bytes already read from it.
     pub fn new(stream: S, early: Vec<u8>, streams: Rc<Streams>) -> Wire<S> {
         let frames = Frames::new(clock::refresh());
         let (collected, sent) = (Vec::new(), 0);
         Wire(Rc::new(RefCell::new(Inner { stream, early, given: 0, frames, streams, collected, sent })))
     }
 
-    /// Sends what was collected. Ready once the socket has all of it.
+    /// Writes and flushes the buffered output.
     pub fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.borrow_mut().poll_send(cx)
     }
@@ -96,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let me = &mut *self.0.borrow_mut();
         if me.streams.connection_error().is_some() {
-            // Whoever polls the connection sees to its end.
+            // The connection task closes the connection.
             return Poll::Pending;
         }
         let before = buf.filled().len();
@@ -114,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
         if let Err(connection_error) = me.frames.received(&buf.filled()[before..], clock::now()) {
             me.streams.set_connection_error(connection_error);
             if let ConnectionError::Broken(_) = connection_error {
-                // h2 would end the connection by itself, and say something else.
+                // Hide the frame from h2, which would close the connection with a different error code.
                 buf.set_filled(before);
                 return Poll::Pending;
             }
@@ -140,7 +140,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         true
     }
 
-    /// Sends nothing: that is for [`Wire::poll_send`].
+    /// Does nothing. [`Wire::poll_send`] flushes the output.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

@@ -1,5 +1,5 @@
-//! A response on its way to a client's stream: its head, then its body, one piece at a time. The next piece is made when
-//! h2 has taken the one before, so a slow client slows the endpoint down.
+//! Writes a response to a downstream HTTP/2 stream, one body piece at a time. The next piece is produced only after h2
+//! has accepted the previous one, so a slow client applies backpressure to the endpoint.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -13,44 +13,44 @@ use http::{HeaderMap, Response};
 
 use super::streams::{Piece, Streams};
 
-/// The client has left, or has reset the stream.
+/// The client disconnected or reset the stream.
 #[derive(Debug)]
 pub struct Gone;
 
-/// See the file's head. Dropping it before the end breaks the response off: the client must notice, so its stream is reset.
+/// The writer of one response. Dropping it before the end resets the stream, so that the client detects the truncation.
 pub struct Writer(RefCell<Inner>);
 
 struct Inner {
     response: SendResponse<Piece>,
-    /// There once the head was sent.
+    /// Set once the head has been sent.
     body: Option<SendStream<Piece>>,
-    /// Not taken yet, and whether nothing follows it.
+    /// The piece that h2 has not accepted yet, and whether it is the last.
     piece: Option<(Piece, bool)>,
     is_over: bool,
     streams: Rc<Streams>,
 }
 
 impl Writer {
-    /// For the response to a request on a connection with these `streams`.
+    /// Creates a writer for `response` on the connection tracked by `streams`.
     pub fn new(response: SendResponse<Piece>, streams: Rc<Streams>) -> Writer {
         Writer(RefCell::new(Inner { response, body: None, piece: None, is_over: false, streams }))
     }
 
-    /// A response before the one that counts. Not after the head.
+    /// Sends an interim (1xx) response. Must be called before the final head.
     pub fn interim(&self, head: Response<()>) {
-        // Fails only if the client has left.
+        // Fails only if the client is gone.
         let _ = self.0.borrow_mut().response.send_informational(head);
     }
 
-    /// The response begins, and ends at once if it `is_all`.
+    /// Sends the final head, and ends the stream if `is_all` is set.
     pub fn head(&self, head: Response<()>, is_all: bool) {
         let inner = &mut *self.0.borrow_mut();
-        // Fails only if the client has left: whoever sends the body will hear of it.
+        // Fails only if the client is gone, which `poll_taken` then reports.
         inner.body = inner.response.send_response(head, is_all).ok();
         inner.is_over = is_all;
     }
 
-    /// Ready once everything before was taken.
+    /// Returns `Ready` once h2 has accepted the pending piece.
     pub fn poll_taken(&self, cx: &mut Context<'_>) -> Poll<Result<(), Gone>> {
         let inner = &mut *self.0.borrow_mut();
         let Some(body) = &mut inner.body else { return Poll::Ready(Err(Gone)) };
@@ -66,28 +66,29 @@ impl Writer {
         Poll::Ready(body.send_data(piece, is_last).map_err(|_| Gone))
     }
 
-    /// The next piece, once everything before was taken. Nothing follows it if it `is_last`; only then may it be empty.
+    /// Queues the next piece. The previous one must have been accepted. Only the last piece may be empty.
     pub fn send(&self, piece: Bytes, is_last: bool) {
         let inner = &mut *self.0.borrow_mut();
         if let Some(body) = &mut inner.body {
-            // Not more than that: what is reserved here is kept from other streams. h2 asks for the rest with the piece.
+            // Reserve only one byte, because reserved capacity is withheld from other streams. h2 reserves the rest on
+            // send.
             body.reserve_capacity(usize::from(!piece.is_empty()));
         }
         let before = inner.piece.replace((Piece::new(piece, &inner.streams), is_last));
-        assert!(before.is_none(), "a piece was sent before the last one was taken");
+        assert!(before.is_none(), "a piece was queued while the previous one was pending");
     }
 
-    /// Ends the response, once everything before was taken.
+    /// Ends the response with trailers. The last piece must have been accepted.
     pub fn trailers(&self, trailers: HeaderMap) {
         let inner = &mut *self.0.borrow_mut();
-        assert!(inner.piece.is_none(), "trailers were sent before the last piece was taken");
+        assert!(inner.piece.is_none(), "trailers were sent while a piece was pending");
         if let Some(body) = &mut inner.body {
-            // Fails only if the client has left, which has all of the body.
+            // Fails only if the client is gone. The whole body has been sent by then.
             inner.is_over = body.send_trailers(trailers).is_ok();
         }
     }
 
-    /// Returns once the client takes nothing any more.
+    /// Returns when the client resets the stream or disconnects.
     pub async fn gone(&self) {
         poll_fn(|cx| {
             let inner = &mut *self.0.borrow_mut();

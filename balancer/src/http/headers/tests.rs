@@ -3,12 +3,12 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A request of these lines.
+/// Parses a request from a start line and header lines.
 fn request(start: &str, lines: &str) -> Request {
     let lines: Vec<&str> = lines.trim().lines().map(str::trim).collect();
     let head = format!("{start}\r\n{}\r\n\r\n", lines.join("\r\n"));
     let mut request = Request::default();
-    request.parse(head.as_bytes()).expect("a good head");
+    request.parse(head.as_bytes()).expect("the head is valid");
     request
 }
 
@@ -16,7 +16,7 @@ fn response(lines: &str) -> Response {
     let lines: Vec<&str> = lines.trim().lines().map(str::trim).collect();
     let mut response = Response::default();
     let head = format!("{}\r\n\r\n", lines.join("\r\n"));
-    response.parse(head.as_bytes(), &http::Method::GET).expect("a good head");
+    response.parse(head.as_bytes(), &http::Method::GET).expect("the head is valid");
     response
 }
 
@@ -54,7 +54,7 @@ fn upstream(lines: &str, want: Expect) {
 
 fn downstream(lines: &str, want: Expect) {
     let response = response(lines);
-    let framing = response.framing.expect("it has been read");
+    let framing = response.framing.expect("the response was parsed");
     let (session, upgrade) = (None, None);
     let to = DownstreamResponseParts {
         is_http11: true,
@@ -71,7 +71,7 @@ fn downstream(lines: &str, want: Expect) {
 }
 
 #[test]
-fn a_plain_request_is_told_where_it_came_from() {
+fn request_gets_forwarding_headers() {
     upstream(
         "Host: shop.example
          Accept: */*",
@@ -86,9 +86,9 @@ fn a_plain_request_is_told_where_it_came_from() {
     );
 }
 
-/// Also behind a gateway interface, where underscores stand for hyphens.
+/// Includes underscore spellings, which CGI applications treat as the same header.
 #[test]
-fn what_a_route_sets_is_there_once() {
+fn header_set_by_route_has_no_duplicate() {
     let mut edits = HeaderEdits::default();
     edits.set("x-user", "ours");
     edits.set("x_group", "ours");
@@ -108,7 +108,7 @@ fn what_a_route_sets_is_there_once() {
 }
 
 #[test]
-fn the_client_is_appended_once_to_a_list_of_several_lines() {
+fn client_is_appended_once_to_x_forwarded_for() {
     upstream(
         "Host: a
          X-Forwarded-For: 1.1.1.1, 2.2.2.2
@@ -126,7 +126,7 @@ fn the_client_is_appended_once_to_a_list_of_several_lines() {
 }
 
 #[test]
-fn hop_by_hop_fields_stay_behind_ours_do_not() {
+fn hop_by_hop_headers_are_dropped() {
     upstream(
         "Host: a
          Connection: keep-alive, X-Mine, x-forwarded-for, host, content-length, cookie, close
@@ -158,13 +158,13 @@ fn hop_by_hop_fields_stay_behind_ours_do_not() {
 }
 
 #[test]
-fn chunks_are_announced_again() {
+fn chunked_framing_is_forwarded() {
     let text = upstream_of("GET / HTTP/1.1", "Host: a\nTransfer-Encoding: Chunked");
     assert!(text.contains("\ntransfer-encoding: chunked\n"), "{text}");
 }
 
 #[test]
-fn a_web_socket_passes_and_h2c_does_not() {
+fn websocket_upgrade_is_forwarded_but_h2c_is_not() {
     upstream(
         "Host: a
          Connection: Upgrade
@@ -212,13 +212,13 @@ fn targets_get_the_base_path_and_keep_the_query() {
 }
 
 #[test]
-fn who_names_no_host_gets_the_endpoints() {
+fn missing_host_defaults_to_endpoint_address() {
     let text = upstream_of("GET / HTTP/1.0", "Accept: */*");
     assert!(text.contains("HTTP/1.1\nhost: b:80\n") && !text.contains("x-forwarded-host"), "{text}");
 }
 
 #[test]
-fn request_ids_that_cannot_stand_in_a_log_are_replaced() {
+fn unsafe_request_ids_are_replaced() {
     let id = |lines: &str| request_id(&request("GET / HTTP/1.1", lines).fields).map(str::to_owned);
     assert_eq!(id("Host: a\nX-Request-Id: a-1"), Some("a-1".into()));
     assert_eq!(id("Host: a\nX-Request-Id: a b"), None);
@@ -228,7 +228,7 @@ fn request_ids_that_cannot_stand_in_a_log_are_replaced() {
 }
 
 #[test]
-fn a_response_keeps_what_is_its_own() {
+fn response_keeps_end_to_end_headers() {
     downstream(
         "HTTP/1.1 201 Made It
          Content-Length: 2
@@ -277,8 +277,8 @@ fn a_response_keeps_what_is_its_own() {
 }
 
 #[test]
-fn each_client_is_told_what_becomes_of_its_connection() {
-    let told = |is_http11, keep_alive| {
+fn connection_header_matches_version_and_keep_alive() {
+    let written = |is_http11, keep_alive| {
         let response = response("HTTP/1.1 200 OK\nContent-Length: 0\nDate: then");
         let framing = Framing::Length(0);
         let to = DownstreamResponseParts {
@@ -295,14 +295,14 @@ fn each_client_is_told_what_becomes_of_its_connection() {
         let text = text(out);
         (text[..8].to_owned(), text.lines().find_map(|l| l.strip_prefix("connection: ")).map(str::to_owned))
     };
-    assert_eq!(told(true, true), ("HTTP/1.1".into(), None));
-    assert_eq!(told(true, false), ("HTTP/1.1".into(), Some("close".into())));
-    assert_eq!(told(false, true), ("HTTP/1.0".into(), Some("keep-alive".into())));
-    assert_eq!(told(false, false), ("HTTP/1.0".into(), Some("close".into())));
+    assert_eq!(written(true, true), ("HTTP/1.1".into(), None));
+    assert_eq!(written(true, false), ("HTTP/1.1".into(), Some("close".into())));
+    assert_eq!(written(false, true), ("HTTP/1.0".into(), Some("keep-alive".into())));
+    assert_eq!(written(false, false), ("HTTP/1.0".into(), Some("close".into())));
 }
 
 #[test]
-fn event_streams_are_known_by_their_type() {
+fn event_stream_is_detected_by_content_type() {
     let events = |line: &str| is_event_stream(&response(&format!("HTTP/1.1 200 OK\n{line}")).fields);
     assert!(events("Content-Type: text/event-stream"));
     assert!(events("Content-Type: Text/Event-Stream ; charset=utf-8"));
@@ -354,7 +354,7 @@ fn an_application_keeps_its_own_session_cookie() {
 }
 
 #[test]
-fn own_answers_say_what_they_are() {
+fn local_reply_has_expected_headers() {
     let (status, more) = (http::StatusCode::SERVICE_UNAVAILABLE, b"x-more: 1\r\n");
     let mut out = Vec::new();
     let answer =
@@ -373,12 +373,12 @@ fn own_answers_say_what_they_are() {
     let status = http::StatusCode::NO_CONTENT;
     let answer = LocalReplyParts { status, content_type: PLAIN, body: "".into(), id: None, headers: b"" };
     local_reply(&answer, true, true, "now", &mut out);
-    assert!(!text(out).contains("content-length"), "a 204 has no body, and no length of one");
+    assert!(!text(out).contains("content-length"), "a 204 must not have a Content-Length");
 }
 
 proptest! {
     #[test]
-    fn whatever_connection_names_nothing_of_ours_is_lost(
+    fn connection_header_cannot_remove_protected_headers(
         nominated in prop::collection::vec("[a-zA-Z-]{1,12}|x-forwarded-for|host|X-Request-Id|transfer-encoding|,", 0..6),
         mine in "[a-z]{1,8}",
     ) {
@@ -394,9 +394,9 @@ proptest! {
         prop_assert!(!text.contains("onnection:"), "{}", text);
     }
 
-    /// What goes to an endpoint is one request to the strictest reader there is, and the same one.
+    /// The strict codec parses the upstream head as the same single request.
     #[test]
-    fn what_is_sent_is_read_as_it_was_meant(
+    fn upstream_head_parses_as_the_same_request(
         lines in prop::collection::vec("[A-Za-z-]{1,10}: [ -~]{0,12}", 0..6),
         length in prop::option::of(0u64..1000),
     ) {

@@ -7,14 +7,14 @@ use super::*;
 
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// None, a few, and about as many as a buffer holds.
+/// Generates byte counts: zero, small, or around the buffer size.
 fn bytes() -> impl Strategy<Value = usize> {
     prop_oneof![Just(0), 1..100_usize, 0..2 * HEAD_BYTES_MAX]
 }
 
 proptest! {
     #[test]
-    fn what_came_is_there_in_order_and_who_waits_with_little_holds_no_buffer(
+    fn read_buffer_keeps_order_and_releases_memory_while_waiting(
         steps in prop::collection::vec((bytes(), bytes()), 1..12),
     ) {
         let cx = &mut Context::from_waker(Waker::noop());
@@ -35,7 +35,7 @@ proptest! {
                 prop_assert_eq!((filled, len, input.large.is_some()), (Poll::Pending, before, len > SMALL_MAX));
             } else {
                 prop_assert_eq!(filled, Poll::Ready(len - before));
-                prop_assert!(len > before || len == HEAD_BYTES_MAX + ROOM);
+                prop_assert!(len > before || len == HEAD_BYTES_MAX + EXTRA_BYTES);
             }
 
             input.consume(used.min(len));

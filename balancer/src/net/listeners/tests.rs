@@ -1,8 +1,8 @@
 use super::*;
 
-/// As where the kernel cannot be told to turn them away.
+/// Simulates a kernel on which the SYN filter cannot be attached.
 #[tokio::test]
-async fn a_socket_closes_though_clients_keep_connecting() {
+async fn closing_listener_ends_while_clients_keep_connecting() {
     let listeners = Listeners::new(1);
     listeners.change(&[Listener::plain("127.0.0.1:0".parse().unwrap())]).unwrap();
     let mut sockets = listeners.for_worker(0);
@@ -10,7 +10,7 @@ async fn a_socket_closes_though_clients_keep_connecting() {
     let OwnSocket { bound_listener, socket } = sockets.own.remove(0);
     let address = bound_listener.address;
     let connect = || drop(std::net::TcpStream::connect(address).unwrap());
-    // Some ahead: a client may know of its connection a moment before the socket has it.
+    // Queue a few in advance, because `connect` can return just before the connection reaches the accept queue.
     (0..8).for_each(|_| connect());
     let mut leaving = ClosingListener { socket, bound_listener, late_left: LATE_MAX };
     let (until, mut came) = (Instant::now(), 0);

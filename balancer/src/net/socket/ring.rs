@@ -1,11 +1,11 @@
-//! Sends on many sockets with one call to the kernel, by io_uring(7).
+//! Sends on many sockets with one system call, using io_uring(7).
 //!
-//! No send waits for room, so each is over when the call returns: the kernel has neither bytes nor a socket of ours between
-//! calls, and nothing is ever cancelled.
+//! All sends are non-blocking and complete before the call returns. The kernel holds no buffer or socket between calls,
+//! so nothing needs to be cancelled.
 //!
-//! # Why not reads, too
-//! In a bare proxy, reads through the ring (in batches, or multishot into provided buffers) saved nothing beyond what sends
-//! do. They would need buffers that the kernel keeps, and a second way to hear of sockets.
+//! # Why reads do not use the ring
+//! In a minimal proxy, ring reads (batched, or multishot with provided buffers) saved nothing on top of batched sends.
+//! They would need kernel-owned buffers and a second readiness mechanism.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -13,20 +13,21 @@ use std::os::fd::RawFd;
 use io_uring::{IoUring, opcode, types};
 use nix::libc::{MSG_DONTWAIT, MSG_MORE, MSG_NOSIGNAL};
 
-/// Sends of one call. The first waits for the work of all the others, some microseconds each; more would save next to nothing.
+/// Maximum sends per call. Each send delays the first one by a few microseconds, and larger batches save almost
+/// nothing.
 pub const SENDS_MAX: usize = 64;
 
-/// What one socket is to take.
+/// One send on one socket.
 pub struct Message<'a> {
-    /// The socket, which stays open until it is sent.
+    /// The socket, which must stay open until the send completes.
     pub socket: RawFd,
-    /// The bytes.
+    /// The data to send.
     pub bytes: &'a [u8],
-    /// Whether they wait for the connection's end, to leave in one segment with it.
+    /// Whether to hold the data back so that it shares a segment with the FIN.
     pub is_last: bool,
 }
 
-/// A ring, for the thread that made it.
+/// An io_uring instance. Only the thread that created it may use it.
 pub struct Ring(IoUring);
 
 impl Ring {
@@ -37,8 +38,9 @@ impl Ring {
         builder.build(SENDS_MAX as u32).map(Ring)
     }
 
-    /// Sends up to [`SENDS_MAX`] messages, and notes how many bytes of each were `taken`. It notes nothing for a send that
-    /// failed or was not tried. A ring that the kernel refuses does not come back: it would send those later.
+    /// Sends up to [`SENDS_MAX`] messages and stores the bytes accepted for each in `taken`. Failed or unsubmitted
+    /// sends count as no bytes. If submission fails, the ring is dropped, because it would otherwise send the queued
+    /// entries later.
     #[allow(unsafe_code)]
     pub fn send<'a>(
         mut self,
@@ -51,7 +53,7 @@ impl Ring {
             let send = opcode::Send::new(types::Fd(socket), bytes.as_ptr(), bytes.len() as u32).flags(flags);
             // SAFETY: the bytes are borrowed until this function returns. By then each send has completed, or has never been
             // submitted and is gone with the ring.
-            unsafe { queue.push(&send.build().user_data(nth as u64)) }.expect("there is room for SENDS_MAX");
+            unsafe { queue.push(&send.build().user_data(nth as u64)) }.expect("the submission queue holds SENDS_MAX entries");
         }
         let mut left = queue.len();
         drop(queue);

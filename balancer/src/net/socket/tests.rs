@@ -8,22 +8,22 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 
 use super::*;
 
-/// Runs `test` as a task beside an outbox.
+/// Runs `test` as a task alongside a running write batch.
 pub async fn check(test: impl AsyncFnOnce(Rc<WriteBatch>) + 'static) {
     let ring = match Ring::new() {
         Ok(ring) => ring,
         Err(error) => {
-            assert!(std::env::var_os("CI").is_none(), "io_uring is not to be had: {error}");
-            return eprintln!("not tried: io_uring is not to be had: {error}");
+            assert!(std::env::var_os("CI").is_none(), "io_uring is unavailable: {error}");
+            return eprintln!("skipped: io_uring is unavailable: {error}");
         }
     };
     let (tasks, batch) = (LocalSet::new(), Rc::<WriteBatch>::default());
     tasks.spawn_local(batch.clone().run(ring));
     let test = tasks.run_until(tasks.spawn_local(async move { test(batch).await }));
-    tokio::time::timeout(Duration::from_secs(60), test).await.expect("nobody waits for ever").unwrap();
+    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test timed out").unwrap();
 }
 
-/// A socket that batches its first write, with little room, and its other end.
+/// Returns a socket with a small send buffer that batches its first write, and its peer.
 async fn pair(batch: &Rc<WriteBatch>) -> (Socket, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -40,7 +40,7 @@ async fn all_of(mut far: TcpStream) -> Vec<u8> {
     bytes
 }
 
-/// Writes until the kernel takes no more. Returns all that was written.
+/// Writes until the send buffer is full. Returns the bytes written.
 async fn fill(near: &mut Socket) -> Vec<u8> {
     let (mut written, mut rng) = (Vec::new(), fastrand::Rng::with_seed(1));
     while near.is_flushed() {
@@ -57,7 +57,7 @@ async fn fill(near: &mut Socket) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_write_leaves_unasked_once_others_have_had_their_turn() {
+async fn batched_write_is_sent_without_flush() {
     check(async |batch| {
         let (mut near, mut far) = pair(&batch).await;
         near.write_u8(7).await.unwrap();
@@ -68,13 +68,13 @@ async fn a_write_leaves_unasked_once_others_have_had_their_turn() {
 }
 
 #[tokio::test]
-async fn last_words_are_sent_though_their_socket_is_dropped() {
+async fn queued_write_is_sent_after_socket_is_dropped() {
     check(async |batch| {
         let (mut near, far) = pair(&batch).await;
         near.cork_until_close();
         near.write_all(b"last").await.unwrap();
         drop(near);
-        // It would have the same descriptor.
+        // This socket would reuse the descriptor if it had been closed too early.
         let (_, next) = pair(&batch).await;
         assert_eq!((all_of(far).await, all_of(next).await), (b"last".to_vec(), vec![]));
     })
@@ -82,7 +82,7 @@ async fn last_words_are_sent_though_their_socket_is_dropped() {
 }
 
 #[tokio::test]
-async fn more_sockets_than_one_call_takes_each_get_their_own_bytes_in_order() {
+async fn sockets_keep_their_byte_order_across_batches() {
     check(async |batch| {
         let pairs = join_all((0..2 * SENDS_MAX + 1).map(|_| pair(&batch))).await;
         let each = pairs.into_iter().zip(0..).map(async |((mut near, far), seed)| {
@@ -106,7 +106,7 @@ async fn more_sockets_than_one_call_takes_each_get_their_own_bytes_in_order() {
 }
 
 #[tokio::test]
-async fn what_found_no_room_holds_nobody_up_and_leaves_while_its_answer_is_waited_for() {
+async fn blocked_write_delays_no_other_socket_and_flushes_on_read() {
     check(async |batch| {
         let ((mut near, mut far), (mut other, mut others_end)) = (pair(&batch).await, pair(&batch).await);
         let written = fill(&mut near).await;
@@ -124,7 +124,7 @@ async fn what_found_no_room_holds_nobody_up_and_leaves_while_its_answer_is_waite
 }
 
 #[tokio::test]
-async fn a_send_that_failed_fails_the_flush() {
+async fn failed_send_fails_the_flush() {
     check(async |batch| {
         let (mut near, far) = pair(&batch).await;
         SockRef::from(&far).set_linger(Some(Duration::ZERO)).unwrap();

@@ -20,7 +20,7 @@ fn der(names: &Names, asked: Option<&str>) -> Vec<u8> {
 }
 
 #[test]
-fn the_name_that_is_asked_for_chooses() {
+fn server_name_selects_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
     let b = made(dir.path(), "b", &["*.b.example", "B.example"]);
@@ -35,7 +35,7 @@ fn the_name_that_is_asked_for_chooses() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
+fn errors_name_the_unusable_file() {
     let dir = tempfile::tempdir().unwrap();
     let (a, b) = (made(dir.path(), "a", &["a.example"]), made(dir.path(), "b", &["b.example"]));
     let text = |c: Certificate| Names::load(&[c]).unwrap_err().to_string();
@@ -44,37 +44,37 @@ fn what_cannot_be_used_is_named() {
     let absent = text(Certificate { cert: PathBuf::from("/nowhere/x.pem"), key: a.key.clone() });
     assert!(absent.starts_with("/nowhere/x.pem: cannot read a certificate in PEM"), "{absent}");
     let swapped = text(Certificate { cert: a.key, key: a.cert });
-    assert!(swapped.contains("a.key: holds no certificate"), "{swapped}");
+    assert!(swapped.contains("a.key: contains no certificate"), "{swapped}");
 }
 
 #[test]
-fn a_bad_file_leaves_the_certificate_before() {
+fn failed_reload_keeps_previous_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
     let settings = Tls { certificates: vec![a.clone()], allow_tls12: true };
     let certificates = Certificates::load(&settings).unwrap();
-    let before = der(&certificates.chosen.0.load(), None);
+    let before = der(&certificates.resolver.0.load(), None);
     std::fs::write(&a.cert, "half of a").unwrap();
     certificates.reload().unwrap_err();
-    assert_eq!(der(&certificates.chosen.0.load(), None), before);
+    assert_eq!(der(&certificates.resolver.0.load(), None), before);
     made(dir.path(), "a", &["a.example"]);
     certificates.reload().unwrap();
-    assert_ne!(der(&certificates.chosen.0.load(), None), before);
+    assert_ne!(der(&certificates.resolver.0.load(), None), before);
 }
 
-/// As tools do it that give a key to its reader last: by then nothing of it may change any more.
+/// Some tools set the permissions of a key last, after its content is final.
 #[test]
-fn whoever_may_read_a_file_from_now_on_reads_it() {
+fn permission_change_triggers_reload() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
     let certificates = Certificates::load(&Tls { certificates: vec![a.clone()], allow_tls12: true }).unwrap();
     assert!(certificates.reload_if_changed().is_none(), "nothing has changed");
-    // The kernel's clock may stand still for some milliseconds.
+    // File timestamps have a resolution of several milliseconds.
     let deadline = Instant::now() + Duration::from_secs(15);
     let mut modes = [0o600, 0o400].into_iter().cycle();
     while certificates.reload_if_changed().is_none() {
-        assert!(Instant::now() < deadline, "it is not noticed");
-        let mode = modes.next().expect("it has no end");
+        assert!(Instant::now() < deadline, "the permission change was not detected");
+        let mode = modes.next().expect("the cycle is infinite");
         std::fs::set_permissions(&a.key, Permissions::from_mode(mode)).unwrap();
     }
 }

@@ -7,31 +7,31 @@ use crate::net::socket::tests::check;
 use crate::pool::Address;
 use ConnectError::{Local, Other, Refused};
 
-/// The runtime has not asked the kernel since: nobody but the kernel knows of it.
+/// The runtime has not polled in between, so only the kernel has seen the data or the close.
 #[tokio::test]
-async fn a_connection_that_rested_is_not_used_if_anything_has_come_by_then() {
+async fn idle_connection_with_data_or_close_is_not_reused() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = Address::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     let (endpoint, limits) = (Endpoint::new(1, "e", "s", address), Limits::default());
     let upstreams =
         ConnectionPool::new(&limits, BufferPool::new(limits.buffer_bytes_max), Default::default());
-    for says in [&b""[..], b"HTTP/1.1 408 Request Timeout\r\n\r\n"] {
+    for unsolicited in [&b""[..], b"HTTP/1.1 408 Request Timeout\r\n\r\n"] {
         let link = upstreams.connect(&endpoint).await.unwrap();
         let (mut other_end, _) = listener.accept().unwrap();
         upstreams.give_back(link);
         upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
-        other_end.write_all(says).unwrap();
-        assert_eq!(upstreams.take(1, true).is_some(), says.is_empty());
+        other_end.write_all(unsolicited).unwrap();
+        assert_eq!(upstreams.take(1, true).is_some(), unsolicited.is_empty());
     }
     let link = upstreams.connect(&endpoint).await.unwrap();
     upstreams.give_back(link);
     upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
     drop(listener.accept().unwrap());
-    assert!(upstreams.take(1, true).is_none(), "it is closed");
+    assert!(upstreams.take(1, true).is_none(), "a closed connection was reused");
 }
 
 #[tokio::test]
-async fn what_may_not_be_repeated_is_sent_at_once() {
+async fn non_retryable_request_is_not_batched() {
     check(async |batch| {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = Address::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
@@ -49,7 +49,7 @@ async fn what_may_not_be_repeated_is_sent_at_once() {
 }
 
 #[test]
-fn only_what_an_endpoint_did_is_held_against_it() {
+fn local_errors_do_not_count_against_endpoint() {
     use nix::errno::Errno;
     let classified = |errno: Errno| classify(io::Error::from_raw_os_error(errno as i32));
     for ours in [Errno::EMFILE, Errno::ENFILE, Errno::EADDRNOTAVAIL] {

@@ -6,7 +6,7 @@ fn after(method: Method, fault: Fault, body: RequestBody) -> RetryDecision {
 }
 
 #[test]
-fn what_was_not_sent_goes_elsewhere_whatever_the_method() {
+fn unsent_request_is_retried_for_any_method() {
     for method in [Method::GET, Method::POST, Method::PATCH, Method::PUT] {
         assert_eq!(after(method.clone(), Fault::Connect, RequestBody::Whole), RetryDecision::Elsewhere);
         assert_eq!(after(method.clone(), Fault::Unsent, RequestBody::Whole), RetryDecision::ElsewhereOrAgain);
@@ -15,7 +15,7 @@ fn what_was_not_sent_goes_elsewhere_whatever_the_method() {
 }
 
 #[test]
-fn what_was_sent_goes_elsewhere_only_if_it_may_happen_twice() {
+fn sent_request_is_retried_only_if_idempotent() {
     for fault in [Fault::Stale, Fault::Broke] {
         assert_ne!(after(Method::GET, fault, RequestBody::None), RetryDecision::GiveUp);
         assert_ne!(after(Method::PUT, fault, RequestBody::Whole), RetryDecision::GiveUp);
@@ -26,14 +26,14 @@ fn what_was_sent_goes_elsewhere_only_if_it_may_happen_twice() {
 }
 
 #[test]
-fn an_endpoint_that_breaks_off_gets_the_request_replayed_once() {
+fn broken_connection_is_retried_once() {
     let mut plan = RetryState::new(&Method::GET, false, Retry::default());
     assert_eq!(plan.after(Fault::Broke, RequestBody::None), RetryDecision::Elsewhere);
     assert_eq!(plan.after(Fault::Broke, RequestBody::None), RetryDecision::GiveUp);
 }
 
 #[test]
-fn no_more_is_done_than_a_route_allows() {
+fn route_policy_limits_retries() {
     let plan = |allowed| RetryState::new(&Method::GET, false, allowed);
     let all = Retry::default();
     assert_eq!(
@@ -61,14 +61,14 @@ fn no_more_is_done_than_a_route_allows() {
 }
 
 #[test]
-fn a_session_stays_with_its_endpoint_past_a_closed_connection() {
+fn sticky_request_retries_same_endpoint_after_stale_connection() {
     let mut plan = RetryState::new(&Method::GET, true, Retry::default());
     assert_eq!(plan.after(Fault::Stale, RequestBody::None), RetryDecision::Again);
     assert_eq!(plan.after(Fault::Connect, RequestBody::None), RetryDecision::Elsewhere);
 }
 
 #[test]
-fn a_time_out_is_not_repeated() {
+fn timeout_is_not_retried() {
     assert_eq!(after(Method::GET, Fault::Timeout, RequestBody::None), RetryDecision::GiveUp);
 }
 
@@ -78,7 +78,7 @@ fn fault() -> impl Strategy<Value = Fault> {
 }
 
 #[test]
-fn further_attempts_are_a_share_of_the_requests() {
+fn budget_limits_retries_to_a_share_of_requests() {
     let begin = Instant::now();
     let mut budget = RetryBudget::new(begin);
     while budget.withdraw(begin) {}
@@ -89,10 +89,10 @@ fn further_attempts_are_a_share_of_the_requests() {
     }
     assert!((199..=201).contains(&afforded), "{afforded} of 1000");
     assert!(!budget.withdraw(begin) && !budget.withdraw(begin + Duration::from_millis(90)));
-    assert!(budget.withdraw(begin + Duration::from_millis(200)), "a little comes with time");
+    assert!(budget.withdraw(begin + Duration::from_millis(200)), "tokens should accrue over time");
     let late = begin + Duration::from_secs(3600);
     let saved = std::iter::from_fn(|| budget.withdraw(late).then_some(())).count();
-    assert_eq!(saved, 500, "not everything is saved");
+    assert_eq!(saved, 500, "the balance should be capped");
 }
 
 fn post(faults: Vec<Fault>, sticky: bool) -> Result<(), TestCaseError> {
@@ -113,18 +113,18 @@ fn post(faults: Vec<Fault>, sticky: bool) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    /// However attempts fail, a request that must not happen twice is never sent after it may have happened,
-    /// and every request ends.
+    /// For any sequence of faults, a POST is never retried after it may have had an effect, and the attempts are
+    /// bounded.
     #[test]
-    fn no_effect_twice_and_an_end(faults in prop::collection::vec(fault(), 10), sticky: bool) {
+    fn post_is_never_duplicated_and_attempts_are_bounded(faults in prop::collection::vec(fault(), 10), sticky: bool) {
         post(faults, sticky)?;
     }
 }
 
-/// What that model is worth: it finds a bug that is planted in the rule within 50 requests.
+/// The property test finds an injected bug in the retry rule within 50 cases.
 #[cfg(debug_assertions)]
 #[test]
-fn planted_repetitions_are_found() {
+fn injected_post_retry_is_detected() {
     use proptest::arbitrary::any;
     use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
@@ -135,8 +135,8 @@ fn planted_repetitions_are_found() {
         failpoints::here(bug, || runner.run(&requests, |(faults, sticky)| post(faults, sticky)))
     };
     let Err(TestError::Fail(why, _)) = look_for(Some(Bug::PostRetried)) else {
-        panic!("50 requests did not find it")
+        panic!("50 cases did not find the injected bug")
     };
     println!("{}: {why}", Bug::PostRetried);
-    look_for(None).expect("nothing is planted");
+    look_for(None).expect("the property should hold without an injected bug");
 }
