@@ -1,8 +1,8 @@
-//! Commands for a node's directory while no node runs it: `inspect` says what is there and whether it is sound, `recover`
-//! makes a new cluster of what one node still has.
+//! Commands for the directory of a stopped node. `inspect` reports its contents and any corruption. `recover` creates a
+//! new cluster from the data of one node.
 //!
-//! Both read through `consensus` and `storage` what the running node would read, from a copy, and leave the directory
-//! as it is; `recover` builds the new one beside it and swaps the two in one step.
+//! Both read a copy of the store through `consensus` and `storage`, as a running node would, and leave the original
+//! unchanged. `recover` builds the new directory beside the old one and swaps the two atomically.
 
 mod recover;
 mod show;
@@ -16,12 +16,13 @@ use registry_storage::{InspectError, Inspection, inspect_dir};
 
 use crate::cli::{InspectArgs, Output, RecoverArgs};
 
-/// Exit codes, as `sysexits.h` has them.
+/// Exit codes from `sysexits.h`.
 const EX_USAGE: u8 = 64;
 const EX_IOERR: u8 = 74;
 const EX_CONFIG: u8 = 78;
 
-/// `registry-node inspect`. Exits with 0 if everything is sound, 78 if anything is not, 64 if there is nothing to look at.
+/// `registry-node inspect`. Exits with 0 if the store is intact, 78 if it is damaged, and 64 if there is no store or it
+/// is in use.
 pub fn inspect(args: &InspectArgs) -> ExitCode {
     quiet();
     let found = match found(&args.dir) {
@@ -35,9 +36,9 @@ pub fn inspect(args: &InspectArgs) -> ExitCode {
         (_, _, Output::Text) => show::text(&args.dir, &found),
     };
     if let Err(error) = printed {
-        // A reader that has seen enough is no failure of ours.
+        // A closed pipe, as with `| head`, is not an error.
         if error.kind() != std::io::ErrorKind::BrokenPipe {
-            eprintln!("registry-node: cannot write: {error}");
+            eprintln!("registry-node: cannot write the output: {error}");
             return ExitCode::from(EX_IOERR);
         }
     }
@@ -52,14 +53,14 @@ pub fn inspect(args: &InspectArgs) -> ExitCode {
     ExitCode::from(EX_CONFIG)
 }
 
-/// `registry-node recover`. Exits with 0 if it is done, 64 if `--yes` is missing or the directory is not one of a stopped
-/// node, 78 if there is nothing to begin again with, 74 if it could not be done.
+/// `registry-node recover`. Exits with 0 on success, 64 if `--yes` is missing or the directory is not that of a stopped
+/// node, 78 if there is nothing to recover, and 74 on an I/O error.
 pub fn recover(args: &RecoverArgs) -> ExitCode {
     quiet();
     recover::command(args)
 }
 
-/// What a directory holds.
+/// The contents of a node directory.
 struct DirectoryReport {
     files: Vec<(std::path::PathBuf, u64)>,
     format: Option<u32>,
@@ -89,7 +90,8 @@ fn found(dir: &Path) -> Result<DirectoryReport, ExitCode> {
     }
 }
 
-/// sled panics over some kinds of damage, which is caught and told as a flaw: its own words would only confuse.
+/// Suppresses panic messages. sled panics on some kinds of damage, and those panics are caught and reported as
+/// corruption.
 fn quiet() {
     std::panic::set_hook(Box::new(|_| ()));
 }

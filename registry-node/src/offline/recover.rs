@@ -1,7 +1,7 @@
-//! A new cluster of what one node still has, when a majority of the old one is lost for good.
+//! Creates a new cluster from the data of one node, after a majority of the old cluster is permanently lost.
 //!
-//! The new store is built beside the old one and swapped with it in one step (renameat2(2) with RENAME_EXCHANGE), so
-//! whenever this is interrupted the directory is the old store or the new one, whole:
+//! The new store is built beside the old one, and the two are swapped atomically (renameat2(2) with RENAME_EXCHANGE).
+//! After an interruption at any point, the directory holds either the complete old store or the complete new one:
 //!
 //! ```text
 //! DIR                       the store                     old  old  NEW  NEW
@@ -10,9 +10,9 @@
 //! DIR.before-recover-N      the old one, kept             -    -    -    old
 //! ```
 //!
-//! The new cluster has an id of its own, so that no node of the old one can ever take part, and every watcher starts
-//! over with a snapshot. Revisions go on above everything that any node of the old cluster can have given out: they
-//! are the fencing tokens of registrations, and one that was given twice would let a stranger deregister.
+//! The new cluster has a new id, so no old node can join it and every watcher restarts from a snapshot. Revisions
+//! continue above any that the old cluster can have issued. They are the fencing tokens of registrations, and a reused
+//! one would let a client deregister another client's instance.
 
 use std::{
     fs::{self, File},
@@ -29,16 +29,16 @@ use uuid::Uuid;
 use super::{EX_CONFIG, EX_IOERR, EX_USAGE, found};
 use crate::cli::RecoverArgs;
 
-/// Added to the last revision that is known here. The lost nodes can have given out more than this one knows of, and never so
-/// many: it is an hour of 250 000 writes a second.
+/// Added to the last revision on this node. The lost nodes may have issued later revisions, but not this many: it
+/// equals more than an hour at 250,000 writes per second.
 pub(super) const REVISION_GAP: u64 = 1_000_000_000;
-/// In the directory that is being built, until it stands in its place.
+/// A marker file in the new directory, removed after the swap.
 const UNFINISHED: &str = "unfinished";
 
-/// What will be done, decided before anything is.
+/// The recovery plan, computed before anything is changed.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// The node that is left, by the identity in its directory.
+    /// The identity of the surviving node, read from its directory.
     survivor: Identity,
     id: u64,
     address: Address,
@@ -72,23 +72,23 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
     match was_interrupted(&dir) {
         Ok(true) if !args.yes => {
             println!(
-                "An earlier recover of {} has swapped the stores and was interrupted then.",
+                "An earlier recovery of {} was interrupted after it swapped the stores.",
                 dir.display()
             );
-            println!("Nothing was changed. Say --yes to finish it: it only gives the old store its name.");
+            println!("Nothing was changed. Pass --yes to finish it, which only renames the old store.");
             return ExitCode::from(EX_USAGE);
         }
         Ok(true) => {
             return match finish(&dir, &mut |_| Ok(())) {
                 Ok(kept) => {
-                    println!("Finished an earlier recover. The old store is kept in {}.", kept.display());
+                    println!("Finished an earlier recovery. The old store is kept in {}.", kept.display());
                     ExitCode::SUCCESS
                 }
-                Err(error) => fail(EX_IOERR, format!("cannot finish an earlier recover: {error}")),
+                Err(error) => fail(EX_IOERR, format!("cannot finish an earlier recovery: {error}")),
             };
         }
         Ok(false) => {}
-        Err(error) => return fail(EX_IOERR, format!("cannot look beside {}: {error}", dir.display())),
+        Err(error) => return fail(EX_IOERR, format!("cannot read {}.recovering: {error}", dir.display())),
     }
     let found = match found(&dir) {
         Ok(found) => found,
@@ -100,39 +100,39 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
     };
     println!("{}", plan.told(&dir));
     if !args.yes {
-        println!("\nNothing was changed. Say --yes to do it.");
+        println!("\nNothing was changed. Pass --yes to proceed.");
         return ExitCode::from(EX_USAGE);
     }
     let cluster_id = Uuid::new_v4().simple().to_string();
     match execute(&dir, &plan, &cluster_id, &mut |_| Ok(())) {
         Ok(kept) => {
             let id = plan.id;
-            println!("\nDone: {} is node {id}, alone, of the new cluster {cluster_id}.", dir.display());
+            println!("\nDone: {} is node {id}, the only member of cluster {cluster_id}.", dir.display());
             println!("The old store is kept in {}.", kept.display());
             println!(
-                "Start it: registry-node --id {id} --dir {} ... (its addresses as before)\n\
+                "Start the node: registry-node --id {id} --dir {} ... (with its previous addresses)\n\
                  Then add nodes with empty directories: registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT",
                 dir.display()
             );
             ExitCode::SUCCESS
         }
-        Err(error) => fail(EX_IOERR, format!("recover was interrupted, and can be started again: {error}")),
+        Err(error) => fail(EX_IOERR, format!("recovery was interrupted: {error}. Run the command again")),
     }
 }
 
 impl Plan {
-    /// What can be made of it; why nothing can, if so.
+    /// Builds the plan, or returns why recovery is impossible.
     pub(super) fn of(report: &StoreReport, id: Option<u64>) -> Result<Self, String> {
         let survivor = report.identity.clone().ok_or(
-            "the directory does not say whose it is: it never belonged to a cluster, or what said so is damaged",
+            "the directory has no node identity: it never belonged to a cluster, or the identity is damaged",
         )?;
         let (last, catalog) = match &report.catalog {
             Some((Some(last), catalog)) => (*last, catalog),
             Some((None, _)) => return Err("the directory holds no entry: there is nothing to recover".into()),
             None => {
                 return Err(
-                    "the snapshot is damaged or missing, and the log before it is gone: `registry-node inspect` says \
-                     more, and its --log shows what is left"
+                    "the snapshot is damaged or missing, and the log before it was purged. Run `registry-node inspect` for \
+                     details, or with --log for the remaining entries"
                         .into(),
                 );
             }
@@ -141,7 +141,7 @@ impl Plan {
             report.members.iter().find(|peer| peer.id == survivor.node_id).map(|peer| peer.address.clone());
         let address = address.ok_or_else(|| {
             format!(
-                "the log does not say where node {} is: it was never a member of its cluster",
+                "the log has no address for node {}: it was never a member of its cluster",
                 survivor.node_id
             )
         })?;
@@ -163,12 +163,12 @@ impl Plan {
         })
     }
 
-    /// The plan for people, with what may be lost by it.
+    /// Describes the plan and the possible data loss for the operator.
     pub(super) fn told(&self, dir: &Path) -> String {
         let Self { survivor, id, last, revision, instances, .. } = self;
         let mut told = format!(
-            "recover {}: node {} of cluster {}\n\nIt would begin a new cluster, with a new id, of node {id} alone, with all \
-             {instances} instances\nas they are after entry {} (term {}) of its log. Revisions go on from {revision}.\n\nWhat that means:\n",
+            "recover {}: node {} of cluster {}\n\nThis creates a cluster with a new id and node {id} as its only member, with all \
+             {instances} instances\nas they are after entry {} (term {}) of the log. Revisions continue from {revision}.\n\nConsequences:\n",
             dir.display(),
             survivor.node_id,
             survivor.cluster_id,
@@ -179,30 +179,30 @@ impl Plan {
             told.push_str(&format!("- {line}\n"));
         }
         told.push_str(&format!(
-            "- The other nodes can never join it with their old directories. Do this only if a majority of them is\n  \
-             lost for good: a cluster that still has one goes on, and then there are two.\n- The old store is kept as {}.",
+            "- The other nodes can never join with their old directories. Proceed only if a majority of the nodes is\n  \
+             permanently lost. Otherwise the old cluster keeps running beside the new one.\n- The old store is kept as {}.",
             beside(dir, "before-recover-N").display()
         ));
         told
     }
 }
 
-/// What may be lost, and what may come that nobody was promised.
+/// Lists the writes that may be lost, and the kept writes that may never have been acknowledged.
 fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
     let mut lost = Vec::new();
     let known = report.certain().map(|certain| certain.index);
     match known {
         Some(known) if known >= last.index => {
             lost.push(format!(
-                "Kept: every entry up to {}, which this node knew to be committed.",
+                "Kept: all entries up to {}, which are known to be committed.",
                 last.index
             ));
         }
         known => {
             let from = known.map_or(0, |known| known + 1);
             lost.push(format!(
-                "Kept: entries {from} to {}, of which this node did not know whether they were committed. Some may never\n  \
-                 have been acknowledged, and a client may have been told that their outcome is unknown.",
+                "Kept: entries {from} to {}, which are not known to be committed. Some may never have been\n  \
+                 acknowledged, or their clients may have received an unknown outcome.",
                 last.index
             ));
         }
@@ -215,8 +215,8 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
         .collect();
     if !others.is_empty() {
         lost.push(format!(
-            "Lost: whatever was acknowledged by nodes {} without this one, that is after entry {}. How much that is\n  \
-             cannot be known here. If any of them still has its directory, compare `registry-node inspect`: recover the\n  \
+            "Lost: any writes acknowledged by nodes {} without this node, after entry {}. Their number cannot be\n  \
+             determined here. If other directories survive, run `registry-node inspect` on each, and recover the\n  \
              one whose last entry has the highest term, then the highest index.",
             others.join(", "),
             last.index
@@ -224,7 +224,7 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
     }
     if report.log.last().is_some_and(|logged| logged.entry_id.index > last.index) {
         lost.push(format!(
-            "Lost: what is left of the log after entry {}, because something before it is damaged.",
+            "Lost: the log after entry {}, because earlier data is damaged.",
             last.index
         ));
     }
@@ -234,7 +234,8 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
     lost
 }
 
-/// Builds, swaps, keeps. `after` is told of every step. Returns where the old store is.
+/// Builds the new store, swaps it in and renames the old one. Calls `after` after each step. Returns the old store's
+/// path.
 pub(super) fn execute(
     dir: &Path,
     plan: &Plan,
@@ -260,12 +261,12 @@ pub(super) fn execute(
     sync_all(&new)?;
     after(Step::Built)?;
 
-    // A node started meanwhile would go on writing to what is about to be set aside.
+    // Lock the old store. A node started in the meantime would keep writing to it after the swap.
     let _held = hold(dir).map_err(|error| io::Error::other(error.to_string()))?;
     renameat2(AT_FDCWD, dir, AT_FDCWD, &new, RenameFlags::RENAME_EXCHANGE).map_err(|error| {
         io::Error::other(format!(
-            "cannot swap {} and {}: {error}. If the directory is a mount point, or its file system cannot swap, copy it \
-             elsewhere, recover the copy, and put that in its place",
+            "cannot swap {} and {}: {error}. If the directory is a mount point, or its file system has no atomic \
+             exchange, copy it elsewhere, recover the copy, and move the result back",
             dir.display(),
             new.display()
         ))
@@ -275,7 +276,7 @@ pub(super) fn execute(
     finish(dir, after)
 }
 
-/// Gives the old store, which has been swapped out, its name.
+/// Removes the marker file and renames the swapped-out old store to `DIR.before-recover-N`.
 fn finish(dir: &Path, after: &mut dyn FnMut(Step) -> io::Result<()>) -> io::Result<PathBuf> {
     match fs::remove_file(dir.join(UNFINISHED)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -290,11 +291,11 @@ fn finish(dir: &Path, after: &mut dyn FnMut(Step) -> io::Result<()>) -> io::Resu
     Ok(kept)
 }
 
-/// Whether an earlier run has swapped the stores and got no further.
+/// Whether an earlier run was interrupted after it swapped the stores.
 pub(super) fn was_interrupted(dir: &Path) -> io::Result<bool> {
     let beside = beside(dir, "recovering");
     match fs::read_dir(&beside) {
-        // What is being removed loses its mark last.
+        // `discard` removes the marker last, so a non-empty directory without it is the old store.
         Ok(mut entries) => {
             Ok(entries.next().transpose()?.is_some() && !beside.join(UNFINISHED).try_exists()?)
         }
@@ -303,7 +304,7 @@ pub(super) fn was_interrupted(dir: &Path) -> io::Result<bool> {
     }
 }
 
-/// Removes what an earlier run has left unfinished, its mark last.
+/// Removes the unfinished directory of an earlier run. The marker file is removed last.
 fn discard(new: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(new) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -320,7 +321,7 @@ fn discard(new: &Path) -> io::Result<()> {
     fs::remove_dir_all(new)
 }
 
-/// `DIR.WHAT`.
+/// Returns the sibling path `DIR.WHAT`.
 pub(super) fn beside(dir: &Path, what: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".{what}"));

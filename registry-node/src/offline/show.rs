@@ -1,6 +1,6 @@
-//! How a store is told: for people, and as JSON.
+//! The text and JSON output of `registry-node inspect`.
 //!
-//! The lines of `--log` have a fixed shape, described in README.md: tools read them.
+//! Tools parse the output of `--log`, so its format is fixed. See `docs/operations.md`.
 
 use std::{
     io::{self, Write as _},
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::DirectoryReport;
 
-/// One line for people for everything there is.
+/// Prints a summary with one line per item.
 pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let DirectoryReport { files, format, report } = found;
@@ -76,7 +76,7 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     writeln!(out, "{}", if report.corruptions.is_empty() { "sound" } else { "DAMAGED" })
 }
 
-/// The same as one JSON object.
+/// Prints the summary as one JSON object.
 pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     let DirectoryReport { files, format, report } = found;
     let identity = report.identity.as_ref();
@@ -115,7 +115,7 @@ pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     writeln!(io::stdout().lock(), "{value:#}")
 }
 
-/// The log, a JSON object a line: one for every command, and one for every entry that has none.
+/// Prints the log as JSON Lines: one object per command, and one per entry without commands.
 pub fn log(report: &StoreReport) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
     for line in log_lines(report) {
@@ -200,7 +200,7 @@ fn outcome(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The catalog, as one JSON object.
+/// Prints the catalog as one JSON object.
 pub fn catalog(report: &StoreReport) -> io::Result<()> {
     let Some((at, catalog)) = &report.catalog else {
         return writeln!(io::stdout().lock(), "null");

@@ -17,14 +17,14 @@ use super::{
     show,
 };
 
-/// A directory with a store of node 3 as a node leaves it: three members, commands a/1, b/2, a gone, and one more entry that
-/// nobody knows to be committed.
+/// Writes the store of node 3 in a cluster of three. The log registers a and b, deregisters a, and ends with an entry
+/// that is not known to be committed.
 fn store(dir: &Path, snapshot: bool) {
     example_store::write_example(dir, snapshot);
 }
 
 fn report(dir: &Path) -> StoreReport {
-    StoreReport::of(inspect_dir(dir).expect("it can be read"))
+    StoreReport::of(inspect_dir(dir).expect("inspect"))
 }
 
 fn corruptions(dir: &Path) -> Vec<String> {
@@ -35,7 +35,7 @@ fn corruptions(dir: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Every file with its content: what must not change.
+/// Returns every file with its contents, to check that nothing was modified.
 fn bytes_of(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut files = Vec::new();
     let mut dirs = vec![dir.to_path_buf()];
@@ -55,11 +55,11 @@ fn bytes_of(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_sound_store_is_told_whole_and_left_alone() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn inspect_reports_intact_store_without_modifying_it() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
     let before = bytes_of(dir.path());
-    let found = found(dir.path()).expect("it can be read");
+    let found = found(dir.path()).expect("inspect");
     assert_eq!(found.report.corruptions, []);
     let lines: Vec<Value> = show::log_lines(&found.report).collect();
     let brief: Vec<String> = lines
@@ -90,29 +90,29 @@ fn a_sound_store_is_told_whole_and_left_alone() {
 }
 
 #[test]
-fn a_running_store_and_no_store_are_refused() {
-    let dir = tempfile::tempdir().expect("a directory");
-    inspect_dir(dir.path()).expect_err("there is none");
+fn inspect_rejects_locked_or_missing_store() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    inspect_dir(dir.path()).expect_err("no store exists");
     store(dir.path(), false);
     let (held, _) = example_store::open(dir.path());
-    let error = inspect_dir(dir.path()).expect_err("it is held").to_string();
+    let error = inspect_dir(dir.path()).expect_err("the store is locked").to_string();
     assert!(error.contains("a running node holds"), "{error}");
     example_store::close(held, dir.path());
-    inspect_dir(dir.path()).expect("it is free again");
+    inspect_dir(dir.path()).expect("the store is unlocked");
 }
 
 /// Damages one value, found by tree and key.
 fn damage(dir: &Path, tree: Tree, key: &[u8]) {
-    let mut disk = Database::open(&dir.join("sled"), storage::Damage::Refused).expect("it opens");
-    let mut value = disk.get(tree, key).expect("readable").expect("it is there");
+    let mut disk = Database::open(&dir.join("sled"), storage::Damage::Refused).expect("open");
+    let mut value = disk.get(tree, key).expect("readable").expect("exists");
     let middle = value.len() / 2;
     value[middle] ^= 1;
     disk.put(tree, key, &value).and_then(|()| disk.sync()).expect("writable");
 }
 
 #[test]
-fn damage_is_named_and_hides_nothing_else() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn corrupt_frame_is_reported_and_other_frames_are_read() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
     damage(dir.path(), Tree::Log, &3_u64.to_be_bytes());
     let corruptions = corruptions(dir.path());
@@ -126,23 +126,23 @@ fn damage_is_named_and_hides_nothing_else() {
     );
     let report = report(dir.path());
     let kept: Vec<u64> = report.log.iter().map(|entry| entry.entry_id.index).collect();
-    assert_eq!(kept, [0, 1, 2, 4], "what is whole is shown");
-    let (at, catalog) = report.catalog.as_ref().expect("it is known up to the damage");
+    assert_eq!(kept, [0, 1, 2, 4], "intact entries are listed");
+    let (at, catalog) = report.catalog.as_ref().expect("catalog up to the corrupt frame");
     assert_eq!((at.map(|at| at.index), catalog.revision()), (Some(2), 2));
     let last = show::log_lines(&report).last().expect("entry 4");
     assert_eq!(
         (&last["index"], &last["revision"]),
         (&Value::from(4), &Value::Null),
-        "its revision is not guessed"
+        "the revision after a gap is unknown"
     );
 }
 
-/// A frame that nobody was promised is no damage; the same bytes without their sidecar are.
+/// A torn frame after the durable end is not corruption. Without the manifest, the same bytes are.
 #[test]
-fn the_sidecar_tells_torn_from_damaged() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn manifest_distinguishes_torn_write_from_corruption() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
-    let mut disk = Database::open(&dir.path().join("sled"), storage::Damage::Refused).expect("it opens");
+    let mut disk = Database::open(&dir.path().join("sled"), storage::Damage::Refused).expect("open");
     disk.put(Tree::Log, &5_u64.to_be_bytes(), b"half a frame").and_then(|()| disk.sync()).expect("writable");
     drop(disk);
     let read = report(dir.path());
@@ -152,10 +152,10 @@ fn the_sidecar_tells_torn_from_damaged() {
         "{:?}",
         read.corruptions
     );
-    std::fs::remove_file(dir.path().join("sidecar")).expect("it is there");
+    std::fs::remove_file(dir.path().join("sidecar")).expect("exists");
     let corruptions = corruptions(dir.path());
     assert!(
-        corruptions.iter().any(|corruption| corruption.starts_with("sidecar: it is missing")),
+        corruptions.iter().any(|corruption| corruption.starts_with("sidecar: the manifest is missing")),
         "{corruptions:?}"
     );
     assert!(
@@ -164,33 +164,33 @@ fn the_sidecar_tells_torn_from_damaged() {
     );
 }
 
-/// What sled itself would not notice: the end of the log is gone, and everything that is left is whole.
+/// The database alone cannot detect this: the end of the log is lost, and all remaining data is intact.
 #[test]
-fn a_lost_tail_and_a_lost_vote_are_found() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn lost_log_tail_and_vote_are_detected() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
-    let mut disk = Database::open(&dir.path().join("sled"), storage::Damage::Refused).expect("it opens");
+    let mut disk = Database::open(&dir.path().join("sled"), storage::Damage::Refused).expect("open");
     disk.remove(Tree::Log, &4_u64.to_be_bytes()).expect("writable");
     disk.remove(Tree::Meta, b"ballot").and_then(|()| disk.sync()).expect("writable");
     drop(disk);
     let corruptions = corruptions(dir.path());
     assert!(
-        corruptions.iter().any(|corruption| corruption.contains("no frame that ends before index 5")),
+        corruptions.iter().any(|corruption| corruption.contains("frame that ends before index 5 is missing")),
         "{corruptions:?}"
     );
     assert!(
         corruptions
             .iter()
-            .any(|corruption| corruption.contains("the newest vote is number 0, and number 1 was kept")),
+            .any(|corruption| corruption.contains("the newest vote is number 0, but number 1 was durable")),
         "{corruptions:?}"
     );
-    let vote = report(dir.path()).vote.expect("the sidecar has it");
+    let vote = report(dir.path()).vote.expect("the manifest has the vote");
     assert_eq!((vote.term, vote.node), (2, 1));
 }
 
 #[test]
-fn a_damaged_snapshot_is_named() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn corrupt_snapshot_is_reported() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), true);
     assert_eq!(corruptions(dir.path()), Vec::<String>::new());
     let mut key = 1_u64.to_be_bytes().to_vec();
@@ -198,23 +198,23 @@ fn a_damaged_snapshot_is_named() {
     damage(dir.path(), Tree::Snapshot, &key);
     let corruptions = corruptions(dir.path());
     assert!(
-        corruptions.iter().any(|corruption| corruption.starts_with("sled/snapshot generation 1: its chunks")),
+        corruptions.iter().any(|corruption| corruption.starts_with("sled/snapshot generation 1: the checksum")),
         "{corruptions:?}"
     );
-    let why = Plan::of(&report(dir.path()), None).expect_err("there is nothing to begin with");
+    let why = Plan::of(&report(dir.path()), None).expect_err("recovery is impossible");
     assert!(why.contains("the snapshot is damaged"), "{why}");
 }
 
-/// A node would go no further than the damage; here the rest is read as well.
+/// A node stops reading at the corruption, but `inspect` also reads the records after it.
 #[test]
-fn a_damaged_journal_hides_nothing_that_is_whole() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn inspect_reads_past_journal_corruption() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
     let journal = dir.path().join("sled/journal/00000001");
-    let mut bytes = std::fs::read(&journal).expect("it is there");
-    // How long its key is, the key, and something of its value.
+    let mut bytes = std::fs::read(&journal).expect("exists");
+    // Find the record by its key length and key, then flip a bit in its value.
     let frame = [&[8, 0], &3_u64.to_be_bytes()[..]].concat();
-    let frame = bytes.windows(frame.len()).position(|bytes| bytes == frame).expect("it is there");
+    let frame = bytes.windows(frame.len()).position(|bytes| bytes == frame).expect("exists");
     bytes[frame + 30] ^= 1;
     std::fs::write(&journal, bytes).expect("writable");
     let report = report(dir.path());
@@ -222,7 +222,7 @@ fn a_damaged_journal_hides_nothing_that_is_whole() {
     assert_eq!((kept, report.vote.is_some()), (vec![0, 1, 2, 4], true));
     let corruptions = corruptions(dir.path());
     assert!(
-        corruptions.iter().any(|corruption| corruption.contains("no frame that ends before index 5")),
+        corruptions.iter().any(|corruption| corruption.contains("frame that ends before index 5 is missing")),
         "{corruptions:?}"
     );
     assert!(
@@ -232,8 +232,8 @@ fn a_damaged_journal_hides_nothing_that_is_whole() {
 }
 
 #[test]
-fn a_database_that_does_not_open_is_a_flaw() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn unopenable_database_is_reported() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
     std::fs::write(dir.path().join("sled/db"), "").expect("writable");
     let corruptions = corruptions(dir.path());
@@ -241,37 +241,38 @@ fn a_database_that_does_not_open_is_a_flaw() {
         corruptions.iter().any(|corruption| corruption.contains("the database cannot be opened")),
         "{corruptions:?}"
     );
-    assert_eq!(report(dir.path()).log.len(), 5, "the journal is whole");
+    assert_eq!(report(dir.path()).log.len(), 5, "the journal is intact");
 }
 
 #[test]
-fn a_plan_says_what_is_kept_and_what_may_be_lost() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn plan_lists_kept_and_lost_entries() {
+    let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), false);
-    let told = Plan::of(&report(dir.path()), None).expect("it can be recovered").told(Path::new("/data"));
+    let told = Plan::of(&report(dir.path()), None).expect("recovery plan").told(Path::new("/data"));
     for expected in [
         "node 3 of cluster old",
         "all 2 instances",
         "after entry 4 (term 2)",
-        "entries 4 to 4, of which this node did not know whether they were committed",
-        "acknowledged by nodes 1, 2 without this one, that is after entry 4",
+        "entries 4 to 4, which are not known to be committed",
+        "acknowledged by nodes 1, 2 without this node, after entry 4",
         "/data.before-recover-N",
     ] {
         assert!(told.contains(expected), "{expected:?} is not in:\n{told}");
     }
 }
 
-/// Whatever step it stops after, the directory is the old store or the new one, whole, and starting again finishes.
+/// After a crash at any step, the directory holds the complete old or new store, and a second run finishes the
+/// recovery.
 #[test]
 fn a_crash_after_any_step_leaves_a_usable_directory() {
     for with_snapshot in [false, true] {
         for crash in [Step::Marked, Step::Built, Step::Swapped, Step::Finished, Step::Kept] {
-            let parent = tempfile::tempdir().expect("a directory");
+            let parent = tempfile::tempdir().expect("tempdir");
             let dir = parent.path().join("data");
             store(&dir, with_snapshot);
-            let plan = Plan::of(&report(&dir), None).expect("it can be recovered");
+            let plan = Plan::of(&report(&dir), None).expect("recovery plan");
             let mut stop = |step| if step == crash { Err(io::Error::other("crash")) } else { Ok(()) };
-            execute(&dir, &plan, "first", &mut stop).expect_err("it crashes");
+            execute(&dir, &plan, "first", &mut stop).expect_err("injected crash");
             let swapped = !matches!(crash, Step::Marked | Step::Built);
             assert_usable(&dir, if swapped { "first" } else { "old" }, crash);
             assert_eq!(
@@ -295,15 +296,15 @@ fn a_crash_after_any_step_leaves_a_usable_directory() {
 }
 
 fn cluster_of(dir: &Path) -> String {
-    report(dir).identity.expect("it has one").cluster_id
+    report(dir).identity.expect("exists").cluster_id
 }
 
 #[track_caller]
 fn assert_usable(dir: &Path, cluster: &str, crash: Step) {
     let report = report(dir);
     assert_eq!(report.corruptions, [], "after {crash:?}");
-    assert_eq!(report.identity.as_ref().expect("it has one").cluster_id, cluster, "after {crash:?}");
-    let (at, catalog) = report.catalog.as_ref().expect("it has one");
+    assert_eq!(report.identity.as_ref().expect("exists").cluster_id, cluster, "after {crash:?}");
+    let (at, catalog) = report.catalog.as_ref().expect("exists");
     assert_eq!((at.map(|at| at.index), catalog.len()), (Some(4), 2), "after {crash:?}");
     if cluster != "old" {
         assert_eq!(catalog.revision(), 4 + REVISION_GAP);
@@ -311,19 +312,19 @@ fn assert_usable(dir: &Path, cluster: &str, crash: Step) {
     }
     // A running node would open it too.
     let (store, recovered) =
-        Store::open(dir, &consensus::verify, Arc::new(Metrics::new()), |_| ()).expect("a node opens it");
-    assert!(recovered.vote.is_some(), "it never votes twice in a term");
+        Store::open(dir, &consensus::verify, Arc::new(Metrics::new()), |_| ()).expect("open as a node");
+    assert!(recovered.vote.is_some(), "the vote must be kept to prevent a second vote in the term");
     example_store::close(store, dir);
 }
 
 #[test]
-fn another_id_is_taken_over() {
-    let parent = tempfile::tempdir().expect("a directory");
+fn recover_accepts_new_node_id() {
+    let parent = tempfile::tempdir().expect("tempdir");
     let dir = parent.path().join("data");
     store(&dir, true);
-    let plan = Plan::of(&report(&dir), Some(9)).expect("it can be recovered");
-    execute(&dir, &plan, "new", &mut |_| Ok(())).expect("it works");
+    let plan = Plan::of(&report(&dir), Some(9)).expect("recovery plan");
+    execute(&dir, &plan, "new", &mut |_| Ok(())).expect("recover");
     let report = report(&dir);
-    assert_eq!(report.identity.expect("it has one").node_id, 9);
+    assert_eq!(report.identity.expect("exists").node_id, 9);
     assert_eq!(report.members.iter().map(|peer| peer.id).collect::<Vec<_>>(), [9]);
 }

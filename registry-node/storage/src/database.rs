@@ -1,16 +1,16 @@
-//! A node's database: a journal for the log and the marks, which are written and synced all the time, and sled for the
+//! A node's database: a journal for the log and the metadata, which are written and synced constantly, and sled for the
 //! snapshots.
 //!
-//! Up to format 2 sled held all of it. Such a database is taken over when it is opened, in steps that may be
-//! interrupted anywhere:
+//! Up to format 2, sled held everything. Such a database is migrated when it is opened. The migration can be
+//! interrupted at any step:
 //!
-//! | `journal.new` | sled's format mark | `journal` | the next opening |
+//! | `journal.new` | format marker in sled | `journal` | action at the next startup |
 //! |---|---|---|---|
-//! | perhaps, not whole | older, or none | – | begins anew with what sled holds |
-//! | whole | 3 | – | gives it its name |
-//! | – | 3 | there | reads it |
+//! | absent or incomplete | older or absent | absent | restart the copy from sled |
+//! | complete | 3 | absent | rename it to `journal` |
+//! | absent | 3 | present | read the journal |
 //!
-//! The mark stays in sled: it is what an older program looks for, and refuses.
+//! The format marker stays in sled, because an older binary reads it there and then refuses the directory.
 
 use std::{
     fs::{self, File},
@@ -25,9 +25,9 @@ use super::{
     schema::{FORMAT_KEY, read_format, seal},
 };
 
-/// A database that only a newer program can read.
+/// A database that only a newer binary can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("it has format {0}, and this program knows {FORMAT}: use the newer program")]
+#[error("the database has format {0}, but this binary supports only up to {FORMAT}: run the newer binary")]
 pub struct Newer(pub u32);
 
 /// The journal and sled.
@@ -36,12 +36,12 @@ pub struct Database {
     sled: Sled,
     /// Whether sled was written to since the last sync.
     unsynced: bool,
-    /// Whether something was removed from the journal since.
+    /// Whether a key was removed from the journal since the last sync.
     removed: bool,
 }
 
 impl Database {
-    /// Opens or creates the database in `dir`. [`io::ErrorKind::InvalidData`] says that it is damaged.
+    /// Opens or creates the database in `dir`. Returns [`io::ErrorKind::InvalidData`] if it is damaged.
     pub fn open(dir: &Path, damage: Damage) -> io::Result<Self> {
         let mut sled = Sled::open(dir)?;
         let format = read_format(&sled)?;
@@ -54,18 +54,18 @@ impl Database {
                 migrate(&mut sled, &unfinished)?;
             }
             fs::rename(unfinished, &journal).map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => invalid_data("its journal is missing".into()),
+                io::ErrorKind::NotFound => invalid_data("the journal is missing".into()),
                 _ => error,
             })?;
             File::open(dir)?.sync_all()?;
         } else if format != Some(FORMAT) && damage == Damage::Refused {
-            return Err(invalid_data("sled has lost what it held beside the journal".into()));
+            return Err(invalid_data("the journal exists, but sled has lost its data".into()));
         }
         Ok(Self { journal: Journal::open(&journal, damage)?, sled, unsynced: false, removed: false })
     }
 }
 
-/// Copies the log and the marks out of sled. Once the format mark says so, the copy counts.
+/// Copies the log and the metadata from sled to a new journal. Updating the format marker commits the copy.
 fn migrate(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
     if unfinished.try_exists()? {
         fs::remove_dir_all(unfinished)?;
@@ -83,7 +83,7 @@ fn migrate(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
 }
 
 impl Database {
-    /// Drops what the journal has taken over.
+    /// Removes the migrated keys from sled.
     fn clear_sled(&mut self) -> io::Result<()> {
         for tree in [Tree::Log, Tree::Meta] {
             let keys: io::Result<Vec<_>> = self.sled.scan(tree, &[]).map(|pair| Ok(pair?.0)).collect();
@@ -103,7 +103,7 @@ impl Disk for Database {
             return self.sled.put(tree, key, value);
         }
         if key == FORMAT_KEY {
-            // What was taken over has been found whole.
+            // The migrated data has been verified, so sled's copy is no longer needed.
             self.clear_sled()?;
         }
         self.journal.put(tree, key, value)
@@ -136,8 +136,8 @@ impl Disk for Database {
         }
     }
 
-    /// Chunks first: the pointer to them lies in the journal. What a purge leaves empty goes now: on a full disk there may
-    /// be no next write.
+    /// Syncs snapshot chunks first, because the journal holds the pointer to them. Deletes the segments that a purge
+    /// has emptied right away, because on a full disk there may be no next write.
     fn sync(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.unsynced) {
             self.sled.sync()?;

@@ -1,4 +1,4 @@
-//! A node's directory: the database, the sidecar beside it, and what was set aside.
+//! The file system backend: a node's directory with the database, the manifest and any damaged databases.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -17,10 +17,10 @@ use super::{
 
 /// The name of the database's directory.
 pub const DATABASE: &str = "sled";
-/// The name of the sidecar.
+/// The file name of the manifest.
 pub const MANIFEST_FILE: &str = "sidecar";
 
-/// A node's directory: `sled/`, `manifest`, `sled.damaged-N/`, and a `lock` that a running node holds.
+/// A node's directory: `sled/`, the manifest `sidecar`, `sled.damaged-N/`, and a `lock` that a running node holds.
 pub struct Directory {
     dir: PathBuf,
     manifest: Option<File>,
@@ -28,13 +28,13 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Creates the directory if need be, and locks it against every other process.
+    /// Creates the directory if necessary and locks it against other processes.
     pub fn open(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
         let lock = File::options().create(true).append(true).open(dir.join("lock"))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => {
-                io::Error::new(io::ErrorKind::ResourceBusy, "another process is using it")
+                io::Error::new(io::ErrorKind::ResourceBusy, "another process is using the directory")
             }
             TryLockError::Error(error) => error,
         })?;
@@ -51,7 +51,7 @@ impl Directory {
     }
 
     fn manifest(&self) -> io::Result<&File> {
-        self.manifest.as_ref().ok_or_else(|| io::Error::other("there is no sidecar"))
+        self.manifest.as_ref().ok_or_else(|| io::Error::other("the manifest does not exist"))
     }
 
     fn sync_names(&self) -> io::Result<()> {
@@ -124,8 +124,8 @@ impl Backend for Directory {
     }
 }
 
-/// Creates a node's directory if need be. A directory whose name is lost in a power cut looks like one that was
-/// wiped: it is durable on return.
+/// Creates a node's directory if necessary and syncs its parent. A directory lost in a power failure would look like a
+/// wiped one.
 pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());

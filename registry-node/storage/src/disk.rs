@@ -1,12 +1,12 @@
-//! Where bytes lie: the thin seam between the store and its files, and sled with the barrier that makes it durable.
+//! The traits between the store and its files, and a sled wrapper that makes writes durable.
 //!
-//! sled's `flush()` on Linux is `sync_file_range`, which neither empties the device's cache nor journals the
-//! file's size: after a power cut nearly everything it had confirmed is gone. [`Sled::sync`] therefore does
-//! `flush()`, then `fdatasync` on the database file, and syncs the small files and directories beside it
-//! whenever they have changed.
+//! On Linux, sled's `flush()` calls `sync_file_range`, which neither flushes the device cache nor journals the file
+//! size. A power failure therefore loses nearly everything that sled has confirmed. [`Sled::sync`] calls `flush()`,
+//! then `fdatasync` on the database file, and also syncs the small files and directories beside it when they have
+//! changed.
 //!
-//! # Why not sled's own batches
-//! `apply_batch` takes a lock that is shared by every database of the process; plain inserts do not.
+//! sled's `apply_batch` is not used, because it takes a lock that all databases in the process share. Plain inserts do
+//! not.
 
 use std::{
     fs::{self, File},
@@ -18,7 +18,7 @@ use std::{
 
 use failpoints::Bug;
 
-/// The trees of a store. Their numbers lie on disk.
+/// The key spaces of a store. The discriminants are part of the on-disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tree {
     /// Frames of the log.
@@ -30,64 +30,64 @@ pub enum Tree {
 }
 
 impl Tree {
-    /// The tree of a number.
+    /// Returns the tree with the given discriminant.
     pub fn of(number: u8) -> Option<Self> {
         [Self::Log, Self::Meta, Self::Snapshot].into_iter().find(|tree| *tree as u8 == number)
     }
 }
 
-/// One key and its value, as they lie on disk.
+/// A key and its value, as stored.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// What the store needs of a disk. Writes are durable only after [`Disk::sync`] has returned.
+/// The key-value interface of the database. Writes are durable only after [`Disk::sync`] has returned.
 pub trait Disk: Send + 'static {
-    /// Puts a value.
+    /// Inserts or replaces a value.
     fn put(&mut self, tree: Tree, key: &[u8], value: &[u8]) -> io::Result<()>;
-    /// Takes a value out; nothing happens if there is none.
+    /// Removes a value. Does nothing if the key is absent.
     fn remove(&mut self, tree: Tree, key: &[u8]) -> io::Result<()>;
     /// The value under a key.
     fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
     /// All pairs whose keys start with `prefix`, in key order.
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_>;
-    /// Returns once everything written before survives a power cut.
+    /// Makes all earlier writes durable.
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// What a store needs of the place it lives in: one database, the sidecar beside it, and room to set a damaged
-/// database aside. All of it is on a disk that may fail, and be cut off, at every call.
+/// The location of a store: one database, its manifest, and the damaged databases that were set aside. Any call may
+/// fail or be interrupted by a crash.
 pub trait Backend: Send + 'static {
     /// The database.
     type Disk: Disk;
     /// Whether there is a database.
     fn has_database(&self) -> io::Result<bool>;
-    /// Opens the database, or creates it. [`io::ErrorKind::InvalidData`] says that it is damaged.
+    /// Opens or creates the database. Returns [`io::ErrorKind::InvalidData`] if it is damaged.
     fn open(&mut self) -> io::Result<Self::Disk>;
     /// Removes a database that holds nothing yet. Durable on return.
     fn discard(&mut self) -> io::Result<()>;
-    /// Whether something is set aside under a number.
+    /// Whether a damaged database was set aside under `number`.
     fn is_aside(&self, number: u32) -> io::Result<bool>;
-    /// Moves the database, which is closed, aside. Durable on return; nothing happens if there is none.
+    /// Moves the closed database aside, if there is one. Durable on return.
     fn set_aside(&mut self, number: u32) -> io::Result<()>;
-    /// The sidecar, if there is one.
+    /// Reads the manifest, if there is one.
     fn read_manifest(&self) -> io::Result<Option<Vec<u8>>>;
-    /// Creates the sidecar, whole or not at all. Durable on return.
+    /// Creates the manifest atomically. Durable on return.
     fn create_manifest(&mut self, bytes: &[u8]) -> io::Result<()>;
-    /// Writes into the sidecar; durable after [`Backend::sync_manifest`].
+    /// Writes to the manifest. Durable after [`Backend::sync_manifest`].
     fn write_manifest(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Returns once everything written to the sidecar survives a power cut.
+    /// Makes all earlier writes to the manifest durable.
     fn sync_manifest(&mut self) -> io::Result<()>;
 }
 
-/// What became of a call that writes a journal or a sidecar: unit tests let any of them fail.
+/// Wraps the result of each call that writes the journal or the manifest, so that unit tests can make it fail.
 pub(super) fn inject_io_error<T>(answer: io::Result<T>) -> io::Result<T> {
     #[cfg(test)]
     super::tests::calls::called()?;
     answer
 }
 
-/// Runs what may panic inside the database.
+/// Runs `work` and converts a panic inside the database into an error.
 pub(super) fn catch_panic<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    // Whatever it left behind is not looked at again.
+    // State left behind by a panic is never used again.
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|panic| Err(invalid_data(format!("the database panicked: {}", panic_text(&*panic)))))
 }
@@ -96,7 +96,7 @@ pub(super) fn invalid_data(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// sled, with a barrier that holds.
+/// A sled database whose `sync` is durable.
 pub struct Sled {
     db: sled::Db,
     log: sled::Tree,
@@ -105,7 +105,7 @@ pub struct Sled {
     syncer: FileSyncer,
 }
 
-/// The database's cache; a node's memory is for its catalog.
+/// Size of sled's cache. It is small, to leave the node's memory for the catalog.
 const CACHE_BYTES: u64 = 32 << 20;
 
 impl Sled {
@@ -161,16 +161,17 @@ impl Disk for Sled {
     }
 }
 
-/// Two changes of a directory within this may carry one time: the kernel's clock for files ticks every 10 ms at most.
+/// Two changes of a directory within this interval may get the same mtime, because the kernel's file clock ticks only
+/// every 10 ms in the worst case.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Everything that has to reach the disk besides what sled's own flush wrote.
+/// Syncs the files and directories that sled's own flush does not make durable.
 struct FileSyncer {
     dir: PathBuf,
     db: File,
-    /// When the directories last changed, as they say themselves, and since when we know.
+    /// The last seen mtimes of the directories, and when they were first seen.
     changed: Option<([Option<SystemTime>; 2], Instant)>,
-    /// Whether that change, and every one that could carry its time, is synced.
+    /// Whether every change that could have those mtimes is synced.
     settled: bool,
 }
 
@@ -188,7 +189,7 @@ impl FileSyncer {
         self.sync_names_if_changed(Instant::now()).map(drop)
     }
 
-    /// Says whether it had to.
+    /// Syncs the small files and directories if they may have changed. Returns whether it synced them.
     fn sync_names_if_changed(&mut self, now: Instant) -> io::Result<bool> {
         let times = [changed_at(&self.dir), changed_at(&self.dir.join("blobs"))];
         let since = match self.changed {
@@ -207,7 +208,7 @@ impl FileSyncer {
         Ok(true)
     }
 
-    /// Syncs the small files and the directories that hold them, up to the parent of ours.
+    /// Syncs the small files and their directories, up to the parent of the database directory.
     fn sync_names(&self) -> io::Result<()> {
         for dir in [self.dir.clone(), self.dir.join("blobs")] {
             if !dir.is_dir() {
@@ -217,7 +218,7 @@ impl FileSyncer {
                 let path = entry?.path();
                 match File::open(&path) {
                     Ok(file) if path.is_file() => file.sync_all()?,
-                    // sled removes its old snapshots whenever it likes.
+                    // sled may remove its old snapshot files at any time.
                     Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                     _ => {}
                 }
@@ -235,7 +236,8 @@ fn changed_at(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|m| m.modified()).ok()
 }
 
-/// A kill while sled opens leaves a file that makes every later open fail; it holds nothing that is needed.
+/// Removes the temporary file that sled leaves when it is killed while opening. The file holds no needed data and makes
+/// every later open fail.
 fn remove_unfinished_snapshots(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -264,23 +266,23 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
 mod tests {
     use super::*;
 
-    /// The kernel's clock for files stands still for milliseconds: a file that comes within a tick after another
-    /// leaves the directory's time as it was, and must be synced all the same.
+    /// The kernel's file clock is coarse. A file created within the same tick as another leaves the directory's mtime
+    /// unchanged, and must still be synced.
     #[test]
-    fn a_change_that_leaves_no_trace_in_the_time_is_synced() {
-        let dir = tempfile::tempdir().expect("a directory");
-        fs::write(dir.path().join("db"), "").expect("room");
-        let mut syncer = FileSyncer::new(dir.path()).expect("it is there");
+    fn change_within_one_mtime_tick_is_synced() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        fs::write(dir.path().join("db"), "").expect("write file");
+        let mut syncer = FileSyncer::new(dir.path()).expect("open the db file");
         let start = Instant::now();
         let mut synced_after =
-            |ms| syncer.sync_names_if_changed(start + Duration::from_millis(ms)).expect("the disk works");
-        assert!(synced_after(0), "nothing is known yet");
-        // As if something had come in the meantime, in the same tick of the kernel's clock.
-        assert!(synced_after(5) && synced_after(500), "a change may have had the time that is known");
-        assert!(!synced_after(501) && !synced_after(10_000), "nothing can have changed since");
-        fs::write(dir.path().join("snap.1"), "").expect("room");
+            |ms| syncer.sync_names_if_changed(start + Duration::from_millis(ms)).expect("sync");
+        assert!(synced_after(0), "the first call must sync");
+        // Another file may have been created within the same tick of the kernel's clock.
+        assert!(synced_after(5) && synced_after(500), "a change may share the recorded mtime");
+        assert!(!synced_after(501) && !synced_after(10_000), "an unchanged directory needs no sync");
+        fs::write(dir.path().join("snap.1"), "").expect("write file");
         let moved = SystemTime::now() + Duration::from_secs(1);
-        File::open(dir.path()).and_then(|dir| dir.set_modified(moved)).expect("it is ours");
+        File::open(dir.path()).and_then(|dir| dir.set_modified(moved)).expect("set mtime");
         assert!(synced_after(10_001) && synced_after(10_021) && !synced_after(10_022));
     }
 }

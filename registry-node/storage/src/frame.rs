@@ -1,8 +1,7 @@
-//! Log frames: how a run of entries lies on disk, pure.
+//! The on-disk encoding of log frames. A frame holds consecutive entries. This module does no I/O.
 //!
-//! A frame is one value in the tree `log`, keyed by its first index. It carries the checksum of the frame before
-//! it, so that a missing or foreign frame is noticed, and a checksum of its own, so that a flipped bit is.
-//! All integers are little-endian:
+//! A frame is one value in the `log` tree, keyed by its first index. It contains the previous frame's checksum, to
+//! detect a missing or foreign frame, and its own checksum, to detect corruption. All integers are little-endian:
 //!
 //! ```text
 //! magic u32 | version u16 | flags u16 | first u64 | count u32 | previous crc u32 | body length u32 | body | crc u32
@@ -13,10 +12,11 @@
 
 use bytes::Bytes;
 
-/// Up to format 2 frames lay in sled, which puts a value above 128 KiB into a file of its own that it never syncs.
+/// The maximum frame size. Up to format 2, frames were stored in sled, which puts a value above 128 KiB into a separate
+/// file that it never syncs.
 pub const FRAME_BYTES_MAX: usize = 96 << 10;
-/// Entries are packed into one frame up to here; a larger entry has a frame of its own. Whoever reads an
-/// entry back reads its frame.
+/// Entries are packed into one frame up to this size, and a larger entry gets its own frame. Reading an entry reads its
+/// whole frame.
 pub const PACK_BYTES: usize = 8_000;
 /// The largest entry that fits a frame.
 pub const ENTRY_BYTES_MAX: usize = FRAME_BYTES_MAX - HEAD - 4 - 4;
@@ -25,56 +25,56 @@ const MAGIC: u32 = 0x464c_5831; // "FLX1"
 const VERSION: u16 = 1;
 const HEAD: usize = 4 + 2 + 2 + 8 + 4 + 4 + 4;
 
-/// What is wrong with a frame.
+/// Why a frame cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Shorter than a head, or not as long as its head says.
+    /// The frame is shorter than a header, or its length differs from the header's.
     #[error("frame {key} is {actual} bytes long, not {expected}")]
     Length {
-        /// The key it lies under.
+        /// The frame's key.
         key: u64,
-        /// From its head.
+        /// The length according to the header.
         expected: usize,
-        /// On disk.
+        /// The stored length.
         actual: usize,
     },
-    /// Not a frame.
-    #[error("frame {key} starts with {magic:#010x}, which is no log frame")]
+    /// The magic number is wrong.
+    #[error("frame {key} has the invalid magic number {magic:#010x}")]
     Magic {
-        /// The key it lies under.
+        /// The frame's key.
         key: u64,
-        /// Its first four bytes.
+        /// The first four bytes.
         magic: u32,
     },
-    /// Written by a newer program.
+    /// The frame was written by a newer binary.
     #[error(
-        "frame {key} has format {version}, this program knows {VERSION}: use the program that wrote it, or a newer one"
+        "frame {key} has format {version}, but this binary supports only up to {VERSION}: run the binary that wrote it, or a newer one"
     )]
     Version {
-        /// The key it lies under.
+        /// The frame's key.
         key: u64,
-        /// From its head.
+        /// The version in the header.
         version: u16,
     },
-    /// Bytes have changed since it was written.
+    /// The checksum does not match.
     #[error("frame {key} is damaged: its checksum is {actual:#010x}, not {expected:#010x}")]
     Crc {
-        /// The key it lies under.
+        /// The frame's key.
         key: u64,
-        /// From its tail.
+        /// The stored checksum.
         expected: u32,
-        /// Of its bytes.
+        /// The computed checksum.
         actual: u32,
     },
-    /// It lies under a key that is not its first index, or its entries do not fill it.
-    #[error("frame {key} does not hold what its head says")]
+    /// The key is not the frame's first index, or the entries do not fill the body exactly.
+    #[error("frame {key} does not match its header")]
     Inconsistent {
-        /// The key it lies under.
+        /// The frame's key.
         key: u64,
     },
 }
 
-/// A frame, read and checked.
+/// A decoded and verified frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
     /// Index of the first entry.
@@ -94,12 +94,12 @@ impl Frame {
     }
 }
 
-/// The bytes of a frame and its checksum. `entries` are not empty and fit [`FRAME_BYTES_MAX`].
+/// Encodes a frame and returns it with its checksum. `entries` must be non-empty and fit [`FRAME_BYTES_MAX`].
 pub fn encode(first: u64, previous: u32, entries: &[Bytes]) -> (Vec<u8>, u32) {
     let body: usize = entries.iter().map(|e| 4 + e.len()).sum();
     assert!(
         !entries.is_empty() && HEAD + body + 4 <= FRAME_BYTES_MAX,
-        "{} entries of {body} bytes",
+        "invalid frame size: {} entries, {body} bytes",
         entries.len()
     );
     let mut out = Vec::with_capacity(HEAD + body + 4);
@@ -119,7 +119,7 @@ pub fn encode(first: u64, previous: u32, entries: &[Bytes]) -> (Vec<u8>, u32) {
     (out, crc)
 }
 
-/// Reads and checks the frame that lies under `key`.
+/// Decodes and verifies the frame stored under `key`.
 pub fn decode(key: u64, bytes: &Bytes) -> Result<Frame, Error> {
     if bytes.len() < HEAD + 4 {
         return Err(Error::Length { key, expected: HEAD + 4, actual: bytes.len() });

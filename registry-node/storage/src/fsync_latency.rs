@@ -1,4 +1,4 @@
-//! How long the disk takes to make a batch of writes durable, lately.
+//! Tracks how long recent batches of writes took to become durable.
 
 use std::{
     collections::VecDeque,
@@ -22,31 +22,32 @@ impl FsyncObserver for NoMetrics {
     fn observe_fsync(&self, _: Duration) {}
 }
 
-/// What is older says nothing about the disk as it is now.
+/// Samples older than this are discarded.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Barriers remembered; a disk that is fast has more of them in a minute, and then the newest tell.
+/// The maximum number of samples. A fast disk produces more within the window, and the newest are kept.
 const SAMPLES_MAX: usize = 1_000;
-/// A disk is as slow as this many of its barriers, at least: one that carried a snapshot is no rule.
+/// The reported latency must be reached by at least this many fsyncs, so that an outlier such as a snapshot write is
+/// ignored.
 const SAMPLES_MIN: usize = 3;
 
-/// The last barriers. Cheap to clone.
+/// The latencies of recent fsyncs. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct FsyncLatency(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
 
 impl FsyncLatency {
-    /// Notes a barrier that ended at `now`.
+    /// Records an fsync that finished at `now`.
     pub(super) fn note(&self, now: Instant, took: Duration) {
-        let mut fsyncs = self.0.lock().expect("no panic while it is held");
+        let mut fsyncs = self.0.lock().expect("lock is not poisoned");
         if fsyncs.len() == SAMPLES_MAX {
             fsyncs.pop_front();
         }
         fsyncs.push_back((now, took));
     }
 
-    /// What one barrier in a hundred of the last minute took at least, and three of them; none if there were no
-    /// three.
+    /// The 99th percentile of the last minute's fsync latencies, capped at the third-slowest sample. Returns `None`
+    /// with fewer than three samples.
     pub fn p99(&self, now: Instant) -> Option<Duration> {
-        let mut fsyncs = self.0.lock().expect("no panic while it is held");
+        let mut fsyncs = self.0.lock().expect("lock is not poisoned");
         while fsyncs.front().is_some_and(|(at, _)| now.duration_since(*at) > WINDOW) {
             fsyncs.pop_front();
         }
@@ -71,18 +72,18 @@ mod tests {
     }
 
     #[test]
-    fn a_few_slow_barriers_are_no_rule_and_one_in_a_hundred_is() {
+    fn p99_ignores_up_to_two_outliers() {
         let start = Instant::now();
         assert_eq!(fsync_latency(start, []).p99(start), None);
         assert_eq!(fsync_latency(start, [900, 900]).p99(start), None);
         assert_eq!(fsync_latency(start, [2, 900, 2, 900, 2]).p99(start), Some(2 * MS));
         assert_eq!(fsync_latency(start, [2, 900, 700, 900, 2]).p99(start), Some(700 * MS));
-        // Of a thousand the tenth slowest.
+        // With 1,000 samples, the result is the tenth slowest.
         assert_eq!(fsync_latency(start, (1..=1_000).rev()).p99(start), Some(991 * MS));
     }
 
     #[test]
-    fn what_was_long_ago_is_forgotten() {
+    fn old_samples_are_discarded() {
         let start = Instant::now();
         let old = fsync_latency(start, [900; 20]);
         assert_eq!(old.p99(start + WINDOW), Some(900 * MS));

@@ -1,5 +1,5 @@
-//! A store that nobody runs, read as far as it can be read. Nothing in its directory changes: sled writes when it
-//! opens, so what is opened is a copy. What is wrong in one place does not hide what is whole elsewhere.
+//! Reads as much as possible of a stopped node's store. The directory is not modified: sled writes when it opens, so a
+//! copy is opened instead. Corruption in one place does not hide intact data elsewhere.
 
 use std::{
     collections::BTreeMap,
@@ -23,55 +23,55 @@ use super::{
     schema::{FORMAT_KEY, PURGED_KEY, SNAPSHOT_KEY, SnapshotPointer, VersionedVote, crc_of, unseal},
 };
 
-/// Format 1 kept the bare vote here.
+/// The key of the unnumbered vote in format 1.
 const VOTE_1_KEY: &[u8] = b"vote";
 /// The files that a running node holds a lock on.
 const LOCKED: [&str; 2] = ["lock", "sled/db"];
-/// Closing writes what is in memory; a busy disk may take its time.
+/// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
 const RELEASE_WITHIN: Duration = Duration::from_secs(60);
 const RELEASE_POLL: Duration = Duration::from_millis(2);
 
-/// Why nothing was read.
+/// Why a store could not be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
-    /// Somebody runs it.
-    #[error("a running node holds {}: stop it first, or look at a copy of the directory", .dir.display())]
+    /// A running node has locked the directory.
+    #[error("a running node holds the lock on {}: stop the node first, or use a copy of the directory", .dir.display())]
     Held {
         /// The directory.
         dir: PathBuf,
     },
     /// There is no store.
-    #[error("{} holds no store of a node: it should have a directory `{DATABASE}`", .dir.display())]
+    #[error("{} holds no store: the subdirectory `{DATABASE}` is missing", .dir.display())]
     None {
         /// The directory.
         dir: PathBuf,
     },
-    /// The operating system says no.
+    /// An I/O operation failed.
     #[error("cannot read the store in {}", .dir.display())]
     Io {
         /// The directory.
         dir: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Something that is not what was written.
+/// A problem found in a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Corruption {
     /// File, tree and index, as far as they are known.
     pub location: String,
-    /// What is wrong there.
+    /// A description of the problem.
     pub what: String,
 }
 
-/// What lies in a store.
+/// The contents of a store.
 #[derive(Debug, Default)]
 pub struct Inspection {
-    /// Every file, relative to the directory, with its bytes.
+    /// Every file, relative to the directory, with its size in bytes.
     pub files: Vec<(PathBuf, u64)>,
-    /// The version of everything in it.
+    /// The format version of the store.
     pub format: Option<u32>,
     /// [`Slot::Vote`].
     pub vote: Option<Vec<u8>>,
@@ -79,21 +79,21 @@ pub struct Inspection {
     pub committed: Option<Vec<u8>>,
     /// [`Slot::Identity`].
     pub identity: Option<Vec<u8>>,
-    /// How far the log was purged.
+    /// The purge position of the log.
     pub purged: Option<Purged>,
-    /// The entries of every frame that is whole, by index; what was purged is left out.
+    /// The entries of all intact frames, by index, without purged entries.
     pub entries: BTreeMap<u64, Bytes>,
-    /// The snapshot, if it is whole.
+    /// The snapshot, if it is intact.
     pub snapshot: Option<Snapshot>,
-    /// Everything below this index was called durable once, by the file beside the database.
+    /// According to the manifest, all entries below this index were once durable.
     pub promised: Option<u64>,
-    /// Everything that is wrong.
+    /// The corruption that was found.
     pub corruptions: Vec<Corruption>,
-    /// What is worth knowing and nothing wrong.
+    /// Findings that are not corruption.
     pub notes: Vec<Corruption>,
 }
 
-/// Reads the store in `dir`, which no node may be running. Holds its locks meanwhile.
+/// Reads the store in `dir` while holding its locks. Fails if a node is running there.
 pub fn inspect_dir(dir: &Path) -> Result<Inspection, InspectError> {
     let io = |source| InspectError::Io { dir: dir.into(), source };
     if !dir.join(DATABASE).is_dir() && !dir.join(MANIFEST_FILE).is_file() {
@@ -101,15 +101,15 @@ pub fn inspect_dir(dir: &Path) -> Result<Inspection, InspectError> {
     }
     let _held = hold(dir)?;
     let mut inspection = Inspection { files: files(dir).map_err(io)?, ..Inspection::default() };
-    let beside = inspection.read_manifest(dir).map_err(io)?;
+    let manifest_state = inspection.read_manifest(dir).map_err(io)?;
     if !dir.join(DATABASE).is_dir() {
         inspection.add_corruption(DATABASE, "the database is missing");
-        inspection.take_promises(&beside, None, &BTreeMap::new());
+        inspection.check_manifest(&manifest_state, None, &BTreeMap::new());
         return Ok(inspection);
     }
-    inspection.read_database(dir, Damage::Refused, &beside).map_err(io)?;
+    inspection.read_database(dir, Damage::Refused, &manifest_state).map_err(io)?;
     if !inspection.corruptions.is_empty() {
-        inspection.read_database(dir, Damage::Skipped, &beside).map_err(io)?;
+        inspection.read_database(dir, Damage::Skipped, &manifest_state).map_err(io)?;
     }
     Ok(inspection)
 }
@@ -133,7 +133,7 @@ pub fn hold(dir: &Path) -> Result<Vec<File>, InspectError> {
     Ok(held)
 }
 
-/// Returns once nobody has the store open any more: its thread ends a moment after the last handle.
+/// Waits until the store is unlocked. The storage thread exits shortly after the last handle is dropped.
 pub fn await_release(dir: &Path) -> io::Result<()> {
     let deadline = Instant::now() + RELEASE_WITHIN;
     loop {
@@ -148,24 +148,24 @@ pub fn await_release(dir: &Path) -> io::Result<()> {
 }
 
 impl Inspection {
-    /// Adds something wrong, unless it is there.
+    /// Records a corruption, unless it is already recorded.
     pub fn add_corruption(&mut self, location: impl Into<String>, what: impl Into<String>) {
         add(&mut self.corruptions, location, what);
     }
 
-    /// Reads a copy of the database: as a node would, or whatever is whole in it.
-    fn read_database(&mut self, dir: &Path, damage: Damage, beside: &ManifestState) -> io::Result<()> {
+    /// Reads a copy of the database. `damage` selects whether to stop at corruption, as a node does, or to skip it.
+    fn read_database(&mut self, dir: &Path, damage: Damage, manifest_state: &ManifestState) -> io::Result<()> {
         let copy = tempfile::tempdir()?;
         let copy = copy.path().join(DATABASE);
         copy_all(&dir.join(DATABASE), &copy)?;
         match catch_panic(|| Database::open(&copy, damage)) {
-            Ok(disk) => self.take(&disk, beside),
+            Ok(disk) => self.take(&disk, manifest_state),
             Err(error) => self.add_corruption(DATABASE, format!("the database cannot be opened: {error}")),
         }
         Ok(())
     }
 
-    /// What the file beside the database says; a directory of format 1 has none.
+    /// Reads the manifest. A directory of format 1 has none.
     fn read_manifest(&mut self, dir: &Path) -> io::Result<ManifestState> {
         let bytes = match fs::read(dir.join(MANIFEST_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ManifestState::Missing),
@@ -175,15 +175,15 @@ impl Inspection {
             Ok(manifest) => {
                 if manifest.torn {
                     let what =
-                        "one of its two slots cannot be read: a crash may have torn it, or it is damaged";
+                        "one of the two slots is unreadable: it was torn by a crash or is damaged";
                     add(&mut self.notes, MANIFEST_FILE, what);
                 }
-                Ok(ManifestState::Says(Box::new(manifest.record)))
+                Ok(ManifestState::Valid(Box::new(manifest.record)))
             }
             Err(Unreadable::Newer(version)) => {
                 self.add_corruption(
                     MANIFEST_FILE,
-                    format!("it has version {version}: use the newer program"),
+                    format!("unsupported version {version}: run the newer binary"),
                 );
                 Ok(ManifestState::Unreadable)
             }
@@ -194,14 +194,14 @@ impl Inspection {
         }
     }
 
-    fn take(&mut self, disk: &impl Disk, beside: &ManifestState) {
+    fn take(&mut self, disk: &impl Disk, manifest_state: &ManifestState) {
         match self.meta(disk, FORMAT_KEY).map(|bytes| unseal::<u32>(&bytes)) {
-            None => self.add_corruption("sled/meta format", "it is missing"),
+            None => self.add_corruption("sled/meta format", "the format marker is missing"),
             Some(Err(error)) => self.add_corruption("sled/meta format", error.to_string()),
             Some(Ok(found)) => {
                 self.format = Some(found);
                 if found > FORMAT {
-                    let what = format!("{found}, and this program knows {FORMAT}: use the newer program");
+                    let what = format!("format {found} is newer than {FORMAT}: run the newer binary");
                     return self.add_corruption("sled/meta format", what);
                 }
             }
@@ -216,18 +216,18 @@ impl Inspection {
                 None
             }
         };
-        let ends = self.take_log(disk, beside.claimed());
+        let ends = self.take_log(disk, manifest_state.claimed());
         self.take_snapshot(disk);
-        if matches!(beside, ManifestState::Missing) && self.format.is_some_and(|format| format > 1) {
+        if matches!(manifest_state, ManifestState::Missing) && self.format.is_some_and(|format| format > 1) {
             self.add_corruption(
                 MANIFEST_FILE,
-                "it is missing, and the database cannot be believed without it",
+                "the manifest is missing, so the database cannot be verified",
             );
         }
-        self.take_promises(beside, versioned_vote, &ends);
+        self.check_manifest(manifest_state, versioned_vote, &ends);
     }
 
-    /// The vote, and how many were kept.
+    /// Reads the vote and returns its sequence number.
     fn take_vote(&mut self, disk: &impl Disk) -> Option<u64> {
         let Some(bytes) = self.meta(disk, Slot::Vote.key()) else {
             self.vote = self.meta(disk, VOTE_1_KEY);
@@ -245,14 +245,14 @@ impl Inspection {
         }
     }
 
-    /// Compares the database with what was promised of it. `ends` has the checksum of every whole frame by the index after it.
-    fn take_promises(
+    /// Compares the database with the manifest. `ends` maps the index after each intact frame to the frame's checksum.
+    fn check_manifest(
         &mut self,
-        beside: &ManifestState,
+        manifest_state: &ManifestState,
         versioned_vote: Option<u64>,
         ends: &BTreeMap<u64, u32>,
     ) {
-        let ManifestState::Says(record) = beside else { return };
+        let ManifestState::Valid(record) = manifest_state else { return };
         self.promised = Some(record.durable_end());
         match &record.state {
             State::Intact => {}
@@ -268,7 +268,7 @@ impl Inspection {
             match &self.identity {
                 None => self.identity = Some(identity.clone()),
                 Some(ours) if ours != identity => {
-                    self.add_corruption(MANIFEST_FILE, "it belongs to another node than the database")
+                    self.add_corruption(MANIFEST_FILE, "the manifest and the database belong to different nodes")
                 }
                 Some(_) => {}
             }
@@ -277,7 +277,7 @@ impl Inspection {
             let (found, kept) = (versioned_vote.unwrap_or(0), record.votes);
             self.add_corruption(
                 "sled/meta ballot",
-                format!("the newest vote is number {found}, and number {kept} was kept"),
+                format!("the newest vote is number {found}, but number {kept} was durable"),
             );
             self.vote.clone_from(&record.vote);
         }
@@ -286,7 +286,7 @@ impl Inspection {
         if !record.log.iter().any(|claim| holds(claim.next, claim.crc)) {
             let next = record.log.iter().map(|claim| claim.next).max().unwrap_or(0);
             let what = format!(
-                "it has no frame that ends before index {next} as it was written, and one was durable"
+                "the durable frame that ends before index {next} is missing or was modified"
             );
             self.add_corruption("sled/log", what);
         }
@@ -295,7 +295,7 @@ impl Inspection {
             let kept = record.snapshot;
             self.add_corruption(
                 "sled/snapshot",
-                format!("it holds the entries below {reach}, and one held those below {kept}"),
+                format!("the snapshot covers entries below {reach}, but one below {kept} was durable"),
             );
         }
     }
@@ -309,13 +309,13 @@ impl Inspection {
                 None
             }
             Err(_) => {
-                self.add_corruption(location(), "the database cannot read it");
+                self.add_corruption(location(), "the database panicked while reading this key");
                 None
             }
         }
     }
 
-    /// All pairs of a tree that can be read; what comes after one that cannot is not.
+    /// Reads the pairs of a tree up to the first unreadable one.
     fn pairs(
         &mut self,
         disk: &impl Disk,
@@ -341,8 +341,9 @@ impl Inspection {
         pairs
     }
 
-    /// Takes every entry that is whole. What is torn behind everything that was promised is none, and neither is what
-    /// follows it: a node would drop it. Gives the checksum of every whole frame by the index after it.
+    /// Reads all intact entries. A torn frame after the durable end is not corruption: a node would drop it and all
+    /// later frames, so they are skipped. Returns the checksum of each intact frame, keyed by the index after the
+    /// frame.
     fn take_log(&mut self, disk: &impl Disk, claimed: u64) -> BTreeMap<u64, u32> {
         let begin = self.purged.as_ref().map_or(0, |purged| purged.index + 1);
         let mut ends = BTreeMap::new();
@@ -350,7 +351,7 @@ impl Inspection {
         let mut next = begin;
         for (key, value) in self.pairs(disk, Tree::Log, &[], "sled/log") {
             let Ok(key) = <[u8; 8]>::try_from(key.as_slice()).map(u64::from_be_bytes) else {
-                self.add_corruption("sled/log", format!("a key of {} bytes", key.len()));
+                self.add_corruption("sled/log", format!("invalid key of {} bytes", key.len()));
                 continue;
             };
             let frame = frame::decode(key, &Bytes::from(value));
@@ -361,7 +362,7 @@ impl Inspection {
             let location = format!("sled/log frame {key}");
             if let Some(what) = wrong {
                 if key >= claimed {
-                    let what = format!("{what}; nothing from here on was promised, and a node would drop it");
+                    let what = format!("{what}; a node would drop this unacknowledged end of the log");
                     add(&mut self.notes, location, what);
                     break;
                 }
@@ -388,13 +389,13 @@ impl Inspection {
         let pairs = self.pairs(disk, Tree::Snapshot, &pointer.generation.to_be_bytes(), &location);
         let chunks: Vec<Bytes> = pairs.into_iter().map(|(_, chunk)| chunk.into()).collect();
         if chunks.len() != pointer.chunks as usize {
-            let what = format!("{} of {} chunks are there", chunks.len(), pointer.chunks);
+            let what = format!("found {} of {} chunks", chunks.len(), pointer.chunks);
             return self.add_corruption(location, what);
         }
         if crc_of(&chunks) != pointer.crc {
             return self.add_corruption(
                 location,
-                "its chunks are not the ones that were written: the checksum over them differs",
+                "the checksum of the chunks does not match",
             );
         }
         self.snapshot = Some(Snapshot { index: pointer.index, meta: pointer.meta, chunks });
@@ -408,38 +409,39 @@ fn add(list: &mut Vec<Corruption>, location: impl Into<String>, what: impl Into<
     }
 }
 
-/// What the file beside the database says.
+/// The result of reading the manifest.
 enum ManifestState {
-    Says(Box<Record>),
+    Valid(Box<Record>),
     Missing,
     Unreadable,
 }
 
 impl ManifestState {
-    /// Frames from here on were not promised to anybody.
+    /// The index from which the manifest does not record frames as durable.
     fn claimed(&self) -> u64 {
         match self {
-            ManifestState::Says(record) => record.log.iter().map(|claim| claim.next).min().unwrap_or(0),
+            ManifestState::Valid(record) => record.log.iter().map(|claim| claim.next).min().unwrap_or(0),
             ManifestState::Missing | ManifestState::Unreadable => u64::MAX,
         }
     }
 }
 
-/// Why a whole frame does not belong where it lies: after `last`, or, if that one is not known, where `next` is expected.
+/// Returns why an intact frame is out of sequence. It must follow `last`, or start no later than `next` if `last` is
+/// unknown.
 fn misplaced(frame: &Frame, last: Option<&Frame>, next: u64) -> Option<String> {
     match last {
         None if frame.first > next => {
-            Some(format!("entries {next} to {} are missing before it", frame.first - 1))
+            Some(format!("entries {next} to {} are missing before this frame", frame.first - 1))
         }
         None => None,
         Some(last) if frame.first > last.last() + 1 => {
-            Some(format!("entries {} to {} are missing before it", last.last() + 1, frame.first - 1))
+            Some(format!("entries {} to {} are missing before this frame", last.last() + 1, frame.first - 1))
         }
         Some(last) if frame.first <= last.last() => {
-            Some(format!("it begins at {}, and the one before it ends at {}", frame.first, last.last()))
+            Some(format!("the frame starts at {}, but the previous one ends at {}", frame.first, last.last()))
         }
         Some(last) if frame.previous != last.crc => {
-            Some("it was written after another frame than the one before it".into())
+            Some("the frame's chain checksum does not match the previous frame".into())
         }
         Some(_) => None,
     }

@@ -1,26 +1,23 @@
-//! The database's own files: what becomes of keys, one record after the other, written and synced by the thread that
-//! owns them.
+//! An append-only journal of key changes, written and synced by the thread that owns it.
 //!
-//! A record is an envelope of [`Kind::CHANGE`]; its payload, little-endian:
+//! A record is an envelope of [`Kind::CHANGE`] with this little-endian payload:
 //!
 //! ```text
 //! number u64 | tree u8 | removed u8 | key length u16 | key | value
 //! ```
 //!
-//! Numbers rise by one over the whole life of a journal, so that nothing can be missing between two records, and
-//! nothing old pass for something new. Records lie in segments, files that are only ever written at their end:
+//! Record numbers increase by one over the whole life of a journal, so gaps and stale records are detected. Records are
+//! stored in append-only segment files:
 //!
-//! - What a batch changes is written in one piece and synced once. A segment grows by [`GROWTH`] at a time, of zeros
-//!   that are written with the batch: all other syncs find its length and its blocks as they were, and have no
-//!   metadata to commit, which would double their time.
-//! - A segment begins with a copy of all marks, so that an older one is needed for frames of the log alone. Those go
-//!   from the oldest on, and once that is durable, so do the oldest segments that hold no value any more.
-//! - Opening changes nothing. What follows the last whole record of the last segment is the torn end of a batch that
-//!   nobody was told of, or damage: the sidecar knows. Nothing is ever written behind it, but into a new segment.
+//! - A batch takes one write and one fsync. A segment grows in steps of [`GROWTH`], by zeros that are written with
+//!   the batch. All other fsyncs then have no file metadata to commit, which would double their latency.
+//! - A segment starts with a copy of all metadata values, so older segments are needed only for log frames. Frames
+//!   are purged oldest first. Once a purge is durable, the oldest segments without live values are deleted.
+//! - Opening modifies nothing. Bytes after the last complete record of the last segment are either a torn,
+//!   unacknowledged batch or corruption, and the manifest decides which. Later writes go to a new segment.
 //!
-//! # Why not write into used segments, instead of new ones?
-//! With batches of 1 KiB a sync takes as long in a file that grows like this as in one whose blocks were written before;
-//! with 8 KiB a fifth longer. That is not worth files in which an old record must never pass for a new one.
+//! Segments are not recycled. With 1 KiB batches, an fsync takes as long in a growing file as in a recycled one, and
+//! with 8 KiB batches 20% longer. That gain does not justify the risk of mistaking an old record for a new one.
 
 use std::{
     collections::BTreeMap,
@@ -38,13 +35,13 @@ use super::disk::{Disk, Pair, Tree, inject_io_error, invalid_data};
 #[cfg(test)]
 mod tests;
 
-/// A segment takes no new batch from here on. Larger ones would hold back more room that is free in fact, smaller ones
-/// would be begun more often, at the price of two syncs.
-/// Unit tests see many of them.
+/// The size at which a segment accepts no more batches. Larger segments would hold on to more reclaimable space.
+/// Smaller ones would be created more often, at two fsyncs each. Unit tests use a small size to get many segments.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 32 << 10 } else { 8 << 20 };
-/// One sync in so many bytes, 256 KiB, commits metadata. An almost empty store takes as much of the disk.
+/// The step by which a segment grows, 256 KiB. One fsync per step commits file metadata. A nearly empty store uses this
+/// much disk space.
 const GROWTH: u64 = SEGMENT_BYTES / 32;
-/// What the buffer of a batch may keep for the next one.
+/// The capacity that the batch buffer retains between batches.
 const BATCH_BYTES: usize = 1 << 20;
 
 const VERSION: u16 = 1;
@@ -53,21 +50,21 @@ const HEAD: usize = 8 + 1 + 1 + 2;
 /// Keys and values, most of them frames of the log.
 pub struct Journal {
     dir: PathBuf,
-    /// By number. The last one is written to.
+    /// Segment files by number. Writes go to the last one.
     segments: BTreeMap<u64, File>,
     values: BTreeMap<(Tree, Vec<u8>), ValueLocation>,
-    /// Of the next record.
+    /// The number of the next record.
     number: u64,
     /// Where the last segment's records end.
     end: u64,
-    /// How long that segment is: zeros behind `end`, unless it is torn.
+    /// The file length of the last segment. The bytes after `end` are zero unless the segment is torn.
     length: u64,
     torn: bool,
-    /// Records since the last sync; they will lie at `end`.
+    /// Records since the last sync. They will be written at `end`.
     batch: Vec<u8>,
 }
 
-/// Where a value lies.
+/// The position of a value in a segment.
 #[derive(Debug, Clone, Copy)]
 struct ValueLocation {
     segment: u64,
@@ -75,18 +72,18 @@ struct ValueLocation {
     length: usize,
 }
 
-/// What is done about damage to a database.
+/// How to handle corruption when opening a database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
-    /// Nothing that follows it is read: what is there is what was written up to some moment.
+    /// Stop at the corruption. The result is a prefix of what was written.
     Refused,
-    /// Whatever is whole is read.
+    /// Skip the corruption and read every intact record.
     Skipped,
 }
 
 impl Journal {
-    /// Opens the journal in `dir`, or begins one. What was found is durable on return.
-    /// [`io::ErrorKind::InvalidData`] says that something is missing before its end.
+    /// Opens or creates the journal in `dir`. The existing records are durable on return. Returns
+    /// [`io::ErrorKind::InvalidData`] if records are missing before the end.
     pub fn open(dir: &Path, damage: Damage) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         let mut segments = BTreeMap::new();
@@ -120,7 +117,7 @@ impl Journal {
         self.dir.join(format!("{segment:08}"))
     }
 
-    /// Notes what is in the next segment.
+    /// Indexes the records of the next segment.
     fn take(&mut self, segment: u64, file: File, damage: Damage) -> io::Result<()> {
         let bytes = fs::read(self.path(segment))?;
         let mut end = 0;
@@ -128,7 +125,7 @@ impl Journal {
             let first = self.segments.is_empty() && end == 0;
             if record.number != self.number && !first && damage == Damage::Refused {
                 return Err(invalid_data(format!(
-                    "record {} of its journal is missing: {segment:08} goes on with {}",
+                    "journal record {} is missing: segment {segment:08} continues with {}",
                     self.number, record.number
                 )));
             }
@@ -142,7 +139,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Remembers where the value of a record lies that ends at `end`.
+    /// Updates the index for a record that ends at offset `end`.
     fn note(&mut self, record: &Record<'_>, segment: u64, end: u64) {
         let key = (record.tree, record.key.to_vec());
         match record.value {
@@ -155,7 +152,7 @@ impl Journal {
     }
 
     fn read(&self, location: ValueLocation) -> io::Result<Vec<u8>> {
-        let (last, _) = self.segments.last_key_value().expect("a value lies in a segment");
+        let (last, _) = self.segments.last_key_value().expect("a stored value implies a segment");
         if location.segment == *last && location.at >= self.end {
             let at = (location.at - self.end) as usize;
             return Ok(self.batch[at..at + location.length].to_vec());
@@ -178,11 +175,11 @@ impl Journal {
         let record = Record { number: self.number, tree, key, value };
         self.number += 1;
         self.batch.extend_from_slice(&record.encode());
-        let (&segment, _) = self.segments.last_key_value().expect("it was begun");
+        let (&segment, _) = self.segments.last_key_value().expect("a segment is open");
         self.note(&record, segment, self.end + self.batch.len() as u64);
     }
 
-    /// Begins a segment with all marks, and removes those that hold nothing any more.
+    /// Starts a segment with a copy of all metadata values, and deletes the segments without live values.
     fn begin_segment(&mut self) -> io::Result<()> {
         let meta: Vec<Pair> = self.scan(Tree::Meta, &[]).collect::<io::Result<_>>()?;
         let segment = self.segments.last_key_value().map_or(1, |(last, _)| last + 1);
@@ -195,11 +192,11 @@ impl Journal {
         self.delete_old_segments()
     }
 
-    /// Removes the oldest segments as far as they hold nothing any more. All that was removed must be synced.
+    /// Deletes the oldest segments that hold no live value. All removals must already be synced.
     pub fn delete_old_segments(&mut self) -> io::Result<()> {
         let Some((&last, _)) = self.segments.last_key_value() else { return Ok(()) };
         let oldest = self.values.values().map(|location| location.segment).min().unwrap_or(last);
-        // In this order: a removal must not be forgotten before what it removed.
+        // Oldest first: a removal record must outlive the value that it removed.
         while let Some(entry) = self.segments.first_entry().filter(|entry| *entry.key() < oldest) {
             let (segment, _) = entry.remove_entry();
             inject_io_error(fs::remove_file(self.path(segment)))?;
@@ -232,7 +229,7 @@ impl Disk for Journal {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let (_, file) = self.segments.last_key_value().expect("a batch is for a segment");
+        let (_, file) = self.segments.last_key_value().expect("a pending batch implies a segment");
         let end = self.end + self.batch.len() as u64;
         if end > self.length {
             self.length = end.next_multiple_of(GROWTH);
@@ -249,7 +246,7 @@ impl Disk for Journal {
     }
 }
 
-/// What became of a key.
+/// An insertion or removal of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Record<'a> {
     number: u64,
@@ -261,7 +258,7 @@ struct Record<'a> {
 
 impl<'a> Record<'a> {
     fn encode(&self) -> Vec<u8> {
-        let key_length = u16::try_from(self.key.len()).expect("keys are names and numbers");
+        let key_length = u16::try_from(self.key.len()).expect("keys are shorter than 64 KiB");
         let payload = [
             &self.number.to_le_bytes()[..],
             &[self.tree as u8, self.value.is_none().into()],
@@ -272,12 +269,12 @@ impl<'a> Record<'a> {
         envelope::seal_bytes(Kind::CHANGE, VERSION, &payload.concat())
     }
 
-    /// On disk.
+    /// The encoded length in bytes.
     fn length(&self) -> usize {
         HEADER_BYTES + HEAD + self.key.len() + self.value.map_or(0, <[u8]>::len)
     }
 
-    /// The record at the beginning of `bytes`, if there is a whole one.
+    /// Decodes the record at the start of `bytes`, if it is intact.
     fn read(bytes: &'a [u8]) -> Option<Self> {
         let (version, payload, _) = envelope::open_prefix(bytes, Kind::CHANGE).ok()?;
         let (head, rest) = payload.split_first_chunk::<HEAD>()?;
@@ -288,7 +285,7 @@ impl<'a> Record<'a> {
         (version == VERSION).then_some(Self { number: u64::from_le_bytes(*number), tree, key, value })
     }
 
-    /// The record at `at`, or the next one that can be salvaged behind it; and where it lies.
+    /// Returns the record at `at` with its offset. With `Damage::Skipped`, searches forward for the next intact record.
     fn next(bytes: &'a [u8], at: usize, damage: Damage) -> Option<(usize, Self)> {
         let reach = if damage == Damage::Refused { at + 1 } else { bytes.len() };
         (at..reach.min(bytes.len())).find_map(|at| Some((at, Self::read(&bytes[at..])?)))

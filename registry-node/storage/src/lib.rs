@@ -1,10 +1,10 @@
-//! What a node keeps: log, vote, pointers, snapshots, as bytes and indices. Durable when it says so.
+//! Durable storage for a node's Raft log, vote, metadata and snapshots, all handled as opaque bytes and indices.
 //!
-//! One thread owns the database (`writer`). Whatever waits in its queue is written together and pays for one
-//! sync (`journal`); snapshots lie in sled (`disk`), and `database` puts the two together. The log lies in checksummed,
-//! chained frames (`frame`), and a small file beside the database says what was promised (`manifest`). Opening verifies
-//! all of it (`recovery`): a store is exactly what it was, or in quarantine, or refused, so that a damaged one never
-//! answers for an intact one.
+//! One thread owns the database (`writer`). It writes all queued jobs as one batch with one fsync (`journal`).
+//! Snapshots are stored in sled (`disk`), and `database` combines the two. The log consists of checksummed, chained
+//! frames (`frame`), and a small file beside the database records what is durable (`manifest`). Opening a store
+//! verifies all of this (`recovery`). The store then opens unchanged, enters quarantine or fails to open, so a damaged
+//! store is never mistaken for an intact one. See `docs/storage.md`.
 
 mod database;
 mod directory;
@@ -52,76 +52,76 @@ pub use self::{
     space::{BALLAST, Full, Space},
 };
 
-/// The version of everything in a store's directory. An older program refuses a newer directory.
-/// 1: no sidecar, votes without a number. 2: log and marks in sled.
+/// The format version of the store directory. An older binary refuses a newer directory. Format 1 had no manifest and
+/// unnumbered votes. Format 2 kept the log and the metadata in sled.
 pub const FORMAT: u32 = 3;
 
-/// Jobs that may wait for the writer; beyond it callers wait.
+/// Capacity of the writer's job queue. Callers wait when it is full.
 const QUEUE: usize = 4_096;
 
-/// Called when a write is durable, or has failed; then the process is about to end.
+/// Called when a write is durable or has failed. After a failure the process is about to exit.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Why a store cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system says no.
+    /// An I/O operation failed.
     #[error("cannot open the store in {}", .dir.display())]
     Io {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// What is there is not what was written, and the node's peers cannot repair it in place.
+    /// The stored data is corrupt, and the node's peers cannot repair it in place.
     #[error(
-        "the store is damaged: {}: {what}. Nothing was removed: keep {} for inspection, and replace this node by a new one \
-         with a new id: `registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT`. If no other member has the data, \
-         `registry-node recover --help` says what can be saved", .dir.join(.file).display(), .dir.display()
+        "the store is damaged: {}: {what}. Nothing was removed. Keep {} for inspection, and replace this node with one that has \
+         a new id: `registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT`. If no other member has the data, \
+         see `registry-node recover --help`", .dir.join(.file).display(), .dir.display()
     )]
     Damaged {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// The file or directory in it.
+        /// The damaged file or directory, relative to `dir`.
         file: PathBuf,
-        /// Where and how.
+        /// A description of the damage.
         what: String,
     },
-    /// The database and the sidecar are of two nodes.
+    /// The database and the manifest belong to different nodes.
     #[error(
-        "{} does not belong to {}: they are of two different nodes. Put each node's own files together again; \
-         a node whose own are lost is replaced by a new one with a new id: `registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT`",
+        "{} does not match {}: they belong to two different nodes. Restore each node's own files. If they are lost, \
+         replace the node with one that has a new id: `registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT`",
         .dir.join(directory::MANIFEST_FILE).display(), .dir.join(directory::DATABASE).display()
     )]
     Foreign {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
     },
-    /// Too many damaged databases lie there already.
+    /// The directory already holds the maximum number of damaged databases.
     #[error(
-        "the database in {} is damaged ({what}), and {count} damaged ones are set aside there already: this disk needs a look. \
-         Remove {}.damaged-* once they are not needed any more, and start this node again", .dir.display(), directory::DATABASE
+        "the database in {} is damaged ({what}), and {count} damaged databases were already set aside there. Check the disk. \
+         Remove {}.damaged-* when they are no longer needed, and restart this node", .dir.display(), directory::DATABASE
     )]
     TooManyDamaged {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// How many.
+        /// The number of databases that were set aside.
         count: u32,
-        /// What is wrong with the newest.
+        /// A description of the damage to the current database.
         what: String,
     },
-    /// Written by a newer program.
-    #[error("the store in {} has format {found}, this program knows {FORMAT}: start the newer program again", .dir.display())]
+    /// The store was written by a newer binary.
+    #[error("the store in {} has format {found}, but this binary supports only up to {FORMAT}: run the newer binary", .dir.display())]
     Newer {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// Its format.
+        /// The format version of the store.
         found: u32,
     },
 }
 
-/// Single values kept beside the log. Their bytes are the caller's, checksummed by the caller's envelope.
+/// Single values stored beside the log. The caller encodes them and adds a checksum with its own envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Slot {
     /// Raft's vote.
@@ -142,34 +142,34 @@ impl Slot {
     }
 }
 
-/// How far the log has been purged: the index, and the caller's bytes for it.
+/// The purge position of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purged {
-    /// Entries up to here are gone.
+    /// Entries up to and including this index are deleted.
     pub index: u64,
-    /// The caller's description of the last of them.
+    /// The caller's encoded log id of the last deleted entry.
     pub log_id: Vec<u8>,
 }
 
-/// A snapshot as it was saved.
+/// A snapshot with its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last log index it holds. A snapshot never replaces one that reaches further.
+    /// The last log index that the snapshot covers. A snapshot never replaces one with a higher index.
     pub index: u64,
-    /// The caller's description.
+    /// The caller's encoded snapshot metadata.
     pub meta: Vec<u8>,
-    /// Its chunks, in order.
+    /// The data chunks, in order.
     pub chunks: Vec<Bytes>,
 }
 
-/// A snapshot that was saved, without its chunks: they lie on the disk until another one takes its place.
+/// A saved snapshot without its chunks, which stay on disk until another snapshot replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotHandle {
     /// [`Snapshot::index`].
     pub index: u64,
     /// [`Snapshot::meta`].
     pub meta: Vec<u8>,
-    /// Bytes of all chunks together.
+    /// Total size of the chunks in bytes.
     pub bytes: u64,
     /// Checksum over all chunks, in order.
     crc: u32,
@@ -182,18 +182,18 @@ impl SnapshotHandle {
     }
 }
 
-/// Why a node takes no part although it runs.
+/// The state of a node that is running but must be repaired before it participates in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quarantine {
-    /// What was wrong with the database that was set aside.
+    /// A description of the damage to the database that was set aside.
     pub why: String,
-    /// The log has to hold all entries below again: they were durable once.
+    /// All entries below this index were once durable. The log must contain them again before the quarantine ends.
     pub floor: u64,
     /// The newest vote when the database was set aside.
     pub vote_before: Option<Vec<u8>>,
 }
 
-/// What was found at opening.
+/// The state read from the store at startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// [`Slot::Vote`].
@@ -202,24 +202,24 @@ pub struct Recovered {
     pub committed: Option<Vec<u8>>,
     /// [`Slot::Identity`].
     pub identity: Option<Vec<u8>>,
-    /// How far the log was purged.
+    /// The purge position of the log.
     pub purged: Option<Purged>,
-    /// The entries that are there.
+    /// The index range of the stored entries.
     pub log: Range<u64>,
-    /// The newest whole snapshot.
+    /// The newest complete snapshot.
     pub snapshot: Option<Snapshot>,
-    /// Set if the log is not what it was: this node must not vote until [`Store::rejoin`] says so.
+    /// Set if log data was lost. The node must not vote until [`Store::rejoin`] returns true.
     pub quarantine: Option<Quarantine>,
 }
 
-/// A handle to the thread that owns the database. Cheap to clone; the thread ends with the last handle.
+/// A handle to the thread that owns the database. Cheap to clone. The thread exits when the last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct Store {
     jobs: mpsc::Sender<Job>,
-    /// What the next append takes along, or the end does.
+    /// The commit position to write with the next append or at shutdown.
     committed: writer::PendingCommit,
     space: Space,
-    /// Held by whoever saves a snapshot.
+    /// Held while a snapshot is being saved.
     saving: Arc<tokio::sync::Mutex<()>>,
     /// See [`Store::snapshot`].
     newest: Arc<Mutex<Option<SnapshotHandle>>>,
@@ -229,9 +229,9 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates the store in `dir`, verifies it, and asks `verifier` whether what was found makes sense.
-    /// `on_failure` is called once if a write ever fails: the store takes nothing more, and the process must end,
-    /// because a failed sync cannot be repeated.
+    /// Opens or creates the store in `dir`, verifies it, and passes the recovered state to `verifier` for further
+    /// checks. `on_failure` is called once if a write fails. The store then rejects all jobs and the process must exit,
+    /// because a failed fsync cannot be retried.
     pub fn open(
         dir: &Path,
         verifier: Verifier<'_>,
@@ -248,9 +248,10 @@ impl Store {
         Ok((store, recovered))
     }
 
-    /// The same on any medium and without a thread: whoever runs the future is the writer; it blocks as long as
-    /// the medium does, and ends with the last handle or the first failure. `dir` is for messages. `latency` says
-    /// how long it waits before each batch of writes, and again before it tells the callers, in simulated time.
+    /// Like [`Store::open`], but on any backend and without a thread. The returned future is the writer: it blocks on
+    /// backend I/O and ends when the last handle is dropped or a write fails. `dir` is used only in messages. `latency`
+    /// returns a simulated delay, which is applied before each batch of writes and again before the callers are
+    /// notified.
     pub fn in_task<M, F, L>(
         backend: M,
         dir: &Path,
@@ -276,28 +277,28 @@ impl Store {
         Ok((store, recovered, work))
     }
 
-    /// The same store, which tells its users of the room that is left for it.
+    /// Attaches the free-space monitor that [`Store::space`] returns.
     pub fn within(self, space: Space) -> Self {
         Self { space, ..self }
     }
 
-    /// The room that is left on its disk. Whoever begins something new asks first; the store itself takes all.
+    /// The free space on the store's disk. Callers check it before they start new work. The store itself does not.
     pub fn space(&self) -> &Space {
         &self.space
     }
 
-    /// How long its disk takes to make things durable.
+    /// Recent fsync latencies of the store's disk.
     pub fn fsync_latency(&self) -> &FsyncLatency {
         &self.fsync_latency
     }
 
-    /// Bytes of log that have come since the newest snapshot was begun, about.
+    /// Approximate number of log bytes appended since the newest snapshot was started.
     pub fn bytes_since_snapshot(&self) -> u64 {
         self.ahead.load(Ordering::Relaxed)
     }
 
-    /// Appends `entries`, which must follow the last index without a gap; `done` is called once they survive a
-    /// power cut. Each is at most [`ENTRY_BYTES_MAX`].
+    /// Appends `entries`, which must follow the last index without a gap. `done` is called once they are durable. Each
+    /// entry is at most [`ENTRY_BYTES_MAX`] bytes.
     pub async fn append(&self, first: u64, entries: Vec<Bytes>, done: Completion) -> io::Result<()> {
         let committed = self.committed.lock().unwrap_or_else(PoisonError::into_inner).take();
         let bytes: usize = entries.iter().map(Bytes::len).sum();
@@ -305,13 +306,13 @@ impl Store {
         self.send(Job::Append { first, entries, committed, done }).await
     }
 
-    /// Keeps a single value; durable on return.
+    /// Stores a single value. Durable on return.
     pub async fn put(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
         self.wait(|done| Job::Put { slot, value, done }).await
     }
 
-    /// Keeps [`Slot::Committed`] with the next append, or at a clean stop: after a crash it is older, and never speaks
-    /// of an entry that was appended after it was noted. Wakes nobody.
+    /// Stores [`Slot::Committed`] with the next append or at a clean shutdown, without waking the writer. After a crash
+    /// the stored value may be older, and it never refers to an entry that was appended after this call.
     pub fn note_committed(&self, log_id: Vec<u8>) {
         *self.committed.lock().unwrap_or_else(PoisonError::into_inner) = Some(log_id);
     }
@@ -321,12 +322,12 @@ impl Store {
         self.wait(|done| Job::Truncate { from: index, done }).await
     }
 
-    /// Drops the entries up to `purged.index`. What a crash leaves of them is dropped at the next opening.
+    /// Deletes the entries up to `purged.index`. Entries left by a crash are deleted at the next startup.
     pub async fn purge(&self, purged: Purged) -> io::Result<()> {
         self.wait(|done| Job::Purge { purged, done }).await
     }
 
-    /// Keeps a snapshot in place of the one before; durable on return. Appends go on between its parts.
+    /// Saves a snapshot in place of the previous one. Durable on return. Appends proceed between groups of chunks.
     pub async fn save_snapshot(&self, snapshot: Snapshot) -> io::Result<()> {
         let kept = SnapshotHandle::of(&snapshot);
         let Snapshot { index, meta, chunks } = snapshot;
@@ -349,13 +350,13 @@ impl Store {
         loop {
             let (reply, more) = oneshot::channel();
             self.send(Job::DropChunks { reply }).await?;
-            if !more.await.map_err(|_| gone())? {
+            if !more.await.map_err(|_| writer_exited())? {
                 return Ok(());
             }
         }
     }
 
-    /// A snapshot is whole: it is the newest, unless there is one that reaches further. So the writer sees it, too.
+    /// Records a saved snapshot as the newest, unless one with a higher index exists. The writer applies the same rule.
     fn note_saved(&self, kept: SnapshotHandle) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.as_ref().is_none_or(|newest| newest.index <= kept.index) {
@@ -363,24 +364,25 @@ impl Store {
         }
     }
 
-    /// The newest whole snapshot, if there is one. Returns at once, however busy the disk is.
+    /// The newest complete snapshot, if any. Never waits for the disk.
     pub fn snapshot(&self) -> Option<SnapshotHandle> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The chunks of a snapshot; none if another one has taken its place. Appends go on between its parts.
+    /// Reads the chunks of a snapshot, or returns `None` if it has been replaced. Appends proceed between groups of
+    /// chunks.
     pub async fn load_snapshot(&self, kept: &SnapshotHandle) -> io::Result<Option<Vec<Bytes>>> {
         let found = self.ask(|reply| Job::FindSnapshot { reply }).await?;
         let found = found.filter(|found| (found.index, found.crc) == (kept.index, kept.crc));
         let Some(found) = found else { return Ok(None) };
         let chunks = self.load_chunks(found.generation, found.chunks).await?;
         if chunks.as_ref().is_some_and(|chunks| schema::crc_of(chunks) != kept.crc) {
-            return Err(disk::invalid_data("the snapshot's chunks have changed".into()));
+            return Err(disk::invalid_data("the snapshot's checksum does not match".into()));
         }
         Ok(chunks)
     }
 
-    /// The chunks of a snapshot; none if another has taken its place.
+    /// Reads the chunks of a generation, or returns `None` if it has been replaced.
     async fn load_chunks(&self, generation: u64, count: u32) -> io::Result<Option<Vec<Bytes>>> {
         let mut chunks = Vec::new();
         while chunks.len() < count as usize {
@@ -393,25 +395,26 @@ impl Store {
         Ok(Some(chunks))
     }
 
-    /// The entries of a range that is in the log.
+    /// Reads the entries in `range`, which must be within the log.
     pub async fn read(&self, range: Range<u64>) -> io::Result<Vec<Bytes>> {
         self.ask(|reply| Job::Read { range, reply }).await
     }
 
-    /// Calls the database damaged, durably: at the next opening it is set aside, and the node goes into quarantine.
+    /// Durably marks the database as corrupt. At the next startup it is set aside and the node enters quarantine.
     pub async fn mark_corrupt(&self, why: &str) -> io::Result<()> {
         self.wait(|done| Job::MarkCorrupt { why: why.into(), done }).await
     }
 
-    /// Ends the quarantine, durably, if the log holds again everything that was ever durable here, or
-    /// `regardless`; false if it does not, or if there is no quarantine.
+    /// Durably ends the quarantine if the log again contains every entry that was once durable here, or if `regardless`
+    /// is set. Returns false if entries are still missing or the node is not in quarantine.
     pub async fn rejoin(&self, regardless: bool) -> io::Result<bool> {
         let (reply, answer) = oneshot::channel();
         self.send(Job::Rejoin { regardless, reply }).await?;
-        answer.await.map_err(|_| gone())
+        answer.await.map_err(|_| writer_exited())
     }
 
-    /// Notes whether no other voter could repair this node; then damage is refused instead of set aside.
+    /// Records whether this node is the only voter. If it is, no peer can repair it, so a damaged store fails to open
+    /// instead of being set aside.
     pub async fn alone(&self, alone: bool) -> io::Result<()> {
         self.send(Job::Alone { alone }).await
     }
@@ -419,31 +422,31 @@ impl Store {
     async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Job) -> io::Result<T> {
         let (reply, answer) = oneshot::channel();
         self.send(job(reply)).await?;
-        answer.await.map_err(|_| gone())?
+        answer.await.map_err(|_| writer_exited())?
     }
 
     async fn wait(&self, job: impl FnOnce(Completion) -> Job) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
         let done: Completion = Box::new(move |result| drop(reply.send(result)));
         self.send(job(done)).await?;
-        answer.await.map_err(|_| gone())?
+        answer.await.map_err(|_| writer_exited())?
     }
 
     async fn send(&self, job: Job) -> io::Result<()> {
-        self.jobs.send(job).await.map_err(|_| gone())
+        self.jobs.send(job).await.map_err(|_| writer_exited())
     }
 }
 
-fn gone() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the storage thread has ended")
+fn writer_exited() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "the storage thread has exited")
 }
 
 #[doc(hidden)]
 pub use schema::{SNAPSHOT_KEY, VOTE_KEY, snapshot_index_in, vote_in};
 
-/// The entries of a frame under its key; for tests that read along on a disk.
+/// Decodes the entries of the frame stored under `key`. For tests that observe disk writes.
 #[doc(hidden)]
 pub fn frame_entries(key: &[u8], frame: &[u8]) -> Result<Vec<Bytes>, String> {
-    let key = key.try_into().map(u64::from_be_bytes).map_err(|_| "no frame's key".to_owned())?;
+    let key = key.try_into().map(u64::from_be_bytes).map_err(|_| "invalid frame key".to_owned())?;
     frame::decode(key, &Bytes::copy_from_slice(frame)).map(|frame| frame.entries).map_err(|e| e.to_string())
 }

@@ -1,14 +1,14 @@
-//! The file beside the database: what the store has promised, told a second time.
+//! The manifest: an independent record of what is durable in the database. Its file is named `sidecar`.
 //!
-//! A journal whose end is lost looks like a shorter one, and sled opens damaged files without a word. What they hold is
-//! therefore compared at start with this file: how far the log was durable and the checksum of its last frame, the newest vote, whose
-//! directory it is, and whether the node is in quarantine. The file never claims what is not durable in the
-//! database: it is written after the barrier, and lowered before a truncation.
+//! A journal that has lost its end looks like a shorter journal, and sled opens damaged files without an error. At
+//! startup the database is therefore compared with the manifest, which records the durable end of the log, the checksum
+//! of the last frame, the newest vote, the node's identity and the quarantine state. The manifest never records more
+//! than is durable in the database: it is written after the fsync, and lowered before a truncation.
 //!
-//! Two slots of [`SLOT_BYTES`], each an envelope of one [`Record`]; the higher count wins. Writes go to the slot
-//! that was *not* synced last, again and again until a sync: whatever a power cut tears, the slot that was synced
-//! last is whole. A log that grows is written with every batch and synced at most every [`SYNC_EVERY`], because a
-//! second sync per batch would halve the writes of a single client.
+//! The file has two slots of [`SLOT_BYTES`], each an envelope with one [`Record`]. The slot with the higher count is
+//! current. All writes until the next sync go to the slot that was *not* synced last, so a power failure cannot tear
+//! the synced one. Log growth is written with every batch but synced at most every [`SYNC_EVERY`], because a second
+//! fsync per batch would halve a single client's write rate.
 
 use std::{io, time::Duration};
 
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 
 use super::disk::Backend;
 
-/// One page: a slot is never torn by the write of its neighbour.
+/// The size of a slot. It is one page, so writing one slot never tears the other.
 pub const SLOT_BYTES: usize = 4_096;
-/// How long a grown log may go without its claim being synced: after a power cut so much of its tail can be lost
-/// without notice, if the database is damaged on top.
+/// How long the recorded log end may stay unsynced. If a power failure also damages the database, this much of the
+/// log's tail can be lost undetected.
 pub const SYNC_EVERY: Duration = Duration::from_millis(100);
-/// Of a reason, in bytes; a slot must hold the whole record.
+/// The maximum length of a reason in bytes, so that the record fits in a slot.
 const WHY_BYTES_MAX: usize = 1_024;
 
 const VERSION: u16 = 1;
@@ -40,48 +40,47 @@ pub struct DurableEnd {
 /// Whether the database may be used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
-    /// It is what was written.
+    /// The database is intact.
     Intact,
-    /// It must be set aside at the next opening, and the node repaired from its peers.
+    /// The database must be set aside at the next startup, and the node repaired from its peers.
     Corrupt {
-        /// What is wrong with it.
+        /// A description of the damage.
         why: String,
     },
-    /// It is being set aside under a number that was free; what lies in its place after that is a beginning of
-    /// the new one.
+    /// The database is being set aside. Once it has been moved, anything in its place is an incomplete new database.
     Replacing {
-        /// What is wrong with it.
+        /// A description of the damage.
         why: String,
-        /// Under which number.
+        /// The previously unused `N` in `sled.damaged-N`.
         number: u32,
     },
-    /// It was set aside, and the new one is not complete yet.
+    /// The database was set aside, and the new one is not complete yet.
     Repairing {
-        /// What was wrong with the old one.
+        /// A description of the damage to the old database.
         why: String,
     },
 }
 
-/// What a slot says. Frozen for version 1.
+/// The contents of a slot. The layout is frozen for version 1.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Of two slots the higher one is newer.
+    /// A write counter. The slot with the higher count is newer.
     pub count: u64,
-    /// One of these is true of the log; more than one only while it is being truncated.
+    /// The log must match one of these ends. There is more than one only during a truncation.
     pub log: Vec<DurableEnd>,
-    /// The durable snapshot holds all entries below.
+    /// The durable snapshot covers all entries below this index.
     pub snapshot: u64,
-    /// How many votes were kept; orders this one against the database's.
+    /// The number of votes stored so far, for comparison with the number of the database's vote.
     pub votes: u64,
     /// The newest vote.
     pub vote: Option<Vec<u8>>,
-    /// Whose directory this is.
+    /// The identity of the node that owns the directory.
     pub identity: Option<Vec<u8>>,
     /// Whether no other voter could repair this node.
     pub alone: bool,
     /// Whether the database may be used.
     pub state: State,
-    /// The log has to reach here again before the node takes part; 0 if it takes part.
+    /// The index that the log must reach before the quarantine ends, or 0 outside quarantine.
     pub floor: u64,
     /// The vote when the database was set aside.
     pub vote_before: Option<Vec<u8>>,
@@ -105,42 +104,42 @@ impl Default for Record {
 }
 
 impl Record {
-    /// Everything that was ever called durable lies below.
+    /// The index after the last entry that was ever recorded as durable.
     pub fn durable_end(&self) -> u64 {
         let log = self.log.iter().map(|claim| claim.next).max().unwrap_or(0);
         log.max(self.snapshot).max(self.floor)
     }
 
-    /// Whether it claims nothing at all: that of a directory that was never used.
+    /// Whether the record is that of an unused directory.
     pub fn is_blank(&self) -> bool {
         self.durable_end() == 0 && self.votes == 0 && self.identity.is_none()
     }
 }
 
-/// A reason, short enough for a slot.
+/// Truncates a reason so that it fits in a slot.
 pub fn bounded(mut why: String) -> String {
     let end = (0..=WHY_BYTES_MAX).rev().find(|at| why.is_char_boundary(*at)).unwrap_or(0);
     why.truncate(end);
     why
 }
 
-/// Why a sidecar says nothing.
+/// Why the manifest cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unreadable {
-    /// Written by a newer program, in this version.
+    /// A newer binary wrote it, with this version.
     Newer(u16),
-    /// Neither slot is what was written.
+    /// Both slots are corrupt.
     Damaged(String),
 }
 
-/// The record and where it lies.
+/// The current record and the state of the two slots.
 #[derive(Debug)]
 pub struct Manifest {
-    /// What the next write will say.
+    /// The record to write next.
     pub record: Record,
-    /// What is in the file.
+    /// The record written last.
     written: Record,
-    /// The slot that a power cut cannot touch.
+    /// The slot synced last, which a power failure cannot tear.
     synced_slot: u64,
     synced_at: Option<Instant>,
     /// Whether the other slot holds something newer.
@@ -190,7 +189,7 @@ impl Manifest {
         })
     }
 
-    /// Writes the record if it has changed. A crash of the process keeps it from now on, a power cut may not.
+    /// Writes the record if it has changed. It then survives a process crash, but not necessarily a power failure.
     pub fn write(&mut self, backend: &mut impl Backend) -> io::Result<()> {
         if self.record == self.written {
             return Ok(());
@@ -205,7 +204,7 @@ impl Manifest {
     /// Writes and syncs: durable on return.
     pub fn sync(&mut self, backend: &mut impl Backend) -> io::Result<()> {
         if self.torn {
-            // A slot that cannot be read would leave nothing if the other one were damaged too.
+            // Rewrite the unreadable slot, so that a copy remains if the other slot is damaged later.
             self.record.count = self.written.count + 1;
             self.torn = false;
         }
@@ -219,7 +218,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// When what was written should be synced; none if it is.
+    /// When the next sync is due, or `None` if everything is synced.
     pub fn due(&self) -> Option<Instant> {
         self.ahead.then(|| self.synced_at.map_or_else(Instant::now, |at| at + SYNC_EVERY))
     }
@@ -231,7 +230,7 @@ fn encode(record: &Record) -> io::Result<Vec<u8>> {
         ..=SLOT_BYTES => Ok(bytes),
         len => Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("a sidecar record of {len} bytes does not fit a slot of {SLOT_BYTES}"),
+            format!("a manifest record of {len} bytes does not fit a slot of {SLOT_BYTES}"),
         )),
     }
 }

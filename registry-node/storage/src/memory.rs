@@ -1,5 +1,5 @@
-//! A medium in memory: a power cut brings back what was last synced and any beginning of what was not, and every
-//! call to it can be the one that fails.
+//! An in-memory backend for tests. A simulated power failure keeps the synced data and any prefix of the unsynced
+//! writes. Any write or sync can be made to fail.
 
 use std::{
     collections::BTreeMap,
@@ -12,21 +12,21 @@ use crate::{Backend, Disk, Tree, disk::Pair};
 type Key = (Tree, Vec<u8>);
 type Pairs = BTreeMap<Key, Vec<u8>>;
 
-/// What it holds, and what of it would survive a power cut.
+/// The current data, and the part that would survive a power failure.
 #[derive(Debug, Default, Clone)]
 struct Contents {
     now: Pairs,
     synced: Pairs,
-    /// What was written since, in order: a value, or none for a removal.
+    /// The writes since the last sync, in order. `None` is a removal.
     unsynced: Vec<(Key, Option<Vec<u8>>)>,
     manifest: Option<Vec<u8>>,
     manifest_synced: Option<Vec<u8>>,
-    /// What was written into the sidecar since.
+    /// The manifest writes since its last sync.
     manifest_unsynced: Vec<(usize, Vec<u8>)>,
     aside: BTreeMap<u32, Pairs>,
     /// Calls that change something or make it durable.
     steps: usize,
-    /// Barriers of the database.
+    /// The number of database syncs.
     syncs: usize,
     fails: Fails,
 }
@@ -35,9 +35,9 @@ struct Contents {
 enum Fails {
     #[default]
     Never,
-    /// This step and all later ones, as when the machine or the process is gone.
+    /// This step and all later ones fail, as after a machine or process crash.
     From(usize),
-    /// This step only, as a kernel does that reports a lost write once.
+    /// Only this step fails, as when the kernel reports a lost write once.
     Once(usize),
 }
 
@@ -46,7 +46,7 @@ pub struct Memory(Arc<Mutex<Contents>>);
 
 impl Memory {
     fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().expect("no panic holds it")
+        self.0.lock().expect("lock is not poisoned")
     }
 
     /// Counts a step, or fails it.
@@ -58,11 +58,12 @@ impl Memory {
             Fails::From(step) => contents.steps > step,
             Fails::Once(step) => contents.steps == step + 1,
         };
-        if failed { Err(io::Error::other("the disk is gone")) } else { Ok(contents) }
+        if failed { Err(io::Error::other("injected I/O error")) } else { Ok(contents) }
     }
 
-    /// What a power cut leaves when `kept` in 0..=1 of the unsynced writes had reached the disk: any prefix can.
-    /// The sidecar is a file of its own: of its writes as many as `manifest_kept` says, the one after them torn.
+    /// Returns the state after a power failure that keeps the fraction `kept` (0 to 1) of the unsynced database writes.
+    /// The manifest is a separate file: it keeps the fraction `manifest_kept` of its writes, and the next write is
+    /// torn.
     pub fn power_cut(&self, kept: f64, manifest_kept: f64) -> Self {
         let contents = self.contents();
         let of = |count: usize, kept: f64| (count as f64 * kept) as usize;
@@ -104,8 +105,8 @@ impl Memory {
         Self(Arc::new(Mutex::new(left)))
     }
 
-    /// Everything that a power cut could leave: every prefix of the database's writes with every prefix of the
-    /// sidecar's, whether the write after it is torn or not. Says which are torn.
+    /// Returns every state that a power failure could leave: each prefix of the database writes with each prefix of the
+    /// manifest writes, with and without a torn next manifest write. The flag is true for the torn states.
     pub fn power_cuts(&self) -> Vec<(Self, bool)> {
         let (writes, manifest_writes) = {
             let contents = self.contents();
@@ -124,26 +125,26 @@ impl Memory {
         cuts
     }
 
-    /// What a killed process leaves: everything it had written.
+    /// Returns the state after the process is killed, which keeps all writes.
     pub fn killed(&self) -> Self {
         let contents = self.contents();
         let left = Contents { fails: Fails::Never, steps: 0, ..contents.clone() };
         Self(Arc::new(Mutex::new(left)))
     }
 
-    /// The medium goes away after so many more steps.
+    /// Lets `steps` more steps succeed and fails all later ones.
     pub fn fail_after(&self, steps: usize) {
         let mut contents = self.contents();
         contents.fails = Fails::From(contents.steps + steps);
     }
 
-    /// After so many more steps one fails.
+    /// Lets `steps` more steps succeed and fails only the next one.
     pub fn fail_once_after(&self, steps: usize) {
         let mut contents = self.contents();
         contents.fails = Fails::Once(contents.steps + steps);
     }
 
-    /// It works again.
+    /// Stops injecting failures.
     pub fn repair(&self) {
         self.contents().fails = Fails::Never;
     }
@@ -153,7 +154,7 @@ impl Memory {
         self.contents().steps
     }
 
-    /// Barriers so far.
+    /// Database syncs so far.
     pub fn syncs(&self) -> usize {
         self.contents().syncs
     }
@@ -163,15 +164,15 @@ impl Memory {
         let mut contents = self.contents();
         let value =
             contents.now.iter_mut().filter(|(key, _)| key.0 == tree).map(|(_, value)| value).next_back();
-        edit(value.expect("the tree holds something"));
+        edit(value.expect("the tree is not empty"));
     }
 
-    /// Changes the sidecar.
+    /// Changes the manifest.
     pub fn edit_manifest(&self, edit: impl FnOnce(&mut Option<Vec<u8>>)) {
         edit(&mut self.contents().manifest);
     }
 
-    /// Numbers of what is set aside.
+    /// The numbers of the databases that were set aside.
     pub fn aside(&self) -> Vec<u32> {
         self.contents().aside.keys().copied().collect()
     }
@@ -259,7 +260,7 @@ impl Backend for Memory {
         let mut contents = self.step()?;
         let at = offset as usize;
         contents.manifest_unsynced.push((at, bytes.into()));
-        contents.manifest.as_mut().expect("it was created")[at..at + bytes.len()].copy_from_slice(bytes);
+        contents.manifest.as_mut().expect("manifest exists")[at..at + bytes.len()].copy_from_slice(bytes);
         Ok(())
     }
 

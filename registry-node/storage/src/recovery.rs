@@ -1,15 +1,14 @@
-//! What happens before a store takes its first job: the database is compared with the sidecar, and the store is
-//! opened exactly as it was, or the database is set aside and the node goes into quarantine, or nothing is opened.
+//! Startup recovery. The database is compared with the manifest before the store accepts its first job.
 //!
-//! | found | done |
+//! | finding | result |
 //! |---|---|
-//! | everything the sidecar claims, whole | opened |
-//! | frames that are not whole, behind everything it claims | dropped with a warning: nobody was told of them |
-//! | anything else wrong with the database, the sidecar whole, other voters | database set aside, quarantine |
-//! | the same with one slot of the sidecar unreadable, or no other voter | refused |
-//! | the sidecar unreadable, missing, of another node, of a newer program | refused |
+//! | everything that the manifest records is intact | the store opens |
+//! | torn frames after the recorded end of the log | dropped with a warning, as they were never acknowledged |
+//! | other database damage, with an intact manifest and other voters | database set aside, node quarantined |
+//! | the same with one unreadable manifest slot, or without other voters | error |
+//! | manifest unreadable, missing, from another node or from a newer binary | error |
 //!
-//! A directory of format 1 has no sidecar. It is verified as strictly as it was then, and gets one.
+//! A directory of format 1 has no manifest. Its whole log must be intact, and a manifest is then created.
 
 use std::{io, path::Path};
 
@@ -27,20 +26,21 @@ use super::{
     writer::{Contents, Extent, Writer},
 };
 
-/// Databases that may lie aside. Each may be as large as the whole store; only a person removes one.
+/// The maximum number of databases set aside. Each can be as large as the whole store, and only an operator removes
+/// them.
 const ASIDE_MAX: u32 = 4;
-/// Format 1 kept the bare vote here.
+/// The key of the unnumbered vote in format 1.
 const VOTE_1_KEY: &[u8] = b"vote";
 
-/// Whether what was found makes sense to the caller; what is wrong if not.
+/// The caller's consistency check of the recovered state. The error describes the problem.
 pub type Verifier<'a> = &'a dyn Fn(&Recovered) -> Result<(), String>;
 
 /// Why a database cannot be used.
 enum OpenError {
     Io(io::Error),
-    /// It is not what was written.
+    /// The database is corrupt.
     Damaged(String),
-    /// It is another node's.
+    /// The database belongs to another node.
     Foreign,
     Newer(u32),
 }
@@ -51,7 +51,7 @@ impl From<io::Error> for OpenError {
             return Self::Newer(*found);
         }
         match error.kind() {
-            // Files that are cut short or gone are damage as well; a disk that cannot be read is not.
+            // Truncated or missing files count as damage. Other I/O errors do not.
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound => {
                 Self::Damaged(error.to_string())
             }
@@ -66,7 +66,7 @@ struct Recovery<'a, M> {
     verifier: Verifier<'a>,
 }
 
-/// Opens, creates, migrates, or sets aside and creates.
+/// Opens the store. Creates, migrates or replaces the database as needed.
 pub(super) fn open<M: Backend>(
     backend: M,
     dir: &Path,
@@ -80,10 +80,10 @@ pub(super) fn open<M: Backend>(
         Unreadable::Newer(found) => Error::Newer { dir: dir.into(), found: u32::from(found) },
         Unreadable::Damaged(what) => recovery.damaged(MANIFEST_FILE, what),
     })?;
-    // A slot that was written before a crash and never synced is as good as the one before it only from now on.
+    // A slot written just before a crash may not be durable yet. Sync it before relying on it.
     recovery.backend.sync_manifest().map_err(|e| recovery.io(e))?;
     match &manifest.record.state {
-        State::Intact | State::Repairing { .. } => recovery.compared(manifest),
+        State::Intact | State::Repairing { .. } => recovery.open_with_manifest(manifest),
         State::Corrupt { why } | State::Replacing { why, .. } => {
             let why = why.clone();
             recovery.quarantined(manifest, why)
@@ -100,8 +100,8 @@ impl<M: Backend> Recovery<'_, M> {
         Error::Damaged { dir: self.dir.into(), file: file.into(), what }
     }
 
-    fn refused(&self, trouble: OpenError) -> Error {
-        match trouble {
+    fn refused(&self, error: OpenError) -> Error {
+        match error {
             OpenError::Io(source) => self.io(source),
             OpenError::Damaged(what) => self.damaged(DATABASE, what),
             OpenError::Foreign => Error::Foreign { dir: self.dir.into() },
@@ -109,7 +109,7 @@ impl<M: Backend> Recovery<'_, M> {
         }
     }
 
-    /// A new directory, or one of format 1.
+    /// Opens a new directory or one of format 1.
     fn without_manifest(mut self) -> Result<(Writer<M>, Recovered), Error> {
         let found = catch_panic(|| {
             let disk = self.backend.open()?;
@@ -121,26 +121,26 @@ impl<M: Backend> Recovery<'_, M> {
             None | Some(1) => verify(&disk, &Record::default(), Strictness::Everything, self.verifier),
             Some(found) if found > FORMAT => Err(OpenError::Newer(found)),
             Some(_) => {
-                let what = "it is missing, and the database beside it cannot be believed without it";
+                let what = "the manifest is missing, so the database cannot be verified";
                 return Err(self.damaged(MANIFEST_FILE, what.into()));
             }
         };
-        let found = opened.map_err(|trouble| self.refused(trouble))?;
+        let found = opened.map_err(|error| self.refused(error))?;
         let mut record = Record { log: vec![found.contents.durable_end()], ..Record::default() };
         record.snapshot = found.contents.snapshot_index.map_or(0, |index| index + 1);
         record.identity.clone_from(&found.recovered.identity);
         if let Some(versioned_vote) = &found.versioned_vote {
             (record.votes, record.vote) = (versioned_vote.number, Some(versioned_vote.vote.clone()));
         }
-        // Everything in format 1 is durable only once it has been synced by this program.
+        // Data in format 1 may never have been synced.
         let mut disk = disk;
         disk.sync().map_err(|e| self.io(e))?;
         let manifest = Manifest::create(record, &mut self.backend).map_err(|e| self.io(e))?;
         self.finished(manifest, disk, found)
     }
 
-    /// The usual way.
-    fn compared(mut self, manifest: Manifest) -> Result<(Writer<M>, Recovered), Error> {
+    /// Opens the database and verifies it against the manifest. This is the normal path.
+    fn open_with_manifest(mut self, manifest: Manifest) -> Result<(Writer<M>, Recovered), Error> {
         let opened = catch_panic(|| {
             if !self.backend.has_database()? && !manifest.record.is_blank() {
                 return Ok(Err(OpenError::Damaged("the database is missing".into())));
@@ -151,11 +151,11 @@ impl<M: Backend> Recovery<'_, M> {
         match opened.map_err(OpenError::from).flatten() {
             Ok((disk, found)) => self.finished(manifest, disk, found),
             Err(OpenError::Damaged(what)) => self.quarantined(manifest, what),
-            Err(trouble) => Err(self.refused(trouble)),
+            Err(error) => Err(self.refused(error)),
         }
     }
 
-    /// Tidies up what a crash left half done and brings the format up to date.
+    /// Cleans up after a crash and upgrades the format.
     fn finished(
         mut self,
         mut manifest: Manifest,
@@ -167,7 +167,7 @@ impl<M: Backend> Recovery<'_, M> {
             info!(dir = %self.dir.display(), "the store has format {old}: migrating it to {FORMAT}");
         }
         let tidied = catch_panic(|| {
-            // From the outside inwards: a crash leaves no hole.
+            // Remove frames from both ends inwards, so that a crash leaves no gap.
             for key in leftover.purged.iter().chain(leftover.torn.iter().rev()) {
                 disk.remove(Tree::Log, &key.to_be_bytes())?;
             }
@@ -185,7 +185,7 @@ impl<M: Backend> Recovery<'_, M> {
             if format.is_some_and(|format| format < FORMAT) {
                 disk.remove(Tree::Meta, VOTE_1_KEY)?;
             }
-            // The database may be ahead: a crash fell between its barrier and the claim.
+            // The database is ahead of the manifest if a crash came between its fsync and the manifest update.
             if let Some(versioned_vote) = versioned_vote {
                 (manifest.record.votes, manifest.record.vote) =
                     (versioned_vote.number, Some(versioned_vote.vote));
@@ -200,17 +200,17 @@ impl<M: Backend> Recovery<'_, M> {
         Ok((Writer::new(self.backend, disk, manifest, contents), recovered))
     }
 
-    /// Sets the database aside and begins an empty one that knows whose it is and how it voted. A crash at any
-    /// point is taken up here again.
+    /// Sets the database aside and creates an empty one with the node's identity and vote. After a crash at any point,
+    /// the next startup resumes here.
     fn quarantined(mut self, mut manifest: Manifest, why: String) -> Result<(Writer<M>, Recovered), Error> {
         if manifest.torn {
             let what = format!(
-                "{why}; and a slot of {MANIFEST_FILE} cannot be read, so that this node's vote is uncertain"
+                "{why}; a slot of {MANIFEST_FILE} is also unreadable, so this node's vote is uncertain"
             );
             return Err(self.damaged(DATABASE, what));
         }
         if manifest.record.alone {
-            let what = format!("{why}; and no other voter is known that could repair it");
+            let what = format!("{why}; there is no other voter to repair this node");
             return Err(self.damaged(DATABASE, what));
         }
         let number = match manifest.record.state {
@@ -286,23 +286,23 @@ fn quarantine(record: &Record) -> Option<Quarantine> {
     }
 }
 
-/// How much of the log must be whole.
+/// How much of the log must be intact.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Strictness {
-    /// All of it: there is no sidecar to tell what nobody was told of.
+    /// The whole log. Without a manifest, unacknowledged frames cannot be identified.
     Everything,
-    /// What the sidecar claims.
+    /// The part that the manifest records as durable.
     Claimed,
 }
 
-/// Frames that are to be dropped, in order.
+/// Keys of the frames to remove, in order.
 #[derive(Default)]
 struct Leftover {
     purged: Vec<u64>,
     torn: Vec<u64>,
 }
 
-/// A database that holds what it must.
+/// The result of a successful verification.
 struct Verified {
     contents: Contents,
     versioned_vote: Option<VersionedVote>,
@@ -323,7 +323,7 @@ fn verify(
     if let Some(found) = format.filter(|found| *found > FORMAT) {
         return Err(OpenError::Newer(found));
     }
-    let purged: Option<Purged> = get(disk, PURGED_KEY, "the purge mark")?;
+    let purged: Option<Purged> = get(disk, PURGED_KEY, "invalid purge position")?;
     let identity = disk.get(Tree::Meta, Slot::Identity.key())?;
     match (&record.identity, &identity) {
         (Some(_), None) => return Err(damaged("the node's identity is missing".into())),
@@ -336,7 +336,7 @@ fn verify(
         || (number == record.votes && versioned_vote.as_ref().map(|b| &b.vote) != record.vote.as_ref())
     {
         return Err(damaged(format!(
-            "its newest vote is number {number}, and number {} was kept",
+            "the newest vote is number {number}, but number {} was durable",
             record.votes
         )));
     }
@@ -353,9 +353,9 @@ fn verify(
         let (claim, next) = (record.log[0], contents.next);
         return Err(damaged(match next < claim.next {
             true => {
-                format!("its log ends before index {next}, and was durable up to index {}", claim.next - 1)
+                format!("the log ends before index {next}, but was durable up to index {}", claim.next - 1)
             }
-            false => format!("its log has no frame that ends at index {} as it was written", claim.next - 1),
+            false => format!("the frame that ends at index {} is missing or was modified", claim.next - 1),
         }));
     }
     let snapshot = read_snapshot(disk)?.map_err(damaged)?;
@@ -366,13 +366,13 @@ fn verify(
     let reach = contents.snapshot_index.map_or(0, |index| index + 1);
     if reach < record.snapshot {
         return Err(damaged(format!(
-            "its snapshot holds the entries below {reach}, and one held those below {}",
+            "the snapshot covers entries below {reach}, but one below {} was durable",
             record.snapshot
         )));
     }
     let blank = contents.next == 0 && versioned_vote.is_none() && identity.is_none() && snapshot.is_none();
     if format.is_none() && !(blank && record.is_blank()) {
-        return Err(damaged("there are entries, and no format mark".into()));
+        return Err(damaged("the database has data but no format marker".into()));
     }
     let log = contents.begin.min(contents.next)..contents.next;
     let recovered = Recovered {
@@ -397,15 +397,15 @@ fn get<T: serde::de::DeserializeOwned>(
     value.map_err(|error| OpenError::Damaged(format!("{what}: {error}")))
 }
 
-/// The newest vote: numbered, or that of format 1.
+/// Reads the numbered vote, or else the unnumbered vote of format 1.
 fn read_vote(disk: &impl Disk) -> Result<Option<VersionedVote>, OpenError> {
-    let versioned_vote = get(disk, Slot::Vote.key(), "the vote")?;
+    let versioned_vote = get(disk, Slot::Vote.key(), "invalid vote")?;
     let old = || Ok(disk.get(Tree::Meta, VOTE_1_KEY)?.map(|vote| VersionedVote { number: 1, vote }));
     versioned_vote.map_or_else(old, |versioned_vote| Ok(Some(versioned_vote)))
 }
 
-/// Checks every frame, their chain and their order. Gives what is there and which frames are to be dropped: those
-/// that a purge left, and from the first that is not whole on if all of them begin at `claimed` or behind.
+/// Checks each frame, the checksum chain and the order. Returns the log's contents and the frames to remove: those left
+/// by a purge, and all frames from the first invalid one if it starts at or after `claimed`.
 fn verify_log(
     disk: &impl Disk,
     purged: Option<&Purged>,
@@ -419,7 +419,7 @@ fn verify_log(
     for pair in disk.scan(Tree::Log, &[]) {
         let (key, value) = pair?;
         let Ok(key) = <[u8; 8]>::try_from(key.as_slice()).map(u64::from_be_bytes) else {
-            return Ok(Err(format!("the log has a key of {} bytes", key.len())));
+            return Ok(Err(format!("the log has an invalid key of {} bytes", key.len())));
         };
         if torn.is_some() {
             leftover.torn.push(key);
@@ -445,7 +445,7 @@ fn verify_log(
     }
     contents.next = contents.frames.values().next_back().map_or(begin, |extent| extent.last + 1);
     if let Some(what) = torn {
-        warn!(what, from = contents.next, "dropping the torn end of the log: nothing of it was acknowledged");
+        warn!(what, from = contents.next, "dropping the torn, unacknowledged end of the log");
     }
     Ok(Ok((contents, leftover)))
 }
@@ -463,7 +463,7 @@ fn verify_frame(key: u64, value: Vec<u8>, last: Option<&Frame>, begin: u64) -> R
     }
 }
 
-/// The newest whole snapshot and its generation; the inner error says what is wrong with it.
+/// Reads the newest snapshot and its generation. The inner error describes corruption.
 pub(super) fn read_snapshot(disk: &impl Disk) -> io::Result<Result<Option<(u64, Snapshot)>, String>> {
     let pointer = match read_pointer(disk)? {
         Ok(Some(pointer)) => pointer,
@@ -476,7 +476,7 @@ pub(super) fn read_snapshot(disk: &impl Disk) -> io::Result<Result<Option<(u64, 
     }
     if chunks.len() != pointer.chunks as usize || crc_of(&chunks) != pointer.crc {
         return Ok(Err(format!(
-            "{} of {} snapshot chunks are there, or they have changed",
+            "the snapshot is incomplete or fails its checksum: found {} of {} chunks",
             chunks.len(),
             pointer.chunks
         )));

@@ -10,17 +10,17 @@ use super::disk::{Disk, Tree, invalid_data};
 
 pub(super) const FORMAT_KEY: &[u8] = b"format";
 pub(super) const PURGED_KEY: &[u8] = b"purged";
-/// Where the pointer to the snapshot lies in [`Tree::Meta`]; for tests that read along on a disk.
+/// The key of the snapshot pointer in [`Tree::Meta`]. Public for tests that observe disk writes.
 pub const SNAPSHOT_KEY: &[u8] = b"snapshot";
 
-/// Where the numbered vote lies in [`Tree::Meta`]; for tests that read along on a disk, with [`vote_in`].
+/// The key of the numbered vote in [`Tree::Meta`]. Public for tests that observe disk writes; see [`vote_in`].
 pub const VOTE_KEY: &[u8] = b"ballot";
 
-/// Points at the chunks of the newest whole snapshot.
+/// Points at the chunks of the newest complete snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct SnapshotPointer {
     pub generation: u64,
-    /// The last log index it holds.
+    /// The last log index that the snapshot covers.
     pub index: u64,
     pub chunks: u32,
     /// Checksum over all chunks, in order.
@@ -28,14 +28,14 @@ pub(super) struct SnapshotPointer {
     pub meta: Vec<u8>,
 }
 
-/// A vote and its number: of two, the higher one is newer.
+/// A vote with a sequence number. A higher number is newer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VersionedVote {
     pub number: u64,
     pub vote: Vec<u8>,
 }
 
-/// Seals a value of the store's own.
+/// Encodes one of the store's own metadata values in a checksummed envelope.
 pub(super) fn seal<T: Serialize>(value: &T) -> Vec<u8> {
     envelope::seal(Kind::META, 1, value)
 }
@@ -45,10 +45,10 @@ pub(super) fn unseal<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, 
     envelope::decode(payload)
 }
 
-/// The version of everything on a disk; none if there is nothing yet.
+/// Reads the format version. Returns `None` for a new database.
 pub(super) fn read_format(disk: &impl Disk) -> io::Result<Option<u32>> {
     let found = disk.get(Tree::Meta, FORMAT_KEY)?.map(|bytes| unseal(&bytes)).transpose();
-    found.map_err(|error| invalid_data(format!("the format mark: {error}")))
+    found.map_err(|error| invalid_data(format!("invalid format marker: {error}")))
 }
 
 /// The caller's vote in a value under [`VOTE_KEY`].
@@ -56,13 +56,13 @@ pub fn vote_in(bytes: &[u8]) -> Option<Vec<u8>> {
     unseal::<VersionedVote>(bytes).ok().map(|versioned_vote| versioned_vote.vote)
 }
 
-/// Where the newest whole snapshot lies; the inner error says what is wrong with that.
+/// Reads the snapshot pointer. The inner error describes corruption.
 pub(super) fn read_pointer(disk: &impl Disk) -> io::Result<Result<Option<SnapshotPointer>, String>> {
     let pointer = disk.get(Tree::Meta, SNAPSHOT_KEY)?.map(|bytes| unseal(&bytes)).transpose();
-    Ok(pointer.map_err(|error| format!("the snapshot's pointer: {error}")))
+    Ok(pointer.map_err(|error| format!("invalid snapshot pointer: {error}")))
 }
 
-/// The last log index that the snapshot behind a pointer holds.
+/// Decodes a snapshot pointer and returns the last log index that the snapshot covers.
 pub fn snapshot_index_in(pointer: &[u8]) -> Result<u64, String> {
     unseal::<SnapshotPointer>(pointer).map(|pointer| pointer.index).map_err(|e| e.to_string())
 }

@@ -1,9 +1,9 @@
-//! How much room the disk has left: below a mark nothing new is taken, and a ballast file is given back when a
-//! full node has to start.
+//! Free disk space: thresholds below which new work is rejected, and a ballast file that lets a node start on a full
+//! disk.
 //!
-//! Once sled has met a full disk it cannot go on, and it cannot even open again on one. So proposals are refused
-//! while there is still room for what is already on its way, and a file of a few megabytes is kept that can be
-//! deleted to make room for an opening.
+//! sled cannot continue after a write fails on a full disk, and cannot be opened on one either. Proposals are therefore
+//! rejected while there is still space for the writes in flight. A ballast file of a few megabytes is deleted at
+//! startup if the space is needed.
 
 use std::{
     fs::{self, File},
@@ -20,27 +20,28 @@ use nix::{
 };
 use tracing::{error, info, warn};
 
-/// The kernel is asked at most this often. In between a node writes a few megabytes: far less than the mark.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+/// The minimum interval between `statvfs` calls. A node writes a few megabytes in this time, far less than the
+/// threshold.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The ballast's name in the node's directory.
 pub const BALLAST: &str = "ballast";
 
-/// There is too little room on the disk; nothing was written.
+/// The disk has too little free space. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the disk of {} is nearly full: {} MiB are free, below {} MiB nothing new is taken. Free space there or give \
-     it more; nothing has to be restarted", .dir.display(), .free >> 20, .needed >> 20
+    "the disk of {} is nearly full: {} MiB are free, and writes need {} MiB. Free space or enlarge the \
+     disk; no restart is needed", .dir.display(), .free >> 20, .needed >> 20
 )]
 pub struct Full {
     /// The node's directory.
     pub dir: PathBuf,
     /// Bytes that are free.
     pub free: u64,
-    /// Bytes that would have to be.
+    /// Free bytes required.
     pub needed: u64,
 }
 
-/// The room on the disk of a node's directory. Cheap to clone.
+/// Monitors the free space on the disk of a node's directory. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Space(Option<Arc<Inner>>);
 
@@ -56,46 +57,47 @@ struct Inner {
 struct Seen {
     at: Instant,
     free: u64,
-    /// Whether the last word in the log was that the disk is nearly full.
-    told: bool,
+    /// Whether the last logged state was that the disk is nearly full.
+    logged_full: bool,
 }
 
 impl Space {
-    /// Room without end: for disks that are not files.
+    /// Unlimited space, for backends that do not use files.
     pub fn unbounded() -> Self {
         Self(None)
     }
 
-    /// The room of `dir`, which is created if need be. Below `free_min` bytes proposals are refused; 0 refuses none. If
-    /// less is free than the `ballast` is large, the ballast is given back, so that a store can be opened.
+    /// Monitors `dir`, creating it if necessary. Proposals are rejected below `free_min` free bytes, and 0 disables the
+    /// check. If fewer than `ballast` bytes are free, the ballast file is deleted so that the store can be opened.
     pub fn of(dir: &Path, free_min: u64, ballast: u64) -> io::Result<Self> {
         super::directory::create_dir(dir)?;
         let free = free_bytes(dir)?;
         if free < ballast && fs::exists(dir.join(BALLAST))? {
-            warn!(dir = %dir.display(), free_mib = free >> 20, "the disk is full: gave the ballast back");
+            warn!(dir = %dir.display(), free_mib = free >> 20, "the disk is full: deleted the ballast file");
             fs::remove_file(dir.join(BALLAST))?;
         }
-        let seen = Seen { at: Instant::now(), free: free_bytes(dir)?, told: false };
+        let seen = Seen { at: Instant::now(), free: free_bytes(dir)?, logged_full: false };
         Ok(Self(Some(Arc::new(Inner { dir: dir.into(), free_min, ballast, seen: Mutex::new(seen) }))))
     }
 
-    /// Bytes that are free, as of 200 ms ago at most; none where there is no end.
+    /// Free bytes, measured at most 200 ms ago. Returns `None` for unlimited space.
     pub fn free(&self) -> Option<u64> {
         self.0.as_ref().map(|inner| inner.free())
     }
 
-    /// Whether a new proposal may be taken.
+    /// Checks that there is enough space to accept a proposal.
     pub fn for_proposals(&self) -> Result<(), Full> {
         self.needs(|free_min| free_min)
     }
 
-    /// Whether a leader could take proposals here for a while: one that just begins to have room would be full again soon.
+    /// Checks that there is enough space to become leader. This takes twice the threshold, because a node just above it
+    /// would soon be full again.
     pub fn for_leadership(&self) -> Result<(), Full> {
         self.needs(|free_min| free_min.saturating_mul(2))
     }
 
-    /// Whether so many bytes may be taken of what the cluster has already agreed on. Half the mark is kept for it:
-    /// what a leader has taken must find a place on its followers.
+    /// Checks that there is space for `bytes` of replicated data. Replication may use half of the reserve, because
+    /// followers must be able to store what the leader has accepted.
     pub fn for_replication(&self, bytes: u64) -> Result<(), Full> {
         self.needs(|free_min| (free_min / 2).saturating_add(bytes))
     }
@@ -106,60 +108,60 @@ impl Space {
         if free < needed { Err(Full { dir: inner.dir.clone(), free, needed }) } else { Ok(()) }
     }
 
-    /// Says in the log when the disk becomes full and when it has room again, and lays the ballast down when there
-    /// is room for it. Blocks; meant to be called every now and then.
+    /// Logs when the disk becomes full and when it recovers, and creates the ballast file if there is space for it.
+    /// Blocks. Call it periodically.
     pub fn check_free_space(&self) {
         let Some(inner) = &self.0 else { return };
         let full = self.for_proposals();
-        let told = std::mem::replace(&mut inner.seen().told, full.is_err());
+        let logged_full = std::mem::replace(&mut inner.seen().logged_full, full.is_err());
         match full {
-            Err(full) if !told => error!(%full, "writes are refused"),
-            Ok(()) if told => {
-                info!(dir = %inner.dir.display(), free_mib = inner.free() >> 20, "the disk has room: writes go on");
+            Err(full) if !logged_full => error!(%full, "writes are refused"),
+            Ok(()) if logged_full => {
+                info!(dir = %inner.dir.display(), free_mib = inner.free() >> 20, "disk space is available: accepting writes again");
             }
             _ => {}
         }
         if inner.free() >= inner.ballast + inner.ballast.max(inner.free_min)
-            && let Err(error) = inner.lay_ballast()
+            && let Err(error) = inner.create_ballast()
         {
-            warn!(%error, dir = %inner.dir.display(), "there is no ballast: a full disk may keep this node from starting");
+            warn!(%error, dir = %inner.dir.display(), "cannot create the ballast file: this node may not start on a full disk");
         }
     }
 }
 
 #[cfg(any(test, feature = "test-support"))]
 impl Space {
-    /// Of a disk in memory, which has room until [`Space::leave`] says otherwise.
+    /// Simulates a disk that has ample space until [`Space::leave`] is called.
     pub fn simulated(free_min: u64) -> Self {
-        /// The kernel is not asked before that.
+        /// Postpones the next `statvfs` call indefinitely.
         const NEVER: Duration = Duration::from_secs(1 << 30);
-        let seen = Seen { at: Instant::now() + NEVER, free: 1 << 40, told: false };
+        let seen = Seen { at: Instant::now() + NEVER, free: 1 << 40, logged_full: false };
         Self(Some(Arc::new(Inner { dir: "/memory".into(), free_min, ballast: 0, seen: Mutex::new(seen) })))
     }
 
-    /// From now on so many bytes are free there.
+    /// Sets the simulated number of free bytes.
     pub fn leave(&self, free: u64) {
-        self.0.as_ref().expect("it has an end").seen().free = free;
+        self.0.as_ref().expect("space is not unbounded").seen().free = free;
     }
 }
 
 impl Inner {
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().expect("no panic while it is held")
+        self.seen.lock().expect("lock is not poisoned")
     }
 
     fn free(&self) -> u64 {
         let mut seen = self.seen();
-        if seen.at.elapsed() >= ASK_EVERY {
+        if seen.at.elapsed() >= POLL_INTERVAL {
             seen.at = Instant::now();
-            // A file system that does not even answer this will fail the next write, which ends the process.
+            // If `statvfs` fails, the next write will fail too, which stops the process.
             seen.free = free_bytes(&self.dir).unwrap_or(seen.free);
         }
         seen.free
     }
 
-    /// Allocates the ballast unless it is there, really: a hole would give nothing back.
-    fn lay_ballast(&self) -> io::Result<()> {
+    /// Allocates the ballast file unless it is fully allocated. Deleting a sparse file would free no space.
+    fn create_ballast(&self) -> io::Result<()> {
         let path = self.dir.join(BALLAST);
         if self.ballast == 0 || fs::metadata(&path).is_ok_and(|m| m.blocks() * 512 >= self.ballast) {
             return Ok(());
@@ -174,14 +176,14 @@ impl Inner {
         match laid.and_then(|()| file.sync_all()) {
             Ok(()) => Ok(()),
             Err(error) => {
-                let _ = fs::remove_file(&path); // half a ballast only takes room; the next turn tries again
+                let _ = fs::remove_file(&path); // a partial file wastes space; the next check retries
                 Err(error)
             }
         }
     }
 }
 
-/// What an ordinary user may still fill; the part that is kept for root is not counted.
+/// Bytes available to an unprivileged user, without the blocks reserved for root.
 fn free_bytes(dir: &Path) -> io::Result<u64> {
     let disk = statvfs(dir)?;
     Ok(disk.blocks_available() * disk.fragment_size())

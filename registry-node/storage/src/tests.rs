@@ -1,4 +1,4 @@
-//! The store on a disk that loses what was not synced and flips what it is told to flip, and on sled.
+//! Store tests, on an in-memory backend with injected data loss and corruption, and on real files.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{NoMetrics, memory::Memory};
 pub(super) mod calls;
 mod crash;
 
-/// Opens it and lets a thread work for it, as [`Store::open`] does.
+/// Opens a store and runs its writer on a thread, as [`Store::open`] does.
 fn open_with(
     backend: &Memory,
     on_failure: impl FnOnce(&io::Error) + Send + 'static,
@@ -42,12 +42,12 @@ fn open(backend: &Memory) -> Result<(Store, Recovered), Error> {
     open_with(backend, |_| ())
 }
 
-/// The same with a task of this runtime: where its clock is paused, no time passes while there is something to write.
+/// Opens a store and runs its writer as a task, so that a paused clock does not advance while writes are pending.
 fn open_here(backend: &Memory) -> (Store, JoinHandle<()>) {
     let (path, none) = (Path::new("memory"), || Duration::ZERO);
     let opened =
         Store::in_task(backend.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
-    let (store, _, work) = opened.expect("sound");
+    let (store, _, work) = opened.expect("open");
     (store, tokio::spawn(work))
 }
 
@@ -59,22 +59,22 @@ async fn append(store: &Store, range: std::ops::Range<u64>) -> io::Result<()> {
     let (reply, answer) = tokio::sync::oneshot::channel();
     let entries = range.clone().map(entry).collect();
     store.append(range.start, entries, Box::new(move |result| drop(reply.send(result)))).await?;
-    answer.await.expect("told in any case")
+    answer.await.expect("the callback is always called")
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(future)
 }
 
-/// A mark waits for the next append, and at the latest for a clean stop.
+/// The commit position is written with the next append, or at the latest at a clean shutdown.
 #[tokio::test]
-async fn a_commit_mark_goes_with_the_next_append_or_with_the_end() {
+async fn commit_position_is_written_with_next_append_or_at_shutdown() {
     let committed = |disk: &Memory| open(&disk.killed()).expect("readable").1.committed;
     let disk = Memory::default();
     let none = || Duration::ZERO;
     let path = Path::new("memory");
     let work = Store::in_task(disk.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
-    let (store, found, work) = work.expect("an empty disk");
+    let (store, found, work) = work.expect("open new store");
     assert_eq!(found.committed, None);
     let seen = disk.clone();
     let writes = async move {
@@ -91,12 +91,12 @@ async fn a_commit_mark_goes_with_the_next_append_or_with_the_end() {
     assert_eq!(committed(&disk).as_deref(), Some(&b"3"[..]));
 }
 
-/// What a store must hold.
+/// The expected state of the store.
 #[derive(Debug, Default)]
 struct Model {
     begin: u64,
     end: u64,
-    /// The largest commit mark that has reached the disk.
+    /// The highest commit position that has reached the disk.
     committed: u64,
     vote: Option<Vec<u8>>,
     purged: Option<Purged>,
@@ -104,9 +104,9 @@ struct Model {
 }
 
 impl Model {
-    /// Opens what a cut has left; `torn` may or may not have taken the snapshot's place.
+    /// Reopens the store after a power failure. `torn` may or may not have replaced the snapshot.
     fn reopen(&mut self, disk: &Memory, torn: Option<Snapshot>) -> Store {
-        let (store, found) = open(disk).expect("a cut leaves the store readable");
+        let (store, found) = open(disk).expect("open after a power failure");
         assert_eq!(found.log, self.begin..self.end);
         assert_eq!((&found.vote, &found.purged), (&self.vote, &self.purged));
         assert!(
@@ -119,7 +119,7 @@ impl Model {
     }
 }
 
-/// A snapshot of up to 4 chunks that reaches further the later it is taken.
+/// A snapshot of up to 4 chunks whose index grows with `number`.
 fn snapshot(number: usize, value: u8) -> Snapshot {
     let chunks = (0..value % 5).map(|n| Bytes::from(vec![value, n])).collect();
     Snapshot { index: number as u64 + 1, meta: vec![value], chunks }
@@ -132,13 +132,13 @@ enum Step {
     Purge(u64),
     Vote(u8),
     Snapshot(u8),
-    /// How much of what was not synced is kept, of the database and of the sidecar.
+    /// A power failure, with the fractions of unsynced database and manifest writes that are kept.
     PowerCut(f64, f64),
-    /// A cut in the middle of an append and the commit mark that follows it, before the step of this number.
+    /// A power failure at the given step of an append and the following commit position.
     TornAppend(u64, usize, f64, f64),
-    /// A cut in the middle of saving a snapshot.
+    /// A power failure while a snapshot is saved.
     TornSnapshot(u8, usize, f64, f64),
-    /// A cut in the middle of dropping so many entries.
+    /// A power failure while the given number of entries is truncated.
     TornTruncate(u64, usize, f64, f64),
 }
 
@@ -161,12 +161,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// Whatever was acknowledged is there after a power cut, exactly, and no cut makes a store unreadable.
+    /// Acknowledged data survives a power failure unchanged, and the store always reopens.
     #[test]
     fn acknowledged_steps_survive_power_cuts(steps in steps()) {
         run(async {
             let mut disk = Memory::default();
-            let mut store = open(&disk).expect("an empty disk").0;
+            let mut store = open(&disk).expect("open new store").0;
             let mut model = Model::default();
             for (number, step) in steps.into_iter().enumerate() {
                 match step {
@@ -187,13 +187,13 @@ proptest! {
                         model.purged = Some(purged);
                     }
                     Step::Vote(value) => {
-                        store.put(Slot::Vote, vec![value; 3]).await.expect("kept");
+                        store.put(Slot::Vote, vec![value; 3]).await.expect("stored");
                         model.vote = Some(vec![value; 3]);
                     }
                     Step::Snapshot(value) => {
                         model.snapshot = Some(snapshot(number, value));
                         store.save_snapshot(snapshot(number, value)).await.expect("saved");
-                        // One that was built before it and comes after it changes nothing.
+                        // An older snapshot that is saved later is ignored.
                         store.save_snapshot(Snapshot { index: number as u64, ..snapshot(0, !value) }).await.expect("ignored");
                     }
                     Step::PowerCut(kept, manifest) => {
@@ -208,7 +208,7 @@ proptest! {
                             store.note_committed(middle.to_be_bytes().to_vec());
                             append(&store, middle..middle + 1).await
                         };
-                        // Both in one batch, or not; either may meet the failure.
+                        // The appends may or may not share a batch, and either may fail.
                         let (torn, next) = tokio::join!(torn, next);
                         model.end += if torn.is_ok() { count } else { 0 };
                         model.end += u64::from(next.is_ok());
@@ -250,7 +250,7 @@ proptest! {
 
     /// A frame never decodes to anything but what was written.
     #[test]
-    fn a_changed_frame_is_refused(at in any::<prop::sample::Index>(), bit in 0u8..8, cut in any::<bool>()) {
+    fn corrupt_frame_is_rejected(at in any::<prop::sample::Index>(), bit in 0u8..8, cut in any::<bool>()) {
         let entries: Vec<Bytes> = (0..9).map(entry).collect();
         let (mut bytes, _) = frame::encode(5, 17, &entries);
         let at = at.index(bytes.len());
@@ -260,19 +260,19 @@ proptest! {
 }
 
 #[test]
-fn frames_on_disk_keep_their_bytes() {
+fn frame_encoding_is_stable() {
     let (bytes, crc) = frame::encode(5, 17, &[Bytes::from_static(b"ab"), Bytes::from_static(b"")]);
     expect_test::expect!["[31, 58, 4c, 46, 1, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 11, 0, 0, 0, a, 0, 0, 0, 2, 0, 0, 0, 61, 62, 0, 0, 0, 0, 70, 29, 47, 26]"]
     .assert_eq(&format!("{bytes:x?}"));
-    let frame = frame::decode(5, &Bytes::from(bytes)).expect("sound");
+    let frame = frame::decode(5, &Bytes::from(bytes)).expect("open");
     assert_eq!((frame.first, frame.last(), frame.previous, frame.crc), (5, 6, 17, crc));
 }
 
 #[test]
-fn entries_are_spread_over_frames_that_stay_small() {
+fn large_append_is_split_into_frames() {
     run(async {
         let disk = Memory::default();
-        let (store, _) = open(&disk).expect("an empty disk");
+        let (store, _) = open(&disk).expect("open new store");
         let big: Vec<Bytes> = (0..40).map(|n| Bytes::from(vec![n; 30_000])).collect();
         let (reply, answer) = tokio::sync::oneshot::channel();
         store.append(0, big.clone(), Box::new(move |r| drop(reply.send(r)))).await.expect("queued");
@@ -283,21 +283,21 @@ fn entries_are_spread_over_frames_that_stay_small() {
     });
 }
 
-/// What waits while a barrier is under way shares the next one, however much it is; each caller is told all the same.
+/// All queued appends share one fsync, and each caller is notified.
 #[tokio::test]
-async fn appends_that_wait_share_one_barrier() {
+async fn queued_appends_share_one_fsync() {
     const APPENDS: u64 = 3_000;
     let disk = Memory::default();
     let (path, none) = (Path::new("memory"), || Duration::ZERO);
     let opened =
         Store::in_task(disk.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
-    let (store, _, work) = opened.expect("an empty disk");
+    let (store, _, work) = opened.expect("open new store");
     let before = disk.syncs();
     let (told, mut answers) = tokio::sync::mpsc::unbounded_channel();
     for index in 0..APPENDS {
         let told = told.clone();
         let done = Box::new(move |result: io::Result<()>| _ = told.send((index, result.is_ok())));
-        // Nobody writes yet: the queue takes them all.
+        // The writer is not running yet, so all appends stay queued.
         store.append(index, vec![entry(index)], done).await.expect("queued");
     }
     let writes = async {
@@ -316,10 +316,10 @@ async fn appends_that_wait_share_one_barrier() {
 }
 
 #[test]
-fn appends_go_on_while_a_snapshot_is_saved() {
+fn appends_proceed_during_snapshot_save() {
     run(async {
         let disk = Memory::default();
-        let (store, _) = open(&disk).expect("an empty disk");
+        let (store, _) = open(&disk).expect("open new store");
         let large = |index| Snapshot { index, meta: vec![1], chunks: (0..1_000).map(entry).collect() };
         let order = std::cell::RefCell::new(Vec::new());
         let save = async {
@@ -333,25 +333,25 @@ fn appends_go_on_while_a_snapshot_is_saved() {
         tokio::join!(save, add);
         assert_eq!(order.into_inner(), ["appended", "saved"]);
 
-        // Given up half-way: the one before is still whole, and the next one leaves nothing of either.
+        // A cancelled save leaves the previous snapshot intact. The next save deletes the chunks of both.
         assert!(poll_immediate(store.save_snapshot(large(2))).await.is_none());
         append(&store, 3..6).await.expect("appended");
-        assert_eq!(open(&disk.killed()).expect("sound").1.snapshot, Some(large(1)));
+        assert_eq!(open(&disk.killed()).expect("open").1.snapshot, Some(large(1)));
         let small = Snapshot { chunks: (0..90).map(entry).collect(), ..large(2) };
         store.save_snapshot(small.clone()).await.expect("saved");
         assert_eq!(disk.scan(Tree::Snapshot, &[]).count(), 90);
-        assert_eq!(open(&disk.killed()).expect("sound").1.snapshot, Some(small));
+        assert_eq!(open(&disk.killed()).expect("open").1.snapshot, Some(small));
     });
 }
 
-/// The writer runs when this test waits, and only then: which of them is quicker decides nothing.
+/// The writer runs only while the test awaits, so the order is deterministic.
 #[test]
-fn appends_go_on_while_a_snapshot_is_loaded() {
+fn appends_proceed_during_snapshot_load() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(async {
         let (disk, path, none) = (Memory::default(), Path::new("memory"), || Duration::ZERO);
         let opened = Store::in_task(disk, path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
-        let (store, _, work) = opened.expect("an empty disk");
+        let (store, _, work) = opened.expect("open new store");
         tokio::spawn(work);
         let large = |index: u64| Snapshot {
             index,
@@ -372,11 +372,11 @@ fn appends_go_on_while_a_snapshot_is_loaded() {
         tokio::join!(load, add);
         assert_eq!(order.into_inner(), ["appended", "loaded"]);
 
-        // One that is replaced half-way is not mixed with the one that took its place.
+        // A snapshot that is replaced during a load is not mixed with its replacement.
         let mut loading = Box::pin(store.load_snapshot(&kept));
         for next in 3..7 {
-            assert!(poll_immediate(&mut loading).await.is_none(), "a thousand chunks at once");
-            append(&store, next..next + 1).await.expect("appended"); // behind what was asked for
+            assert!(poll_immediate(&mut loading).await.is_none(), "loaded all chunks in one job");
+            append(&store, next..next + 1).await.expect("appended"); // queued after the load's request
         }
         store.save_snapshot(large(2)).await.expect("saved");
         assert_eq!(loading.await.expect("readable"), None);
@@ -386,11 +386,11 @@ fn appends_go_on_while_a_snapshot_is_loaded() {
 }
 
 #[test]
-fn damage_is_refused_and_named() {
+fn corruption_is_rejected_with_its_location() {
     run(async {
         for (tree, word) in [(Tree::Log, "frame"), (Tree::Snapshot, "snapshot"), (Tree::Meta, "snapshot")] {
             let disk = Memory::default();
-            let (store, _) = open(&disk).expect("an empty disk");
+            let (store, _) = open(&disk).expect("open new store");
             append(&store, 0..20).await.expect("appended");
             store
                 .save_snapshot(Snapshot { index: 9, meta: vec![1], chunks: vec![entry(1), entry(2)] })
@@ -407,16 +407,16 @@ fn damage_is_refused_and_named() {
 }
 
 #[test]
-fn a_missing_frame_and_a_lost_beginning_are_refused() {
+fn missing_first_or_middle_frame_is_rejected() {
     run(async {
         for victim in [0u64, 10] {
             let mut disk = Memory::default();
-            let (store, _) = open(&disk).expect("an empty disk");
+            let (store, _) = open(&disk).expect("open new store");
             for first in [0, 10, 20] {
                 append(&store, first..first + 10).await.expect("appended");
             }
             disk.remove(Tree::Log, &victim.to_be_bytes()).expect("removed");
-            open(&disk.killed()).expect_err("a hole");
+            open(&disk.killed()).expect_err("a gap");
         }
     });
 }
@@ -426,7 +426,7 @@ fn a_newer_format_is_refused() {
     let mut disk = Memory::default();
     disk.put(Tree::Meta, b"format", &crate::schema::seal(&(FORMAT + 1))).expect("put");
     let error = open(&disk).expect_err("newer").to_string();
-    assert!(error.contains("format 4") && error.contains("newer program"), "{error}");
+    assert!(error.contains("format 4") && error.contains("newer binary"), "{error}");
 }
 
 #[test]
@@ -438,20 +438,20 @@ fn nothing_is_acknowledged_once_a_sync_has_failed() {
         append(&store, 0..3).await.expect("appended");
         disk.fail_after(0);
         append(&store, 3..6).await.expect_err("the sync failed");
-        assert_eq!(failure.recv().expect("told"), "the disk is gone");
+        assert_eq!(failure.recv().expect("failure"), "injected I/O error");
         disk.repair();
         append(&store, 6..9).await.expect_err("the writer has ended");
         assert_eq!(open(&disk.power_cut(0.0, 0.0)).expect("intact").1.log, 0..3);
     });
 }
 
-/// Whoever waits for a write learns that it has failed, also where the writer never came to it.
+/// Every pending write receives the failure, including those that the writer never started.
 #[tokio::test(start_paused = true)]
-async fn everybody_is_told_of_a_failure() {
+async fn failure_is_reported_to_all_pending_writes() {
     let disk = Memory::default();
     let (path, slow) = (Path::new("memory"), || Duration::from_millis(10));
     let opened = Store::in_task(disk.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |_| (), slow);
-    let (store, _, work) = opened.expect("an empty disk");
+    let (store, _, work) = opened.expect("open new store");
     let mut work = Box::pin(work);
     let (told, answers) = std::sync::mpsc::channel();
     let append = async |index: u64| {
@@ -460,24 +460,24 @@ async fn everybody_is_told_of_a_failure() {
         store.append(index, vec![entry(index)], done).await.expect("queued");
     };
     disk.fail_after(0);
-    // A vote is written before the entry behind it is looked at.
+    // The vote is written, and fails, before the next append is processed.
     assert!(poll_immediate(store.put(Slot::Vote, vec![1])).await.is_none());
     append(0).await;
-    assert!(poll_immediate(&mut work).await.is_none(), "both are taken, and the disk is slow");
+    assert!(poll_immediate(&mut work).await.is_none(), "the writer should be waiting for the disk");
     append(1).await;
     work.await;
     assert_eq!(answers.try_iter().collect::<Vec<_>>(), [(0, true), (1, true)]);
 }
 
 #[test]
-fn a_directory_keeps_it_all_over_a_restart_and_a_kill_during_opening() {
+fn data_survives_restart_and_kill_during_open() {
     run(async {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("tempdir");
         let (store, found) =
             Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |_| ()).expect("an empty directory");
         assert_eq!(found, Recovered::default());
         append(&store, 0..500).await.expect("appended");
-        store.put(Slot::Vote, b"vote".to_vec()).await.expect("kept");
+        store.put(Slot::Vote, b"vote".to_vec()).await.expect("stored");
         store
             .save_snapshot(Snapshot { index: 499, meta: b"m".to_vec(), chunks: vec![entry(7)] })
             .await
@@ -485,9 +485,9 @@ fn a_directory_keeps_it_all_over_a_restart_and_a_kill_during_opening() {
         store.purge(Purged { index: 99, log_id: b"p".to_vec() }).await.expect("purged");
         store.truncate_from(450).await.expect("truncated");
         drop(store);
-        // What a kill in the middle of an opening leaves behind.
+        // sled leaves this file when it is killed while opening.
         let leftover = dir.path().join("sled/snap.FFFFFFFFFFFFFFFF.generating");
-        let (store, found) = patiently(|| {
+        let (store, found) = retry_open(|| {
             std::fs::write(&leftover, b"").expect("writable");
             Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |_| ())
         });
@@ -498,7 +498,7 @@ fn a_directory_keeps_it_all_over_a_restart_and_a_kill_during_opening() {
 }
 
 #[test]
-fn sidecars_on_disk_keep_their_bytes() {
+fn manifest_encoding_is_stable() {
     let record = Record {
         count: 7,
         log: vec![DurableEnd { next: 42, crc: 0xdead_beef }],
@@ -513,17 +513,17 @@ fn sidecars_on_disk_keep_their_bytes() {
     };
     let mut disk = Memory::default();
     Manifest::create(record.clone(), &mut disk).expect("created");
-    let bytes = super::Backend::read_manifest(&disk).expect("readable").expect("there");
+    let bytes = super::Backend::read_manifest(&disk).expect("readable").expect("exists");
     let length = bytes.iter().rposition(|byte| *byte != 0).expect("a record") + 1 - manifest::SLOT_BYTES;
     let hex: String = bytes[..length].iter().map(|byte| format!("{byte:02x}")).collect();
     expect_test::expect!["464c5558090001005a000000dbe4f530070000000000000001000000000000002a00000000000000efbeadde280000000000000003000000000000000101000000000000007601020000000000000069640003000000030000000000000062697429"].assert_eq(&hex);
     assert_eq!(bytes[..manifest::SLOT_BYTES], bytes[manifest::SLOT_BYTES..]);
-    assert_eq!(Manifest::read(&bytes).expect("sound").record, record);
+    assert_eq!(Manifest::read(&bytes).expect("open").record, record);
 }
 
-/// What the store itself keeps beside the log: these bytes never change.
+/// The encoding of the store's own metadata must never change.
 #[test]
-fn marks_on_disk_keep_their_bytes() {
+fn metadata_encoding_is_stable() {
     let pointer =
         SnapshotPointer { generation: 3, index: 41, chunks: 2, crc: 0xdead_beef, meta: b"of it".to_vec() };
     let purged = Purged { index: 40, log_id: b"up to here".to_vec() };
@@ -550,23 +550,23 @@ fn marks_on_disk_keep_their_bytes() {
     );
 }
 
-/// A store with a log, two votes, an identity and a snapshot; other voters know it.
+/// A store with a log, votes, an identity and a snapshot, in a cluster with other voters.
 async fn used() -> Memory {
     let disk = Memory::default();
-    let (store, _) = open(&disk).expect("an empty disk");
-    store.alone(false).await.expect("noted");
-    store.put(Slot::Identity, b"us".to_vec()).await.expect("kept");
+    let (store, _) = open(&disk).expect("open new store");
+    store.alone(false).await.expect("stored");
+    store.put(Slot::Identity, b"us".to_vec()).await.expect("stored");
     for (number, first) in [0, 10, 20].into_iter().enumerate() {
-        store.put(Slot::Vote, vec![number as u8]).await.expect("kept");
+        store.put(Slot::Vote, vec![number as u8]).await.expect("stored");
         append(&store, first..first + 10).await.expect("appended");
     }
     store.save_snapshot(Snapshot { index: 9, meta: vec![1], chunks: vec![entry(1)] }).await.expect("saved");
     disk
 }
 
-/// Damage to the database alone: the node comes back without it, in quarantine, as itself.
+/// If only the database is damaged, the node starts in quarantine with an empty database, its identity and its vote.
 #[test]
-fn what_the_database_has_lost_is_noticed_and_quarantined() {
+fn lost_data_causes_quarantine() {
     type Fault = fn(&mut Memory);
     let cases: [(&str, Fault); 8] = [
         ("ends before index 20", |disk| disk.remove(Tree::Log, &20u64.to_be_bytes()).expect("removed")),
@@ -578,7 +578,7 @@ fn what_the_database_has_lost_is_noticed_and_quarantined() {
             disk.put(Tree::Meta, Slot::Vote.key(), &older).expect("put");
         }),
         ("identity is missing", |disk| disk.remove(Tree::Meta, Slot::Identity.key()).expect("removed")),
-        ("no format mark", |disk| disk.remove(Tree::Meta, b"format").expect("removed")),
+        ("no format marker", |disk| disk.remove(Tree::Meta, b"format").expect("removed")),
         ("snapshot", |disk| disk.remove(Tree::Meta, b"snapshot").expect("removed")),
     ];
     run(async {
@@ -586,24 +586,24 @@ fn what_the_database_has_lost_is_noticed_and_quarantined() {
             let mut disk = used().await.killed();
             fault(&mut disk);
             let (store, found) = open(&disk).unwrap_or_else(|error| panic!("{word}: {error}"));
-            let quarantine = found.quarantine.unwrap_or_else(|| panic!("{word}: opened as if nothing was"));
+            let quarantine = found.quarantine.unwrap_or_else(|| panic!("{word}: not quarantined"));
             assert!(quarantine.why.contains(word), "{word}: {}", quarantine.why);
             assert_eq!((quarantine.floor, found.log, found.vote), (30, 0..0, Some(vec![2])), "{word}");
             assert_eq!((found.identity.as_deref(), disk.aside()), (Some(&b"us"[..]), vec![1]), "{word}");
 
-            // A restart in the middle of the repair goes on; what was durable is needed, and no less.
+            // The repair resumes after a restart, and needs every entry that was once durable.
             append(&store, 0..29).await.expect("appended");
-            assert!(!store.rejoin(false).await.expect("answered"), "{word}: an entry short");
-            let (store, found) = open(&disk.killed()).expect("sound");
-            assert_eq!((found.log, found.quarantine.expect("still").floor), (0..29, 30), "{word}");
+            assert!(!store.rejoin(false).await.expect("answered"), "{word}: one entry is missing");
+            let (store, found) = open(&disk.killed()).expect("open");
+            assert_eq!((found.log, found.quarantine.expect("quarantined").floor), (0..29, 30), "{word}");
             append(&store, 29..30).await.expect("appended");
-            assert!(store.rejoin(false).await.expect("answered"), "{word}: all of it");
+            assert!(store.rejoin(false).await.expect("answered"), "{word}: the log is complete");
         }
     });
 }
 
 #[test]
-fn a_quarantine_ends_for_good_and_damage_during_it_keeps_the_floor() {
+fn repeated_damage_keeps_floor_and_rejoin_is_durable() {
     run(async {
         let disk = used().await.killed();
         disk.edit(Tree::Log, |frame| frame[40] ^= 1);
@@ -612,49 +612,50 @@ fn a_quarantine_ends_for_good_and_damage_during_it_keeps_the_floor() {
         let disk = disk.killed();
         disk.edit(Tree::Log, |frame| frame[40] ^= 1);
         let (store, found) = open(&disk).expect("quarantined again");
-        assert_eq!((found.quarantine.expect("still").floor, disk.aside()), (30, vec![1, 2]));
-        // A leader of a later term may have less: then the caller knows that nothing is missing.
+        assert_eq!((found.quarantine.expect("quarantined").floor, disk.aside()), (30, vec![1, 2]));
+        // A leader of a later term may have a shorter log. The caller then forces the rejoin, because nothing is
+        // missing.
         append(&store, 0..7).await.expect("appended");
         assert!(store.rejoin(true).await.expect("answered"));
-        let (_, found) = open(&disk.killed()).expect("sound");
+        let (_, found) = open(&disk.killed()).expect("open");
         assert_eq!((found.log, found.quarantine), (0..7, None));
     });
 }
 
 #[test]
-fn a_condemned_database_is_set_aside_at_the_next_opening() {
+fn database_marked_corrupt_is_set_aside_at_next_open() {
     run(async {
         let disk = used().await;
-        let (store, _) = open(&disk.killed()).expect("sound");
+        let (store, _) = open(&disk.killed()).expect("open");
         drop(store);
         let disk = disk.killed();
-        let (store, found) = open(&disk).expect("sound");
+        let (store, found) = open(&disk).expect("open");
         assert_eq!(found.quarantine, None);
-        store.mark_corrupt("its catalog is not the others'").await.expect("durable");
+        store.mark_corrupt("catalog hash mismatch").await.expect("durable");
         let disk = disk.power_cut(0.0, 0.0);
         let (_, found) = open(&disk).expect("quarantined");
-        assert_eq!(found.quarantine.expect("condemned").why, "its catalog is not the others'");
+        assert_eq!(found.quarantine.expect("quarantined").why, "catalog hash mismatch");
         assert_eq!((found.vote, disk.aside()), (Some(vec![2]), vec![1]));
     });
 }
 
-/// Where repair in place cannot be trusted, nothing is touched and the error says what to do.
+/// If an in-place repair is unsafe, nothing is modified and the error gives the remedy.
 #[test]
-fn what_cannot_be_repaired_in_place_is_refused() {
+fn unrepairable_damage_is_rejected() {
     type Fault = fn(&mut Memory);
-    // The first one: whichever slot of the sidecar is left, it claims that.
+    // Corrupt the first frame, which both manifest slots record as durable.
     let break_frame: Fault = |disk| disk.put(Tree::Log, &[0; 8], b"no frame").expect("put");
     let cases: [(&str, Vec<Fault>); 4] = [
-        ("sidecar: it is missing", vec![|disk| disk.edit_manifest(|manifest| *manifest = None)]),
+        ("sidecar: the manifest is missing", vec![|disk| disk.edit_manifest(|manifest| *manifest = None)]),
         (
             "at offset 4096",
             vec![|disk| {
-                disk.edit_manifest(|s| s.as_mut().expect("there").iter_mut().for_each(|byte| *byte ^= 1))
+                disk.edit_manifest(|s| s.as_mut().expect("exists").iter_mut().for_each(|byte| *byte ^= 1))
             }],
         ),
         (
             "vote is uncertain",
-            vec![break_frame, |disk| disk.edit_manifest(|s| s.as_mut().expect("there")[30] ^= 1)],
+            vec![break_frame, |disk| disk.edit_manifest(|s| s.as_mut().expect("exists")[30] ^= 1)],
         ),
         (
             "two different nodes",
@@ -669,18 +670,18 @@ fn what_cannot_be_repaired_in_place_is_refused() {
             assert!(error.contains(word) && error.contains("--join"), "{word}: {error}");
             assert_eq!(disk.aside(), [0; 0], "{word}");
         }
-        // One slot alone is no damage to what is kept: the database is whole.
+        // One corrupt slot is harmless while the database is intact.
         for offset in [30, manifest::SLOT_BYTES + 30] {
             let disk = used().await.killed();
-            disk.edit_manifest(|s| s.as_mut().expect("there")[offset] ^= 1);
-            let (_, found) = open(&disk).expect("exact");
+            disk.edit_manifest(|s| s.as_mut().expect("exists")[offset] ^= 1);
+            let (_, found) = open(&disk).expect("open");
             assert_eq!((found.log, found.vote, found.quarantine), (0..30, Some(vec![2]), None));
         }
     });
 }
 
 #[test]
-fn so_many_damaged_databases_and_no_more_are_set_aside() {
+fn number_of_damaged_databases_is_limited() {
     run(async {
         let mut disk = used().await.killed();
         for number in 1..=4 {
@@ -691,20 +692,20 @@ fn so_many_damaged_databases_and_no_more_are_set_aside() {
         }
         disk.put(Tree::Meta, Slot::Vote.key(), b"no vote").expect("put");
         let error = open(&disk).expect_err("too many").to_string();
-        assert!(error.contains("4 damaged ones") && error.contains("Remove sled.damaged-*"), "{error}");
+        assert!(error.contains("4 damaged databases") && error.contains("Remove sled.damaged-*"), "{error}");
     });
 }
 
-/// That the log grew is promised durably a moment later, though nothing else is written: a power cut that takes its last
-/// frame is noticed from then on.
+/// The manifest is synced shortly after an append, even without further writes. From then on, the loss of the last
+/// frame is detected.
 #[tokio::test(start_paused = true)]
-async fn a_log_that_has_stopped_growing_is_claimed_soon() {
+async fn manifest_is_synced_when_log_is_idle() {
     let (disk, path, none) = (Memory::default(), Path::new("memory"), || Duration::ZERO);
     let opened =
         Store::in_task(disk.clone(), path, &|_| Ok(()), Arc::new(NoMetrics), |e| panic!("{e}"), none);
-    let (store, _, work) = opened.expect("an empty disk");
+    let (store, _, work) = opened.expect("open new store");
     tokio::spawn(work);
-    store.alone(false).await.expect("noted");
+    store.alone(false).await.expect("stored");
     append(&store, 0..3).await.expect("appended");
     append(&store, 3..6).await.expect("appended");
     let without_the_last_frame = || {
@@ -713,83 +714,82 @@ async fn a_log_that_has_stopped_growing_is_claimed_soon() {
         open(&disk).expect("readable").1
     };
     let found = without_the_last_frame();
-    assert_eq!((found.log, found.quarantine), (0..3, None), "it was claimed at once");
+    assert_eq!((found.log, found.quarantine), (0..3, None), "the manifest was synced too early");
     tokio::time::sleep(Duration::from_millis(101)).await;
     let quarantine = without_the_last_frame().quarantine.expect("a frame is missing");
     assert_eq!(quarantine.floor, 6, "{}", quarantine.why);
 }
 
-/// Who was told that its vote is kept may rely on it: the sidecar knows it for good by then, and a database that has lost it
-/// is not believed.
+/// An acknowledged vote is durable in the manifest, so a database that has lost it is detected.
 #[tokio::test(start_paused = true)]
-async fn a_vote_is_promised_before_it_is_acknowledged() {
+async fn vote_is_synced_to_manifest_before_acknowledgement() {
     let disk = used().await.killed();
     let (store, _work) = open_here(&disk);
-    store.put(Slot::Vote, vec![9]).await.expect("kept");
+    store.put(Slot::Vote, vec![9]).await.expect("stored");
     let mut disk = disk.power_cut(0.0, 0.0);
     disk.remove(Tree::Meta, Slot::Vote.key()).expect("removed");
-    let (_, found) = open(&disk).expect("the sidecar is whole");
-    assert!(found.quarantine.is_some(), "it may vote again");
+    let (_, found) = open(&disk).expect("the manifest is intact");
+    assert!(found.quarantine.is_some(), "the node could vote twice");
     assert_eq!(found.vote, Some(vec![9]));
 }
 
-/// What a log has grown by is written into the sidecar at once, and a clean stop leaves it there for good.
+/// Log growth is written to the manifest immediately, and a clean shutdown syncs it.
 #[tokio::test(start_paused = true)]
-async fn a_clean_stop_promises_the_whole_log() {
+async fn clean_shutdown_syncs_manifest() {
     let disk = Memory::default();
     let (store, work) = open_here(&disk);
-    store.alone(false).await.expect("noted");
+    store.alone(false).await.expect("stored");
     append(&store, 0..3).await.expect("appended");
     append(&store, 3..6).await.expect("appended");
     drop(store);
-    work.await.expect("it ends with its handles");
+    work.await.expect("writer task");
     let mut disk = disk.power_cut(0.0, 0.0);
     disk.remove(Tree::Log, &3u64.to_be_bytes()).expect("removed");
     let quarantine = open(&disk).expect("readable").1.quarantine.expect("a frame is missing");
     assert_eq!(quarantine.floor, 6, "{}", quarantine.why);
 }
 
-/// A frame behind everything that was promised is the torn end of a batch nobody was told of.
+/// An invalid frame after the recorded durable end belongs to a torn, unacknowledged batch.
 #[test]
-fn a_torn_end_is_dropped_only_behind_what_was_promised() {
+fn torn_frames_after_durable_end_are_dropped() {
     run(async {
         let mut disk = used().await.killed();
         let (bytes, _) = frame::encode(30, 1, &[entry(30)]); // continues another log
         disk.put(Tree::Log, &30u64.to_be_bytes(), &bytes).expect("put");
         disk.put(Tree::Log, &31u64.to_be_bytes(), b"half").expect("put");
-        let (store, found) = open(&disk).expect("exact");
+        let (store, found) = open(&disk).expect("open");
         assert_eq!((found.log, found.quarantine), (0..30, None));
         append(&store, 30..33).await.expect("appended");
-        assert_eq!(open(&disk.killed()).expect("exact").1.log, 0..33);
+        assert_eq!(open(&disk.killed()).expect("open").1.log, 0..33);
     });
 }
 
-/// Up to format 2 sled held everything; what it has lies in the journal now, whenever taking it over was interrupted,
-/// and an older program finds the mark that it refuses.
+/// Up to format 2, sled held everything. The data reaches the journal wherever the migration is interrupted, and sled
+/// keeps the format marker that makes an older binary refuse the directory.
 #[test]
-fn what_sled_held_is_taken_over_whatever_interrupts_it() {
+fn interrupted_migration_from_sled_resumes() {
     type Completion = fn(&Path);
     let cases: [(&str, Completion); 5] = [
         ("before it began", |_| ()),
         ("while it copied", |sled| {
-            let mut journal = Journal::open(&sled.join("journal.new"), Damage::Refused).expect("begun");
+            let mut journal = Journal::open(&sled.join("journal.new"), Damage::Refused).expect("created");
             journal.put(Tree::Log, &[9; 8], b"half").and_then(|()| journal.sync()).expect("written");
         }),
-        ("before the copy had its name", |sled| {
-            drop(Database::open(sled, Damage::Refused).expect("taken over"));
-            std::fs::rename(sled.join("journal"), sled.join("journal.new")).expect("there");
+        ("before the rename", |sled| {
+            drop(Database::open(sled, Damage::Refused).expect("migrated"));
+            std::fs::rename(sled.join("journal"), sled.join("journal.new")).expect("exists");
         }),
         ("before anything was verified", |sled| {
-            drop(Database::open(sled, Damage::Refused).expect("taken over"))
+            drop(Database::open(sled, Damage::Refused).expect("migrated"))
         }),
         ("while sled was cleared", |sled| {
-            let mut database = Database::open(sled, Damage::Refused).expect("taken over");
+            let mut database = Database::open(sled, Damage::Refused).expect("migrated");
             database.put(Tree::Meta, b"format", &crate::schema::seal(&FORMAT)).expect("written");
-            // Not synced: the journal does not know it.
+            // Not synced, so the journal does not contain the new format marker.
         }),
     ];
     let mark = |sled: &Path| {
-        let sled = patiently(|| Sled::open(sled));
+        let sled = retry_open(|| Sled::open(sled));
         let keys = |tree| sled.scan(tree, &[]).map(|pair| pair.expect("readable").0).collect::<Vec<_>>();
         let old = keys(Tree::Log).len() + keys(Tree::Meta).len();
         (old, sled.get(Tree::Meta, b"format").expect("readable"))
@@ -800,17 +800,17 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
         cases.into_iter().flat_map(|case| formats.map(|format| (case, format)))
     {
         let when = format!("format {format}, {when}");
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("tempdir");
         let sled = dir.path().join("sled");
         written(dir.path());
         assert_eq!(mark(&sled), (6, Some(crate::schema::seal(&format))), "{when}");
-        patiently(|| super::hold(dir.path()));
+        retry_open(|| super::hold(dir.path()));
         interrupted(&sled);
-        patiently(|| super::hold(dir.path()));
+        retry_open(|| super::hold(dir.path()));
         for _ in 0..2 {
             let open =
                 || Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |error| panic!("{error}"));
-            let (store, found) = patiently(open);
+            let (store, found) = retry_open(open);
             assert_eq!((found.log, found.vote.as_deref()), (0..30, Some(&b"vote"[..])), "{when}");
             assert_eq!(
                 (found.identity.as_deref(), found.committed.as_deref()),
@@ -823,10 +823,10 @@ fn what_sled_held_is_taken_over_whatever_interrupts_it() {
     }
 }
 
-/// On a full disk nothing more may be written, and what is purged must make room all the same.
+/// A purge must free space without a further write, which may be impossible on a full disk.
 #[test]
-fn what_is_removed_gives_its_room_back_without_another_write() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn removal_frees_space_without_another_write() {
+    let dir = tempfile::tempdir().expect("tempdir");
     let mut database = Database::open(dir.path(), Damage::Refused).expect("created");
     let files = || std::fs::read_dir(dir.path().join("journal")).expect("readable").count();
     let keys = (0..40).map(u64::to_be_bytes);
@@ -841,8 +841,8 @@ fn what_is_removed_gives_its_room_back_without_another_write() {
     assert_eq!(files(), 1);
 }
 
-/// Whoever had the database open may hold its lock for a moment longer.
-fn patiently<T, E: std::fmt::Debug>(mut open: impl FnMut() -> Result<T, E>) -> T {
+/// Retries `open`, because the previous owner of the database may hold its lock a little longer.
+fn retry_open<T, E: std::fmt::Debug>(mut open: impl FnMut() -> Result<T, E>) -> T {
     let deadline = std::time::Instant::now() + Duration::from_secs(10);
     loop {
         match open() {
@@ -853,18 +853,18 @@ fn patiently<T, E: std::fmt::Debug>(mut open: impl FnMut() -> Result<T, E>) -> T
     }
 }
 
-/// A directory as format 1 has it: no sidecar, the vote without a number.
+/// Writes a store in format 1: no manifest and an unnumbered vote.
 fn format_1(disk: &mut impl Disk) {
     disk.put(Tree::Meta, b"vote", b"vote").expect("put");
-    log_and_marks(disk, 1);
+    write_log_and_metadata(disk, 1);
 }
 
-/// A directory as format 2 has it: the vote has a number, and a sidecar claims all that sled holds.
+/// Writes a store in format 2: a numbered vote, all data in sled, and a matching manifest.
 fn format_2(dir: &Path) {
     let mut sled = Sled::open(&dir.join("sled")).expect("created");
     let versioned_vote = VersionedVote { number: 3, vote: b"vote".to_vec() };
     sled.put(Tree::Meta, b"ballot", &crate::schema::seal(&versioned_vote)).expect("put");
-    let crc = log_and_marks(&mut sled, 2);
+    let crc = write_log_and_metadata(&mut sled, 2);
     let record = Record {
         log: vec![DurableEnd { next: 30, crc }],
         votes: versioned_vote.number,
@@ -872,11 +872,11 @@ fn format_2(dir: &Path) {
         identity: Some(b"us".to_vec()),
         ..Record::default()
     };
-    Manifest::create(record, &mut Directory::open(dir).expect("nobody holds it")).expect("created");
+    Manifest::create(record, &mut Directory::open(dir).expect("lock directory")).expect("created");
 }
 
-/// What both formats keep alike. Gives the checksum of the last frame.
-fn log_and_marks(disk: &mut impl Disk, format: u32) -> u32 {
+/// Writes the data common to both formats. Returns the checksum of the last frame.
+fn write_log_and_metadata(disk: &mut impl Disk, format: u32) -> u32 {
     let entries: Vec<Bytes> = (0..30).map(entry).collect();
     let (first, crc) = frame::encode(0, 0, &entries[..20]);
     disk.put(Tree::Log, &0u64.to_be_bytes(), &first).expect("put");
@@ -903,13 +903,13 @@ fn format_1_is_migrated_once() {
         format_1(&mut disk);
         let (store, found) = open(&disk).expect("migrated");
         assert_eq!(found, expected);
-        store.put(Slot::Vote, b"later".to_vec()).await.expect("kept");
+        store.put(Slot::Vote, b"later".to_vec()).await.expect("stored");
         let disk = disk.killed();
-        let (store, found) = open(&disk).expect("not again");
+        let (store, found) = open(&disk).expect("open");
         assert_eq!(found, Recovered { vote: Some(b"later".to_vec()), ..expected.clone() });
         assert_eq!(store.read(0..30).await.expect("readable"), (0..30).map(entry).collect::<Vec<_>>());
         disk.edit_manifest(|manifest| *manifest = None);
-        open(&disk.killed()).expect_err("a directory of format 2 has a sidecar");
+        open(&disk.killed()).expect_err("a migrated store requires a manifest");
     });
 }
 
@@ -918,6 +918,6 @@ fn damage_in_format_1_is_refused() {
     let mut disk = Memory::default();
     format_1(&mut disk);
     disk.edit(Tree::Log, |frame| frame[40] ^= 1);
-    let error = open(&disk).expect_err("nothing says what was promised").to_string();
+    let error = open(&disk).expect_err("without a manifest, all frames must be intact").to_string();
     assert!(error.contains("frame 20 is damaged") && error.contains("--join"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! The thread that owns the database: drains its queue, writes, pays one barrier, completes every caller.
+//! The thread that owns the database. It drains the job queue, writes the batch, syncs once and notifies the callers.
 
 use std::{
     collections::BTreeMap,
@@ -23,18 +23,18 @@ use super::{
     schema::{PURGED_KEY, SNAPSHOT_KEY, SnapshotPointer, VersionedVote, chunk_key, read_pointer, seal},
 };
 
-/// Chunks of a snapshot that are written, read or dropped at once: appends wait no longer than that takes.
+/// The number of snapshot chunks written, read or deleted per job. This bounds how long an append waits.
 pub(super) const CHUNKS_AT_ONCE: usize = 64;
 
-/// Jobs taken together under one barrier; a bound on how long the first of them waits.
+/// The maximum number of jobs per fsync. This bounds how long the first job of a batch waits.
 const BATCH: usize = 4_096;
 
-/// What the writer is asked to do.
+/// A request to the writer.
 pub(super) enum Job {
     Append {
         first: u64,
         entries: Vec<Bytes>,
-        /// A mark that speaks of entries before these.
+        /// A commit position that refers to earlier entries.
         committed: Option<Vec<u8>>,
         done: Completion,
     },
@@ -51,28 +51,28 @@ pub(super) enum Job {
         purged: Purged,
         done: Completion,
     },
-    /// The next chunks of the snapshot under way; the number 0 begins one.
+    /// The next chunks of the snapshot being saved. `first == 0` starts a new snapshot.
     SaveChunks {
         first: u32,
         chunks: Vec<Bytes>,
         done: Completion,
     },
-    /// The snapshot under way is whole, and its chunks are durable.
+    /// Completes the snapshot being saved. Its chunks are already durable.
     SaveSnapshot {
         index: u64,
         meta: Vec<u8>,
         crc: u32,
         done: Completion,
     },
-    /// Drops some of the chunks that no snapshot needs; says whether there are more.
+    /// Deletes some obsolete chunks, and replies whether more remain.
     DropChunks {
         reply: oneshot::Sender<bool>,
     },
-    /// Where the newest whole snapshot lies.
+    /// Reads the pointer to the newest complete snapshot.
     FindSnapshot {
         reply: oneshot::Sender<io::Result<Option<SnapshotPointer>>>,
     },
-    /// Some of its chunks, from this one on; none if it is the newest no more.
+    /// Reads a group of chunks starting at `first`. Replies `None` if the snapshot has been replaced.
     LoadChunks {
         generation: u64,
         first: u32,
@@ -96,7 +96,7 @@ pub(super) enum Job {
 }
 
 impl Job {
-    /// Who is to be told of it. Others see that nobody answers them any more.
+    /// Returns the job's completion callback, if any. Callers of the other jobs see their reply channel close.
     fn done(self) -> Option<Completion> {
         match self {
             Self::Append { done, .. }
@@ -116,10 +116,10 @@ impl Job {
     }
 }
 
-/// A mark that the next append takes along.
+/// A commit position to write with the next append.
 pub(super) type PendingCommit = Arc<Mutex<Option<Vec<u8>>>>;
 
-/// Where a frame ends, how long it is on disk, and its checksum for the next one's chain.
+/// A frame's last index, its size on disk and its chain checksums.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Extent {
     pub last: u64,
@@ -128,7 +128,7 @@ pub(super) struct Extent {
     pub crc: u32,
 }
 
-/// What the database holds, as far as it must be known to write on.
+/// The writer's in-memory index of the database.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     /// By first index; contiguous.
@@ -139,12 +139,12 @@ pub(super) struct Contents {
     pub begin: u64,
     pub snapshot_generation: u64,
     pub snapshot_chunks: u32,
-    /// How far the kept snapshot reaches; none if there is none.
+    /// The last log index that the stored snapshot covers, if there is one.
     pub snapshot_index: Option<u64>,
 }
 
 impl Contents {
-    /// What the sidecar may say once all of it is durable.
+    /// The log end to record in the manifest once all frames are durable.
     pub fn durable_end(&self) -> DurableEnd {
         match self.frames.values().next_back() {
             Some(extent) => DurableEnd { next: extent.last + 1, crc: extent.crc },
@@ -168,24 +168,24 @@ pub(super) struct Writer<M: Backend> {
     /// Entries taken from the queue and not yet in a frame; they end just before `next`.
     pending: Vec<Bytes>,
     pending_bytes: usize,
-    /// Put behind the entries, with their barrier.
+    /// The commit position to write after the entries, in the same fsync.
     committed: Option<Vec<u8>>,
-    /// What comes as `committed` with the next append.
+    /// Shared with the handles, which pass it as `committed` with the next append.
     pending_commit: PendingCommit,
-    /// The snapshot under way.
+    /// The snapshot being saved.
     saving: Option<Generation>,
-    /// No number up to this one is used again.
+    /// The highest generation number used. Numbers are not reused.
     last_generation: u64,
-    /// What no snapshot needs any more.
+    /// Generations whose chunks can be deleted.
     stale: Vec<Generation>,
     /// Whether something was written that a caller waits for.
     dirty: bool,
-    /// Whether the sidecar must be synced before the callers are told.
-    promise: bool,
+    /// Whether the manifest must be synced before the callers are notified.
+    sync_manifest: bool,
 }
 
 impl<M: Backend> Writer<M> {
-    /// A writer for what was opened and verified.
+    /// Creates a writer for an opened and verified database.
     pub fn new(backend: M, disk: M::Disk, manifest: Manifest, contents: Contents) -> Self {
         Self {
             last_generation: contents.snapshot_generation,
@@ -200,24 +200,24 @@ impl<M: Backend> Writer<M> {
             saving: None,
             stale: Vec::new(),
             dirty: false,
-            promise: false,
+            sync_manifest: false,
         }
     }
 
-    /// Where a mark is left for the next append.
+    /// The shared cell that holds the commit position for the next append.
     pub fn pending_commit(&self) -> PendingCommit {
         self.pending_commit.clone()
     }
 
-    /// Bytes of the frames that reach further than the snapshot.
+    /// Total size of the frames that extend past the snapshot.
     pub fn bytes_since_snapshot(&self) -> u64 {
         let Contents { frames, snapshot_index, .. } = &self.contents;
         let ahead = frames.values().filter(|extent| snapshot_index.is_none_or(|index| extent.last > index));
         ahead.map(|extent| extent.bytes as u64).sum()
     }
 
-    /// Works until every handle is gone or a write fails. Panics in the database, which damage can cause, are
-    /// failures.
+    /// Runs until all handles are dropped or a write fails. A panic in the database, which corruption can cause, counts
+    /// as a failure.
     pub async fn run(
         mut self,
         mut queue: mpsc::Receiver<Job>,
@@ -238,14 +238,14 @@ impl<M: Backend> Writer<M> {
             let mut waiting = Vec::with_capacity(jobs.len());
             let mut left = jobs.drain(..);
             let result = catch_panic(|| match taken {
-                // A log that has stopped growing.
+                // The log is idle, and the manifest is due for a sync.
                 None => self.manifest.sync(&mut self.backend),
                 Some(0) => self.end(),
-                Some(_) => self.turn(&mut left, &mut waiting),
+                Some(_) => self.run_batch(&mut left, &mut waiting),
             });
             if let Err(error) = &result {
                 on_failure(error);
-                // It never comes to the others, who are told as well.
+                // Fail the jobs that were never executed as well.
                 waiting.extend(left.filter_map(Job::done));
                 queue.close();
                 while let Some(job) = queue.recv().await {
@@ -267,9 +267,9 @@ impl<M: Backend> Writer<M> {
         }
     }
 
-    /// One batch: everything is written, then durable, then claimed; only then is anyone told. A job that fails leaves those
-    /// behind it where they are.
-    fn turn(
+    /// Processes one batch: writes it, syncs it, then updates the manifest. The callers are notified only afterwards.
+    /// If a job fails, the remaining jobs stay in `jobs`.
+    fn run_batch(
         &mut self,
         jobs: &mut impl Iterator<Item = Job>,
         waiting: &mut Vec<Completion>,
@@ -284,12 +284,13 @@ impl<M: Backend> Writer<M> {
         if !std::mem::take(&mut self.dirty) {
             return Ok(());
         }
-        // Frames lie on disk before a mark that speaks of them, wherever a power cut falls.
+        // Frames are written before a commit position that refers to them, so a power failure cannot keep only the
+        // latter.
         self.put_committed()?;
         self.disk.sync()
     }
 
-    /// A clean stop.
+    /// Writes all pending state at a clean shutdown.
     fn end(&mut self) -> io::Result<()> {
         self.committed = self.pending_commit.lock().unwrap_or_else(PoisonError::into_inner).take();
         self.put_committed()?;
@@ -302,14 +303,14 @@ impl<M: Backend> Writer<M> {
         committed.map_or(Ok(()), |committed| self.disk.put(Tree::Meta, Slot::Committed.key(), &committed))
     }
 
-    /// Tells the sidecar what is durable now.
+    /// Records the durable log end and snapshot index in the manifest.
     fn durable_end(&mut self) -> io::Result<()> {
         let Contents { snapshot_index, .. } = self.contents;
         self.manifest.record.log.clear();
         self.manifest.record.log.push(self.contents.durable_end());
         self.manifest.record.snapshot = snapshot_index.map_or(0, |index| index + 1);
         let due = self.manifest.due().is_some_and(|due| due <= Instant::now());
-        if std::mem::take(&mut self.promise) || due {
+        if std::mem::take(&mut self.sync_manifest) || due {
             self.manifest.sync(&mut self.backend)
         } else {
             self.manifest.write(&mut self.backend)
@@ -325,7 +326,7 @@ impl<M: Backend> Writer<M> {
             }
             Job::Put { slot, value, done } => {
                 waiting.push(done);
-                // As with every mark: what it may speak of lies on disk before it.
+                // A metadata value may refer to pending entries, so write those first.
                 self.write_pending()?;
                 self.put(slot, value)?;
             }
@@ -347,31 +348,31 @@ impl<M: Backend> Writer<M> {
             }
             Job::DropChunks { reply } => {
                 let more = self.drop_chunks()?;
-                let _ = reply.send(more); // whoever stopped asking leaves the rest to the next one
+                let _ = reply.send(more); // if the caller is gone, the next save deletes the rest
             }
             Job::FindSnapshot { reply } => {
                 let found = read_pointer(&self.disk).and_then(|found| found.map_err(invalid_data));
-                let _ = reply.send(found); // a reader that gave up wants nothing
+                let _ = reply.send(found); // the caller may have been cancelled
             }
             Job::LoadChunks { generation, first, reply } => {
                 let _ = reply.send(self.load_chunks(generation, first)); // as above
             }
             Job::Read { range, reply } => {
                 self.write_pending()?;
-                let _ = reply.send(self.read(range)); // a reader that gave up wants nothing
+                let _ = reply.send(self.read(range)); // the caller may have been cancelled
             }
             Job::MarkCorrupt { why, done } => {
                 waiting.push(done);
                 self.manifest.record.state = State::Corrupt { why: manifest::bounded(why) };
-                self.promise = true;
+                self.sync_manifest = true;
             }
             Job::Rejoin { regardless, reply } => {
                 let rejoined = self.rejoin(regardless)?;
-                let _ = reply.send(rejoined); // whoever asked will ask again
+                let _ = reply.send(rejoined); // a cancelled caller retries
             }
             Job::Alone { alone } => {
                 self.manifest.record.alone = alone;
-                self.promise = true;
+                self.sync_manifest = true;
             }
         }
         Ok(())
@@ -391,12 +392,12 @@ impl<M: Backend> Writer<M> {
                 value
             }
         };
-        self.promise |= slot != Slot::Committed;
+        self.sync_manifest |= slot != Slot::Committed;
         self.dirty = true;
         self.disk.put(Tree::Meta, slot.key(), &value)
     }
 
-    /// Ends the quarantine if the log reaches as far as it ever did, or `regardless`.
+    /// Ends the quarantine if the log has reached its former durable end, or if `regardless` is set.
     fn rejoin(&mut self, regardless: bool) -> io::Result<bool> {
         self.fsync()?;
         let end = self.contents.next.max(self.contents.snapshot_index.map_or(0, |index| index + 1));
@@ -414,7 +415,7 @@ impl<M: Backend> Writer<M> {
 
     fn append(&mut self, first: u64, entries: Vec<Bytes>) -> io::Result<()> {
         if self.contents.frames.is_empty() && self.pending.is_empty() {
-            // Nothing to follow: Raft decides where a log begins. The next opening checks it against the mark.
+            // Raft decides where an empty log starts. The next startup checks that index against the purge position.
             self.contents.next = first;
         }
         assert_eq!(first, self.contents.next, "an append must follow the last entry");
@@ -431,7 +432,7 @@ impl<M: Backend> Writer<M> {
         Ok(())
     }
 
-    /// Puts the waiting entries into a frame.
+    /// Writes the pending entries as one frame.
     fn write_pending(&mut self) -> io::Result<()> {
         if self.pending.is_empty() {
             return Ok(());
@@ -451,15 +452,15 @@ impl<M: Backend> Writer<M> {
         Ok(())
     }
 
-    /// Drops whole frames from the end backwards, so that a crash leaves no hole, then rewrites the one that is
-    /// cut. Before anything is dropped the sidecar says that it may be: what it claims must be there.
+    /// Removes whole frames from the end backwards, so that a crash leaves no gap, then rewrites the frame that
+    /// contains `from`. The manifest is lowered first, because everything that it records must exist.
     fn truncate(&mut self, from: u64) -> io::Result<()> {
         if from >= self.contents.next {
             return Ok(());
         }
         self.dirty = true;
         self.fsync()?;
-        self.manifest.record.log = self.claims_across(from)?;
+        self.manifest.record.log = self.ends_during_truncation(from)?;
         self.manifest.sync(&mut self.backend)?;
         self.dirty = true;
         while let Some((&first, &extent)) = self.contents.frames.last_key_value()
@@ -477,8 +478,9 @@ impl<M: Backend> Writer<M> {
         Ok(())
     }
 
-    /// What is true of the log at any moment of a truncation: the frame that is cut is still whole, or is cut.
-    fn claims_across(&self, from: u64) -> io::Result<Vec<DurableEnd>> {
+    /// The log ends that are valid during a truncation: the frame that contains `from` is either unchanged or
+    /// shortened.
+    fn ends_during_truncation(&self, from: u64) -> io::Result<Vec<DurableEnd>> {
         let Some((&first, extent)) = self.contents.frames.range(..from).next_back() else {
             return Ok(vec![DurableEnd { next: self.contents.begin, crc: 0 }]);
         };
@@ -490,7 +492,7 @@ impl<M: Backend> Writer<M> {
         Ok(vec![DurableEnd { next: from, crc }, whole])
     }
 
-    /// Moves the mark first: frames behind it are dropped now or at the next opening.
+    /// Writes the purge position first. Frames below it are removed now or at the next startup.
     fn purge(&mut self, purged: Purged) -> io::Result<()> {
         self.write_pending()?;
         self.dirty = true;
@@ -506,7 +508,7 @@ impl<M: Backend> Writer<M> {
         Ok(())
     }
 
-    /// Chunks lie under a number of their own, which nothing points to yet.
+    /// Writes chunks under a new generation number, which the snapshot pointer does not reference yet.
     fn save_chunks(&mut self, first: u32, chunks: &[Bytes]) -> io::Result<()> {
         if first == 0 {
             self.stale.extend(self.saving.take());
@@ -523,10 +525,10 @@ impl<M: Backend> Writer<M> {
         Ok(())
     }
 
-    /// Points at the chunks, which are behind a barrier. One that is older than what is kept changes nothing: it
-    /// was built while a newer one was installed.
+    /// Points the snapshot pointer at the saved chunks, which are already durable. A snapshot older than the stored one
+    /// is discarded: it was built while a newer one was being installed.
     fn save_snapshot(&mut self, index: u64, meta: Vec<u8>, crc: u32) -> io::Result<()> {
-        let saved = self.saving.take().expect("its chunks were saved before");
+        let saved = self.saving.take().expect("chunks are saved before the pointer");
         if self.contents.snapshot_index.is_some_and(|kept| kept > index) {
             self.stale.push(saved);
             return Ok(());
@@ -546,19 +548,20 @@ impl<M: Backend> Writer<M> {
     fn load_chunks(&self, generation: u64, first: u32) -> io::Result<Option<Vec<Bytes>>> {
         let Contents { snapshot_generation, snapshot_chunks, .. } = self.contents;
         if generation != snapshot_generation {
-            return Ok(None); // another took its place, and its chunks are being dropped
+            return Ok(None); // the snapshot was replaced, and its chunks are being deleted
         }
         let chunk = |number| {
             let bytes = self.disk.get(Tree::Snapshot, &chunk_key(generation, number))?;
             bytes
                 .map(Bytes::from)
-                .ok_or_else(|| invalid_data(format!("the snapshot's chunk {number} has vanished")))
+                .ok_or_else(|| invalid_data(format!("snapshot chunk {number} is missing")))
         };
         let to = snapshot_chunks.min(first.saturating_add(CHUNKS_AT_ONCE as u32));
         (first..to).map(chunk).collect::<io::Result<_>>().map(Some)
     }
 
-    /// What a crash leaves of them is dropped at the next opening.
+    /// Deletes a group of obsolete chunks and returns whether more remain. Chunks left by a crash are deleted at the
+    /// next startup.
     fn drop_chunks(&mut self) -> io::Result<bool> {
         let mut budget = CHUNKS_AT_ONCE;
         while let Some(generation) = self.stale.last_mut() {
@@ -581,7 +584,7 @@ impl<M: Backend> Writer<M> {
             self.contents.frames.range(..=range.start).next_back().map_or(range.start, |(first, _)| *first);
         for (&first, extent) in self.contents.frames.range(start..range.end) {
             let bytes = self.disk.get(Tree::Log, &first.to_be_bytes())?;
-            let bytes = bytes.ok_or_else(|| invalid_data(format!("frame {first} has vanished")))?;
+            let bytes = bytes.ok_or_else(|| invalid_data(format!("frame {first} is missing")))?;
             let frame = frame::decode(first, &Bytes::from(bytes)).map_err(|e| invalid_data(e.to_string()))?;
             let from = range.start.max(first) - first;
             let to = range.end.min(extent.last + 1) - first;

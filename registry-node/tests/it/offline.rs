@@ -95,7 +95,7 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
     let unconfirmed = registry_node(&["recover", path]);
     assert_eq!(unconfirmed.status.code(), Some(64), "{}", text(&unconfirmed));
     assert!(
-        text(&unconfirmed).contains("Lost: whatever was acknowledged by nodes 1, 2"),
+        text(&unconfirmed).contains("Lost: any writes acknowledged by nodes 1, 2"),
         "{}",
         text(&unconfirmed)
     );

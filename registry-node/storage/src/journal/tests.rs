@@ -1,4 +1,4 @@
-//! The journal on real files, whose last writes are torn as a power cut would tear them.
+//! Journal tests on real files, with the last writes torn as by a power failure.
 
 use std::ops::Range;
 
@@ -7,11 +7,11 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// What it holds, without the file's own words for it.
+/// The journal's logical contents.
 type Model = BTreeMap<(Tree, Vec<u8>), Vec<u8>>;
 
 fn open(dir: &Path) -> Journal {
-    Journal::open(dir, Damage::Refused).expect("sound")
+    Journal::open(dir, Damage::Refused).expect("open")
 }
 
 fn held(journal: &Journal) -> Model {
@@ -24,7 +24,7 @@ fn held(journal: &Journal) -> Model {
     pairs.into_iter().flatten().collect()
 }
 
-/// A power cut keeps any sectors of what was not synced.
+/// A power failure keeps an arbitrary subset of the unsynced sectors.
 const SECTOR: usize = 512;
 
 #[derive(Debug, Clone)]
@@ -32,9 +32,9 @@ enum Step {
     Put(Tree, u8, usize),
     Remove(Tree, u8),
     Sync,
-    /// A process ends and another one begins: what was not synced is gone.
+    /// A process restart, which loses unsynced records.
     Reopen,
-    /// The power fails during a sync; whether a sector is kept is drawn from the seed.
+    /// A power failure during a sync. The seed selects the sectors that are kept.
     Cut(u64),
 }
 
@@ -50,7 +50,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..200)
 }
 
-/// Takes sectors of the last write back, as if they had never reached the disk.
+/// Zeroes random sectors of the last write, as if they had never reached the disk.
 fn tear(path: &Path, written: Range<u64>, seed: u64) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut bytes = fs::read(path).expect("readable");
@@ -69,13 +69,14 @@ fn tear(path: &Path, written: Range<u64>, seed: u64) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
-    /// It holds what was synced, and after a cut a beginning of what was not; over many segments, and openings.
+    /// Across segments and restarts, the journal keeps all synced records. After a power failure it also keeps a prefix
+    /// of the unsynced ones.
     #[test]
-    fn what_was_synced_is_held(steps in steps()) {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn synced_records_survive(steps in steps()) {
+        let dir = tempfile::tempdir().expect("tempdir");
         let mut journal = open(dir.path());
         let mut synced = Model::new();
-        // What it held after each step since.
+        // The contents after each step since the last sync.
         let mut since = vec![Model::new()];
         for (number, step) in steps.into_iter().enumerate() {
             let mut now = since.last().expect("never empty").clone();
@@ -104,7 +105,7 @@ proptest! {
                     drop(journal);
                     journal = open(dir.path());
                     now = held(&journal);
-                    prop_assert!(since.contains(&now), "no beginning of what was written");
+                    prop_assert!(since.contains(&now), "not a prefix of the writes");
                 }
             }
             prop_assert_eq!(&held(&journal), &now);
@@ -116,9 +117,9 @@ proptest! {
         }
     }
 
-    /// Damage never gives anything but a beginning of what was written, or an error.
+    /// Corruption yields either a prefix of the writes or an error.
     #[test]
-    fn a_flipped_bit_adds_nothing(at in any::<prop::sample::Index>(), bit in 0u8..8) {
+    fn bit_flip_yields_prefix_or_error(at in any::<prop::sample::Index>(), bit in 0u8..8) {
         let (dir, states) = long_lived();
         let mut files: Vec<PathBuf> = fs::read_dir(dir.path()).expect("readable").map(|e| e.expect("readable").path()).collect();
         files.sort();
@@ -132,15 +133,15 @@ proptest! {
             Ok(journal) => prop_assert!(states.contains(&held(&journal))),
             Err(error) => {
                 prop_assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-                prop_assert!(file + 1 < files.len(), "the end of the last one may be torn: {}", error);
+                prop_assert!(file + 1 < files.len(), "corruption in the last segment must count as a torn write: {}", error);
             }
         }
     }
 }
 
-/// A journal of several segments, and all that it ever held after a record.
+/// Returns a journal with several segments, and its contents after each record.
 fn long_lived() -> (TempDir, Vec<Model>) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("tempdir");
     let mut journal = open(dir.path());
     let mut states = vec![Model::new()];
     for number in 0..60u8 {
@@ -155,7 +156,7 @@ fn long_lived() -> (TempDir, Vec<Model>) {
 }
 
 #[test]
-fn records_on_disk_keep_their_bytes() {
+fn record_encoding_is_stable() {
     let hex =
         |record: Record<'_>| record.encode().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let put = Record { number: 7, tree: Tree::Meta, key: b"key", value: Some(b"value") };
@@ -168,10 +169,10 @@ fn records_on_disk_keep_their_bytes() {
         .assert_eq(&hex(removal));
 }
 
-/// What is purged gives its room back, and marks that were written once do not hold it.
+/// Purging frees disk space, and old metadata values do not keep a segment alive.
 #[test]
-fn segments_go_when_nothing_in_them_is_needed() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn segments_without_live_values_are_deleted() {
+    let dir = tempfile::tempdir().expect("tempdir");
     let mut journal = open(dir.path());
     journal.put(Tree::Meta, b"identity", b"us").expect("written");
     for number in 0..2_000u32 {
@@ -189,11 +190,11 @@ fn segments_go_when_nothing_in_them_is_needed() {
     assert_eq!(journal.scan(Tree::Log, &[]).count(), 20);
 }
 
-/// The power fails while a segment is begun, which those before it outlast: whatever of it has reached the disk, all is
-/// there, and what is written next stays.
+/// The power fails while a segment is being created. Whichever sectors reach the disk, no data is lost and later writes
+/// persist.
 #[test]
-fn a_segment_that_was_only_begun_costs_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn torn_new_segment_loses_no_data() {
+    let dir = tempfile::tempdir().expect("tempdir");
     let mut journal = open(dir.path());
     for mark in 0..3u8 {
         journal.put(Tree::Meta, &[mark], &[mark + 1; 700]).expect("written");
@@ -202,15 +203,15 @@ fn a_segment_that_was_only_begun_costs_nothing() {
     for number in 0u8.. {
         journal.put(Tree::Log, &[number], &[number; 5_000]).expect("written");
         if journal.segments.len() > 1 {
-            break; // what begins it is on disk, and this value never
+            break; // the segment's metadata copy is on disk, but this value is not
         }
         journal.sync().expect("synced");
         before = held(&journal);
     }
-    let [old, begun] = [1, 2].map(|segment| fs::read(journal.path(segment)).expect("there"));
+    let [old, begun] = [1, 2].map(|segment| fs::read(journal.path(segment)).expect("exists"));
     let sectors = begun.len() / SECTOR;
     assert!(sectors >= 4, "{} bytes", begun.len());
-    // Up to each of its sectors, as long as that or as it was to be; and without one of them.
+    // Cases: each prefix of the sectors, zero-padded or truncated, and each single sector missing.
     let torn = (0..=sectors).flat_map(|kept| {
         let (mut longer, shorter) = (begun.clone(), begun[..kept * SECTOR].to_vec());
         longer[kept * SECTOR..].fill(0);
@@ -222,34 +223,34 @@ fn a_segment_that_was_only_begun_costs_nothing() {
         bytes
     });
     for (case, begun) in torn.chain(holes).enumerate() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("tempdir");
         fs::write(dir.path().join("00000001"), &old).expect("written");
         fs::write(dir.path().join("00000002"), &begun).expect("written");
         let mut journal = open(dir.path());
-        assert!(held(&journal) == before, "case {case}: not what it held");
+        assert!(held(&journal) == before, "case {case}: contents changed");
         journal.put(Tree::Log, b"next", b"value").and_then(|()| journal.sync()).expect("written");
         let now = held(&journal);
         drop(journal);
         assert!(
             now.len() == before.len() + 1 && held(&open(dir.path())) == now,
-            "case {case}: not what was written"
+            "case {case}: a later write was lost"
         );
     }
 }
 
 #[test]
-fn what_is_missing_in_the_middle_is_named_and_the_rest_can_be_salvaged() {
+fn gap_is_reported_and_can_be_skipped() {
     let (dir, _) = long_lived();
     let second = dir.path().join("00000002");
-    let bytes = fs::read(&second).expect("there");
+    let bytes = fs::read(&second).expect("exists");
     for damage in [None, Some(&bytes[..bytes.len() / 2])] {
         match damage {
             None => fs::remove_file(&second).expect("removed"),
             Some(half) => fs::write(&second, half).expect("written"),
         }
-        let error = Journal::open(dir.path(), Damage::Refused).err().expect("a hole");
+        let error = Journal::open(dir.path(), Damage::Refused).err().expect("a gap");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-        assert!(error.to_string().contains("is missing: 00000003 goes on with"), "{error}");
+        assert!(error.to_string().contains("is missing: segment 00000003 continues with"), "{error}");
         let journal = Journal::open(dir.path(), Damage::Skipped).expect("readable");
         let left = journal.scan(Tree::Log, &[]).count();
         assert!((40..60).contains(&left), "{left} of 60");

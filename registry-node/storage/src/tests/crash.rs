@@ -1,5 +1,5 @@
-//! Every step at which a store can be cut off, or can fail, is tried: whatever was acknowledged is there afterwards,
-//! and nothing else is claimed.
+//! Injects a crash or an error at every step of each scenario. Acknowledged data must survive, and the store must
+//! recover to a valid state.
 
 use std::{
     io,
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{NoMetrics, memory::Memory};
 
-/// What is done to a store, and what may be found after it was begun, and must be after it was acknowledged.
+/// A workload with two checks of the recovered state: `begun` if it was interrupted, and `done` if it was acknowledged.
 struct Scenario {
     name: &'static str,
     base: fn() -> BoxFuture<'static, Memory>,
@@ -36,7 +36,7 @@ fn unchanged(found: &Recovered) -> bool {
         && found.quarantine.is_none()
 }
 
-/// `unchanged`, but for one thing.
+/// Whether the state is `unchanged` after `change` is applied to it.
 fn with(found: &Recovered, change: impl FnOnce(&mut Recovered)) -> bool {
     let mut found = found.clone();
     change(&mut found);
@@ -60,7 +60,7 @@ fn installed(found: &Recovered, purge: bool) -> bool {
         }
 }
 
-/// As itself, and in quarantine until the log is what it was.
+/// The node keeps its identity and vote, and stays in quarantine until the log is restored.
 fn repairing(found: &Recovered, done: bool) -> bool {
     found.vote.as_deref() == Some(&[2])
         && found.identity.as_deref() == Some(b"us")
@@ -88,7 +88,7 @@ fn scenarios() -> Vec<Scenario> {
             done: |found| with(found, |f| f.vote = f.vote.take().filter(|v| *v == [9]).map(|_| vec![2])),
         },
         Scenario {
-            name: "commit mark",
+            name: "commit position",
             base,
             work: |store| {
                 Box::pin(async move {
@@ -199,7 +199,8 @@ fn opened(disk: &Memory) -> Result<Recovered, Error> {
     opened.map(|(_, found, _)| found)
 }
 
-/// Opens and works; says whether all of it was acknowledged, and whether the store took anything after it failed.
+/// Opens the store and runs the workload. Returns whether it was acknowledged. Asserts that no write succeeds after a
+/// failure.
 async fn act(scenario: &Scenario, disk: &Memory) -> bool {
     let failed = Arc::new(AtomicBool::new(false));
     let told = failed.clone();
@@ -220,7 +221,7 @@ async fn act(scenario: &Scenario, disk: &Memory) -> bool {
         assert!(after.is_err(), "{}: something was acknowledged after a failure", scenario.name);
     }
     drop(store);
-    driven.await.expect("it ends with its handles");
+    driven.await.expect("writer task");
     acknowledged
 }
 
@@ -229,20 +230,20 @@ fn check(scenario: &Scenario, left: &Memory, torn: bool, acknowledged: bool, at:
     let expected = if acknowledged { scenario.done } else { scenario.begun };
     match opened(left) {
         Ok(found) => assert!(expected(&found), "{name}, {at}, acknowledged {acknowledged}: {found:?}"),
-        // With a database to be set aside, and half a record that may have held a newer vote.
+        // The database must be set aside, but the torn manifest slot may have held a newer vote.
         Err(Error::Damaged { what, .. })
             if name == "repair" && torn && what.contains("vote is uncertain") => {}
         Err(error) => panic!("{name}, {at}, acknowledged {acknowledged}: {error}"),
     }
 }
 
-/// A cut before every step, keeping every prefix of what was not synced; and an error at every step.
+/// Tests a power failure before every step, with every prefix of the unsynced writes, and a single error at every step.
 #[tokio::test]
-async fn every_step_may_be_the_last() {
+async fn crash_at_any_step_loses_no_acknowledged_write() {
     for scenario in scenarios() {
         let base = (scenario.base)().await;
         let whole = base.killed();
-        assert!(act(&scenario, &whole).await, "{}: nothing fails", scenario.name);
+        assert!(act(&scenario, &whole).await, "{}: failed without a fault", scenario.name);
         let steps = whole.steps();
         assert!(steps > 2, "{}: {steps} steps", scenario.name);
         check(&scenario, &whole.killed(), false, true, "whole");
