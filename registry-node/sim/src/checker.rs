@@ -1,9 +1,10 @@
-//! What must hold at every tick, and at every answer.
+//! Checks the invariants at every tick and on every response.
 //!
-//! The authority is what lies on a quorum's disks: an entry is committed once a node says so, and from then on it
-//! never changes (S6). Committed entries are replayed, in order, into a reference catalog; every node's catalog
-//! must equal it at the revision it is at (S7), every answer must equal it at the revision it names (S1 to S3),
-//! every watcher must have heard exactly its events (W1 to W11). What clients did is joined with it by their
+//! The disks of a quorum are the source of truth. An entry is committed once a node reports it as committed, and must
+//! never change afterwards (S6). Committed entries are replayed in order into a reference catalog. Each node's catalog
+//! (S7) and each response (S1 to S3) must match the reference at its revision, and each watcher must receive exactly
+//! the reference's events (W1 to W11). Client requests are matched to entries by sequence number and condition (S5, S8,
+//! S9, D1), and leases by incarnation (E1 to E6).
 //! sequence numbers and conditions (S5, S8, S9, D1), what leases did by incarnation (E1 to E6).
 
 use std::{
@@ -20,10 +21,10 @@ use registry_core::consensus::{
 
 use crate::{disk::SimDisk, trace::Trace};
 
-/// The shortest lease that clients of the simulation ask for.
+/// The shortest lease that simulated clients request.
 pub const TTL: Duration = Duration::from_millis(1_500);
 
-/// The judge of one run. Cheap to clone.
+/// The invariant checker of one run. Cheap to clone.
 #[derive(Clone)]
 pub struct Checker(Arc<Mutex<State>>);
 
@@ -31,53 +32,53 @@ struct State {
     trace: Trace,
     violations: Vec<String>,
     disks: BTreeMap<u64, SimDisk>,
-    /// By index, from 0: what is committed.
+    /// Committed entries by index, starting at 0.
     log: Vec<Entry>,
     /// Members after the last entry, voting or not.
     nodes: BTreeSet<u64>,
-    /// Nodes in quarantine: how often each had voted when it began, and how much was committed.
+    /// For each quarantined node, its vote count and the number of committed entries when the quarantine began.
     quarantined: BTreeMap<u64, (usize, u64)>,
     /// Voters from this index on.
     members: BTreeMap<u64, Vec<BTreeSet<u64>>>,
     reference: Catalog,
-    /// By revision: the records, the events and who caused them.
-    states: Vec<Moment>,
-    /// By index: the revision and the hash after it.
+    /// The reference state at each revision.
+    states: Vec<RevisionState>,
+    /// The revision and catalog hash after each log index.
     catalogs: Vec<(u64, u64)>,
-    /// Leader ids that were seen to lead.
+    /// (term, node) of every observed leader.
     leaders: BTreeSet<(u64, u64)>,
-    /// When a term's first entry was first seen on a disk, and each expiry.
+    /// When the first entry of each term was first observed on a disk.
     term_began: BTreeMap<u64, Duration>,
     first_seen: BTreeMap<(u64, u64, u64), Duration>,
-    /// (client, seq): the revision of its effect, if it has had one.
+    /// The revision at which each (client, seq) took effect.
     effects: BTreeMap<(String, u64), u64>,
-    /// (client, seq) of every request that lies in the log.
+    /// (client, seq) of every request in the log.
     requested: BTreeSet<(String, u64)>,
-    /// (instance, revision): who replaced the record of that revision on the condition that it is the newest.
+    /// For each (instance, revision), the revision of the conditional write that replaced that record.
     winners: BTreeMap<(InstanceId, u64), u64>,
-    /// Instances whose clients have never stopped to try since they were last renewed.
+    /// Instances whose clients have sent heartbeats continuously since the last renewal.
     kept: BTreeSet<InstanceId>,
-    /// Requests whose answer was that nothing happened.
+    /// Requests that were reported to have had no effect.
     without_effect: BTreeSet<(String, u64)>,
-    /// The greatest revision that anybody was told of.
+    /// The highest revision acknowledged to any client.
     acked_revision: u64,
-    /// (instance, reg_rev): when its last acknowledged renewal was called.
+    /// For each (instance, reg_rev), when the last acknowledged renewal was sent.
     renewed: BTreeMap<(InstanceId, u64), Duration>,
-    /// Incarnations that are gone: at which revision.
+    /// The revision at which each incarnation ended.
     gone: BTreeMap<(InstanceId, u64), u64>,
-    /// Answers about revisions that are not replayed yet.
+    /// Claims about revisions that have not been replayed yet.
     pending: Vec<Claim>,
     counts: Counts,
 }
 
-/// A revision of the reference.
-struct Moment {
+/// The records and events of the reference catalog at one revision, and the request that produced it.
+struct RevisionState {
     records: Vec<Arc<Record>>,
     events: Vec<Event>,
     origin: Option<(String, u64)>,
 }
 
-/// How much a run has exercised.
+/// Coverage counters of a run.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Counts {
     pub entries: u64,
@@ -92,18 +93,18 @@ pub struct Counts {
     pub renewals: u64,
     pub watched: u64,
     pub resets: u64,
-    /// Writes on a condition, and losses of the quorum.
+    /// Conditional writes.
     pub conditions: u64,
     pub outages: u64,
     pub quarantines: u64,
     pub repairs: u64,
-    /// Expiries that were committed in another term than they were proposed in.
+    /// Expiries that were proposed in one term and committed in another.
     pub late_expiries: u64,
-    /// Runs whose members cannot decide anything any more in the end.
+    /// Runs that ended without an available quorum.
     pub stranded: u64,
 }
 
-/// Something that an answer said.
+/// The content of a response, to be verified against the reference catalog.
 #[derive(Clone)]
 pub enum Claim {
     /// These are the records at a revision.
@@ -112,13 +113,14 @@ pub enum Claim {
     Catalog { index: u64, node: u64, revision: u64, hash: u64 },
     /// This request took effect at this revision.
     Write { revision: u64, client: String, seq: u64 },
-    /// By this revision the request had taken effect, not before another; a call that changed nothing has no client.
+    /// The request took effect later than `after` and no later than `revision`. `client` is `None` if it changed
+    /// nothing.
     Took { after: u64, revision: u64, client: Option<String>, seq: u64 },
-    /// These are all events of a service, or of all, after one revision up to another.
+    /// These are all events of one service, or of all services, in the revisions `after + 1..=upto`.
     Events { after: u64, upto: u64, service: Option<ServiceName>, batches: Vec<(u64, Vec<Event>)> },
 }
 
-/// Whose records.
+/// Selects the records that a read covers.
 #[derive(Clone)]
 pub enum Filter {
     All,
@@ -148,7 +150,7 @@ impl Claim {
     }
 }
 
-/// A node, as it is at a tick.
+/// A node's status at a tick.
 pub struct Observed {
     pub id: u64,
     pub status: NodeStatus,
@@ -156,7 +158,7 @@ pub struct Observed {
 
 impl Checker {
     pub fn new(trace: Trace, disks: BTreeMap<u64, SimDisk>, voters: BTreeSet<u64>) -> Self {
-        let states = vec![Moment { records: Vec::new(), events: Vec::new(), origin: None }];
+        let states = vec![RevisionState { records: Vec::new(), events: Vec::new(), origin: None }];
         Self(Arc::new(Mutex::new(State {
             trace,
             violations: Vec::new(),
@@ -185,15 +187,15 @@ impl Checker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic while it is held")
+        self.0.lock().expect("mutex poisoned")
     }
 
-    /// Something does not hold.
+    /// Records a violation.
     pub fn violated(&self, what: String) {
         self.state().violations.push(what);
     }
 
-    /// What did not hold so far.
+    /// Returns the violations recorded so far.
     pub fn violations(&self) -> Vec<String> {
         self.state().violations.clone()
     }
@@ -208,7 +210,7 @@ impl Checker {
         }
     }
 
-    /// The greatest revision that anybody was told of: nobody who asks from now on may be told less.
+    /// Returns the highest acknowledged revision. A linearizable call that starts now must not return a lower one.
     pub fn floor(&self) -> u64 {
         self.state().acked_revision
     }
@@ -218,8 +220,8 @@ impl Checker {
         self.state().nodes.clone()
     }
 
-    /// Whether those that are `up` are a majority of every set of voters that may count now: what was committed last,
-    /// and what they hold after it.
+    /// Returns whether `up` is a majority of every voter set that may be in effect: the last committed one, and later
+    /// ones in the logs of these nodes.
     pub fn can_decide(&self, up: &BTreeSet<u64>) -> bool {
         let state = self.state();
         let committed = state.members.last_key_value().map(|(_, voters)| voters.clone());
@@ -236,12 +238,12 @@ impl Checker {
         sets.iter().all(|voters| quorum(voters, |voter| up.contains(voter)))
     }
 
-    /// A new disk.
+    /// Adds the disk of a new node.
     pub fn add_disk(&self, id: u64, disk: SimDisk) {
         self.state().disks.insert(id, disk);
     }
 
-    /// What is registered, as far as it has been replayed.
+    /// Returns the records of the reference catalog.
     pub fn registered(&self) -> Vec<Arc<Record>> {
         self.state().reference.list(None)
     }
@@ -254,27 +256,27 @@ impl Checker {
         self.state().reference.hash()
     }
 
-    /// The tick: looks at every running node and every disk.
+    /// Checks every running node and every disk. Called at each tick.
     pub fn look(&self, nodes: &[Observed]) {
         let state = &mut *self.state();
-        state.look_at_disks();
+        state.check_disks();
         for node in nodes {
-            state.look_at_leader(node);
+            state.check_leader(node);
         }
-        // Index 0 is also what a node says that knows of nothing.
+        // A node with an empty log also reports index 0.
         let committed =
             nodes.iter().map(|node| node.status.committed_index.max(node.status.applied_index)).max();
         if let Some(committed) = committed.filter(|index| *index > 0) {
             state.commit_up_to(committed);
         }
         for node in nodes {
-            state.look_at_catalog(node);
-            state.look_at_quarantine(node);
+            state.check_catalog(node);
+            state.check_quarantine(node);
         }
         state.settle_claims();
     }
 
-    /// An answer to a call that began when [`Checker::floor`] was `floor`.
+    /// Records the response to a call that began when [`Checker::floor`] was `floor`.
     pub fn answered(&self, floor: u64, linearizable: bool, claim: Claim) {
         let state = &mut *self.state();
         let revision = claim.revision();
@@ -282,7 +284,7 @@ impl Checker {
             let least = floor + u64::from(matches!(claim, Claim::Write { .. }));
             if revision < least {
                 state.violations.push(format!(
-                    "S2: revision {revision} was answered, and {floor} was acknowledged before the call"
+                    "S2: a call returned revision {revision}, but {floor} was acknowledged before it began"
                 ));
             }
             state.acked_revision = state.acked_revision.max(revision);
@@ -290,19 +292,19 @@ impl Checker {
         state.pending.push(claim);
     }
 
-    /// A write's answer was that nothing happened.
+    /// Records that a write was reported to have had no effect.
     pub fn had_no_effect(&self, client: &str, seq: u64) {
         let state = &mut *self.state();
         let key = (client.to_owned(), seq);
         if let Some(revision) = state.effects.get(&key) {
             state.violations.push(format!(
-                "S8: {client}/{seq} was said to have had no effect, and has at revision {revision}"
+                "S8: {client}/{seq} was reported to have had no effect, but took effect at revision {revision}"
             ));
         }
         state.without_effect.insert(key);
     }
 
-    /// A renewal that was called at `called` was acknowledged, when [`Checker::floor`] was `floor` at the call.
+    /// Records an acknowledged renewal that was sent at `called`, when [`Checker::floor`] was `floor`.
     pub fn renewed(&self, id: &InstanceId, reg_rev: u64, called: Duration, floor: u64) {
         let state = &mut *self.state();
         state.counts.renewals += 1;
@@ -312,20 +314,20 @@ impl Checker {
         {
             state
                 .violations
-                .push(format!("E3: {id} of revision {reg_rev} was renewed, and had gone at revision {gone}"));
+                .push(format!("E3: {id} (reg_rev {reg_rev}) was renewed after its removal at revision {gone}"));
         }
         let last = state.renewed.entry(key).or_default();
         *last = called.max(*last);
     }
 
-    /// A registration that was called at `called` was acknowledged.
+    /// Records an acknowledged registration that was sent at `called`.
     pub fn granted(&self, id: &InstanceId, reg_rev: u64, called: Duration) {
         let state = &mut *self.state();
         let last = state.renewed.entry((id.clone(), reg_rev)).or_default();
         *last = called.max(*last);
     }
 
-    /// From now on a client tries all the time to renew it, or does no more.
+    /// Records whether a client is continuously trying to renew the instance.
     pub fn keep(&self, id: &InstanceId, tries: bool) {
         let kept = &mut self.state().kept;
         let _ = if tries { kept.insert(id.clone()) } else { kept.remove(id) };
@@ -341,7 +343,7 @@ impl State {
         self.violations.push(what);
     }
 
-    fn look_at_disks(&mut self) {
+    fn check_disks(&mut self) {
         let now = self.trace.now();
         let mut broken = Vec::new();
         for (id, disk) in &self.disks {
@@ -350,7 +352,7 @@ impl State {
                 for entry in durable.log.values().rev() {
                     let key = (entry.term, entry.node, entry.index);
                     if self.first_seen.contains_key(&key) {
-                        break; // logs grow at their ends
+                        break; // entries are only added at the end
                     }
                     self.first_seen.insert(key, now);
                     self.term_began.entry(entry.term).or_insert(now);
@@ -360,8 +362,8 @@ impl State {
         self.violations.append(&mut broken);
     }
 
-    /// S6: who leads was voted for by a quorum, durably, and has everything that was committed before.
-    fn look_at_leader(&mut self, node: &Observed) {
+    /// S6: a leader has durable votes from a quorum and holds all committed entries.
+    fn check_leader(&mut self, node: &Observed) {
         if node.status.role != Role::Leader || self.leaders.contains(&(node.status.term, node.id)) {
             return;
         }
@@ -378,7 +380,7 @@ impl State {
         let newest = self.leaders.last().is_none_or(|(term, _)| *term < id.0);
         if newest && (node.status.last_log_index + 1) < self.log.len() as u64 {
             self.fail(format!(
-                "S6: node {} leads term {} with a log up to {}, and {} entries are committed",
+                "S6: node {} leads term {} with a log up to {}, but {} entries are committed",
                 id.1,
                 id.0,
                 node.status.last_log_index,
@@ -388,7 +390,7 @@ impl State {
         self.leaders.insert(id);
     }
 
-    /// The memberships that may count now: the last that is committed, and those on disks after it.
+    /// Returns the memberships that may be in effect: the last two committed ones, and later ones on any disk.
     fn configs(&self) -> Vec<Vec<BTreeSet<u64>>> {
         let mut configs: Vec<_> = self.members.values().rev().take(2).cloned().collect();
         for disk in self.disks.values() {
@@ -400,15 +402,15 @@ impl State {
                 }
             });
         }
-        // A leader ends a joint membership as soon as that is committed, and counts by the new one alone before its
-        // entry lies on any disk. That is safe: until it does, whoever is elected needs majorities of both.
+        // A leader leaves a joint membership as soon as it is committed, and uses the new voter set before that entry
+        // reaches any disk. This is safe because, until then, an election needs a majority of both sets.
         let ends: Vec<_> =
             configs.iter().filter(|sets| sets.len() == 2).map(|sets| sets[1..].to_vec()).collect();
         configs.extend(ends);
         configs
     }
 
-    /// S6, S1: what is committed lies on a quorum's disks, and is one entry for ever.
+    /// S6, S1: a committed entry is on the disks of a quorum and never changes.
     fn commit_up_to(&mut self, index: u64) {
         while (self.log.len() as u64) <= index {
             let at = self.log.len() as u64;
@@ -436,9 +438,9 @@ impl State {
                 Some(entry) => self.replay(entry),
                 None => {
                     let held: Vec<_> = holders.iter().map(|(id, (nodes, _))| (*id, nodes.clone())).collect();
-                    // Once is enough: everything after it would be reported as well.
+                    // Report only the first occurrence: it would repeat at every tick.
                     if self.violations.is_empty() {
-                        self.fail(format!("S6: index {at} is committed, and lies on no quorum's disks: {held:?}, snapshots on {covered:?}"));
+                        self.fail(format!("S6: index {at} is committed but not stored on a quorum: {held:?}, snapshots on {covered:?}"));
                     }
                     return;
                 }
@@ -453,7 +455,7 @@ impl State {
         match &entry.what {
             What::Blank => {}
             What::Members { voters, nodes } => {
-                // Who is taken out is remembered, so that it never comes back.
+                // Removed nodes are recorded so that they cannot rejoin.
                 let gone = std::mem::replace(&mut self.nodes, nodes.clone());
                 gone.difference(nodes).for_each(|id| self.reference.retire_node(*id));
                 self.members.insert(index, voters.clone());
@@ -484,7 +486,7 @@ impl State {
                             self.states.len() - 1
                         ));
                     }
-                    self.states.push(Moment {
+                    self.states.push(RevisionState {
                         records: self.reference.list(None),
                         events: applied.events,
                         origin,
@@ -496,8 +498,9 @@ impl State {
         self.log.push(entry);
     }
 
-    /// S9: of those who name the same condition one wins, and it is met. Looked at in the records of the revision
-    /// before, not in the catalog that decided.
+    /// S9: a conditional write succeeds only if its condition holds, and exactly one of the writes with the same
+    /// condition succeeds. The check uses the records of the previous revision, so it does not depend on the catalog's
+    /// own decision.
     fn note_condition(&mut self, proposal: &Proposal, before: u64, took_effect: bool) {
         let again = proposal
             .origin
@@ -509,11 +512,11 @@ impl State {
         self.counts.conditions += 1;
         match took_effect {
             true if current != *expected => self.fail(format!(
-                "S9: {} was registered where revision {expected} was expected, and is at {current}",
+                "S9: registration of {} succeeded with expected revision {expected}, but the record was at {current}",
                 spec.id
             )),
             false if current == *expected && !again => self.fail(format!(
-                "S9: nobody registered {} where revision {expected} was expected, and was there",
+                "S9: registration of {} failed although the record was at the expected revision {expected}",
                 spec.id
             )),
             true if current > 0 => {
@@ -529,11 +532,11 @@ impl State {
         }
     }
 
-    /// S5, S8.
+    /// S5, S8: a request takes effect at most once, and never after it was reported to have had no effect.
     fn note_effect(&mut self, origin: (String, u64), revision: u64) {
         if self.without_effect.contains(&origin) {
             self.fail(format!(
-                "S8: {origin:?} was said to have had no effect, and has at revision {revision}"
+                "S8: {origin:?} was reported to have had no effect, but took effect at revision {revision}"
             ));
         }
         if let Some(before) = self.effects.insert(origin.clone(), revision) {
@@ -541,7 +544,8 @@ impl State {
         }
     }
 
-    /// E1, E4, E5.
+    /// E1, E4, E5, E6: an expiry applies only in its own term, to the instances that it lists, after their leases
+    /// ended.
     fn note_expiry(
         &mut self,
         term: u64,
@@ -560,16 +564,16 @@ impl State {
         for event in events {
             let key = (event.record.spec.id.clone(), event.record.reg_rev);
             if !victims.contains(&key) {
-                self.fail(format!("E4: {key:?} expired, and the expiry named {victims:?}"));
+                self.fail(format!("E4: {key:?} expired, but the expiry lists only {victims:?}"));
             }
             self.counts.expiries += 1;
             if self.kept.contains(&key.0) {
-                self.fail(format!("E6: {key:?} expired at {seen:?}, and its client never stopped to try"));
+                self.fail(format!("E6: {key:?} expired at {seen:?} although its client kept sending heartbeats"));
             }
             if let Some(renewed) = self.renewed.get(&key)
                 && seen < *renewed + Duration::from_millis(event.record.spec.ttl_ms.into())
             {
-                self.fail(format!("E1: {key:?} expired at {seen:?}, and was renewed at {renewed:?}"));
+                self.fail(format!("E1: {key:?} expired at {seen:?} although it was renewed at {renewed:?}"));
             }
         }
     }
@@ -581,7 +585,7 @@ impl State {
                 EventKind::Delete | EventKind::Expire => {
                     self.gone.insert((id.clone(), event.record.reg_rev), event.revision);
                 }
-                // A registration ends the one before.
+                // A new registration ends the previous incarnation.
                 EventKind::Put if event.record.reg_rev == event.revision => {
                     let before =
                         self.states.last().and_then(|m| m.records.iter().find(|r| r.spec.id == *id).cloned());
@@ -594,9 +598,9 @@ impl State {
         }
     }
 
-    /// D4: who may have lost entries neither votes nor leads, until its disk holds again all that was committed when
-    /// it was found out.
-    fn look_at_quarantine(&mut self, node: &Observed) {
+    /// D4: a node that may have lost entries neither votes nor leads until its disk again holds every entry that was
+    /// committed when the quarantine began.
+    fn check_quarantine(&mut self, node: &Observed) {
         let (votes, end) = self.disks[&node.id].durable(|durable| (durable.voted.len(), durable.end()));
         if node.status.quarantined {
             let committed = self.log.len() as u64;
@@ -612,17 +616,18 @@ impl State {
             self.disks[&node.id].note_repaired();
             if end < committed {
                 self.fail(format!(
-                    "D4: node {} takes part again with a log up to {end}, and {committed} entries were committed before",
+                    "D4: node {} left quarantine with a log up to {end}, but {committed} entries were committed before it began",
                     node.id
                 ));
             }
         }
     }
 
-    /// S7. What it has just applied may be known to be committed at the next tick only.
-    fn look_at_catalog(&mut self, node: &Observed) {
+    /// S7. The check is queued because the checker may not see the latest applied entry as committed until the next
+    /// tick.
+    fn check_catalog(&mut self, node: &Observed) {
         let status = &node.status;
-        // Nothing is applied yet, or index 0, which founds the cluster: the catalog is empty either way.
+        // Index 0 means that nothing or only the bootstrap entry is applied. The catalog is empty in both cases.
         let (index, revision, hash) = (status.applied_index, status.revision, status.catalog_hash);
         self.pending.push(Claim::Catalog { index, node: node.id, revision, hash });
     }
@@ -645,7 +650,7 @@ impl State {
                 let expected: Vec<_> = expected.filter(|record| of.matches(record)).cloned().collect();
                 if expected != records {
                     self.fail(format!(
-                        "S3: a read at revision {revision} saw {records:?}, and there was {expected:?}"
+                        "S3: a read at revision {revision} returned {records:?}, expected {expected:?}"
                     ));
                 }
             }
@@ -653,7 +658,7 @@ impl State {
                 let expected = self.catalogs[index as usize];
                 if expected != (revision, hash) {
                     self.fail(format!(
-                        "S7: node {node} has another catalog after index {index}: (revision, hash) is {:?}, not {expected:?}",
+                        "S7: the catalog of node {node} differs after index {index}: (revision, hash) is {:?}, expected {expected:?}",
                         (revision, hash)
                     ));
                 }
@@ -662,14 +667,14 @@ impl State {
                 let origin = &self.states[revision as usize].origin;
                 if origin.as_ref() != Some(&(client.clone(), seq)) {
                     self.fail(format!(
-                        "S1: {client}/{seq} was acknowledged at revision {revision}, which is {origin:?}'s"
+                        "S1: {client}/{seq} was acknowledged at revision {revision}, which belongs to {origin:?}"
                     ));
                 }
             }
             Claim::Took { after, revision, client: Some(client), seq } => {
                 let at = self.effects.get(&(client.clone(), seq)).copied();
                 if !at.is_some_and(|at| after < at && at <= revision) {
-                    self.fail(format!("S1: {client}/{seq} was acknowledged between {after} and {revision}, and took effect at {at:?}"));
+                    self.fail(format!("S1: {client}/{seq} was acknowledged between {after} and {revision}, but took effect at {at:?}"));
                 }
             }
             Claim::Took { client: None, .. } => {}
@@ -682,31 +687,31 @@ impl State {
                 });
                 let expected: Vec<_> = expected.filter(|(_, events)| !events.is_empty()).collect();
                 if expected != batches {
-                    let heard: Vec<_> =
+                    let received: Vec<_> =
                         batches.iter().map(|(revision, events)| (*revision, events.len())).collect();
                     self.fail(format!(
-                        "W3: after {after} up to {upto} a watcher of {service:?} heard {heard:?}"
+                        "W3: a watcher of {service:?} received wrong events after revision {after} up to {upto}: {received:?}"
                     ));
                 }
             }
         }
     }
 
-    /// Claims that nothing that was committed can settle.
+    /// Returns the number of claims about revisions that are not committed.
     fn unsettled(&self) -> usize {
         self.pending.len()
     }
 }
 
 impl Checker {
-    /// At the end: everything that was claimed must have been about something that was committed.
+    /// Checks at the end of a run that every claim refers to a committed revision.
     pub fn close(&self) {
         let state = &mut *self.state();
         state.settle_claims();
         let (left, at) = (state.unsettled(), state.states.len() - 1);
         if left > 0 {
             state.fail(format!(
-                "D1: {left} answers are about revisions that are not committed; the last is {at}"
+                "D1: {left} responses refer to uncommitted revisions; the last committed revision is {at}"
             ));
         }
     }

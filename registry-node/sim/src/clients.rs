@@ -1,5 +1,4 @@
-//! Those who use the registry: they write and read, keep instances alive, follow the changes; and tell the judge
-//! what they were told.
+//! Simulated clients. They write, read, send heartbeats and watch, and report every response to the checker.
 
 use std::{
     sync::{
@@ -20,15 +19,15 @@ use crate::{
     trace::Trace,
 };
 
-/// A client gives up a call after this, and never learns its outcome.
-const PATIENCE: Duration = Duration::from_secs(6);
-/// ... and one that can ask again after this.
-const IMPATIENCE: Duration = Duration::from_secs(1);
+/// Default call timeout. The outcome of a call that times out is unknown.
+const CALL_TIMEOUT: Duration = Duration::from_secs(6);
+/// Call timeout of a client that retries with a new request.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Names of instances that several clients write to.
+/// Number of instances that several clients write to.
 const SHARED: u64 = 3;
 
-/// One client.
+/// A simulated client.
 pub struct Client {
     pub number: u64,
     pub cluster: Cluster,
@@ -36,8 +35,8 @@ pub struct Client {
     pub rng: fastrand::Rng,
     pub stop: Arc<AtomicBool>,
     seq: u64,
-    patience: Duration,
-    /// The newest revision it was told of.
+    call_timeout: Duration,
+    /// The highest revision that this client has received.
     seen: u64,
 }
 
@@ -48,20 +47,20 @@ enum Write {
     SetStatus { id: InstanceId, status: Status },
 }
 
-/// A write under its number.
-struct Asked {
+/// A write with its sequence number.
+struct WriteRequest {
     write: Write,
     service: &'static str,
     repeats: bool,
     seq: u64,
     client: String,
-    /// What everybody knew of, and when, before it was sent first.
+    /// The highest acknowledged revision when the write was first sent, at time `called`.
     floor: u64,
     called: Duration,
 }
 
-/// What an acknowledgement says.
-struct Told {
+/// The acknowledgement of a write.
+struct WriteAck {
     revision: u64,
     claim: Claim,
     granted: Option<(InstanceId, u64)>,
@@ -89,7 +88,7 @@ impl Client {
         rng: fastrand::Rng,
         stop: Arc<AtomicBool>,
     ) -> Self {
-        Self { number, cluster, trace, rng, stop, seq: 0, patience: PATIENCE, seen: 0 }
+        Self { number, cluster, trace, rng, stop, seq: 0, call_timeout: CALL_TIMEOUT, seen: 0 }
     }
 
     fn checker(&self) -> Checker {
@@ -106,11 +105,11 @@ impl Client {
     }
 
     fn some_node(&mut self) -> Option<Process> {
-        let lives = self.cluster.lives();
-        (!lives.is_empty()).then(|| lives[self.rng.usize(..lives.len())].clone())
+        let processes = self.cluster.processes();
+        (!processes.is_empty()).then(|| processes[self.rng.usize(..processes.len())].clone())
     }
 
-    /// Writes and reads until it is told to stop.
+    /// Writes and reads until `stop` is set.
     pub async fn write_and_read(mut self) {
         while !self.stopped() {
             self.think(Duration::from_millis(60)).await;
@@ -125,7 +124,7 @@ impl Client {
         }
     }
 
-    /// Registers an instance through `node` and leaves it; says when it is there.
+    /// Registers an instance through `node` and never renews it. Sets `registered` on success.
     pub async fn abandon(mut self, node: Process, registered: Arc<AtomicBool>) {
         let own = id(format!("left-{}", self.number));
         if self.write(&node, Write::Register { id: own, expected: None }).await {
@@ -133,7 +132,7 @@ impl Client {
         }
     }
 
-    /// One write of any kind; whether it was acknowledged.
+    /// Sends a random write and returns whether it was acknowledged.
     pub async fn write_something(&mut self, node: &Process) -> bool {
         let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         let registered = self.checker().registered();
@@ -149,14 +148,14 @@ impl Client {
         self.write(node, write).await
     }
 
-    /// One write; whether it was acknowledged. Who does not learn its outcome may send it again through another node:
-    /// it takes effect once.
+    /// Sends a write and returns whether it was acknowledged. A write with an unknown outcome may be resent through
+    /// another node, and must take effect at most once.
     async fn write(&mut self, node: &Process, write: Write) -> bool {
         self.seq += 1;
         let (checker, seq) = (self.checker(), self.seq);
         let client = format!("client-{}", self.number);
         let service = if self.rng.bool() { "a" } else { "b" };
-        let asked = Asked {
+        let asked = WriteRequest {
             write,
             service,
             repeats: self.rng.bool(),
@@ -168,24 +167,24 @@ impl Client {
         checker.count(|counts| counts.writes += 1);
         let mut outcome = self.send(node, &asked).await;
         let unknown = outcome.as_ref().is_none_or(|o| o.as_ref().is_err_and(|error| !error.had_no_effect()));
-        // Whoever is impatient asks for something new instead.
+        // A client with the short timeout sends a new request instead.
         if unknown
-            && self.patience == PATIENCE
+            && self.call_timeout == CALL_TIMEOUT
             && !self.stopped()
             && let Some(other) = self.some_node()
         {
             checker.count(|counts| counts.sent_again += 1);
-            // Whatever stands against the second, the first may still have happened.
+            // Even if the retry is rejected, the first attempt may have taken effect.
             outcome = self.send(&other, &asked).await.filter(Result::is_ok);
         }
         match outcome {
-            Some(Ok(told)) => {
-                checker.answered(asked.floor, true, told.claim);
-                if let Some((id, reg_rev)) = told.granted {
-                    // Granted when it was applied, which is later than it was asked for.
+            Some(Ok(ack)) => {
+                checker.answered(asked.floor, true, ack.claim);
+                if let Some((id, reg_rev)) = ack.granted {
+                    // The lease starts when the write is applied, so the send time is a lower bound.
                     checker.granted(&id, reg_rev, asked.called);
                 }
-                self.seen = self.seen.max(told.revision);
+                self.seen = self.seen.max(ack.revision);
                 true
             }
             Some(Err(error)) if error.had_no_effect() => {
@@ -199,9 +198,9 @@ impl Client {
         }
     }
 
-    /// Sends a write to `node`; none if there was no answer.
-    async fn send(&self, node: &Process, asked: &Asked) -> Option<Result<Told, Error>> {
-        let Asked { client, seq, floor, repeats, .. } = asked;
+    /// Sends a write to `node`. Returns `None` if there is no response.
+    async fn send(&self, node: &Process, asked: &WriteRequest) -> Option<Result<WriteAck, Error>> {
+        let WriteRequest { client, seq, floor, repeats, .. } = asked;
         let (registry, seq, after) = (node.registry.clone(), *seq, *floor);
         let origin = Some(Origin { client: client.as_str().into(), seq });
         let caller = Caller { by: client.clone(), why: String::new(), origin, repeats: *repeats };
@@ -212,25 +211,25 @@ impl Client {
                     let record = registry.register(spec(&id, asked.service), expected, caller).await?.value;
                     let revision = record.mod_rev;
                     let claim = Claim::Write { revision, client: client.clone(), seq };
-                    Ok(Told { revision, claim, granted: Some((id, record.reg_rev)) })
+                    Ok(WriteAck { revision, claim, granted: Some((id, record.reg_rev)) })
                 }
                 Write::Deregister { id, reg_rev } => {
                     let answer = registry.deregister(id, reg_rev, caller).await?;
                     let (revision, by) = (answer.header.revision, answer.value.then(|| client.clone()));
-                    Ok(Told { revision, claim: took(revision, by), granted: None })
+                    Ok(WriteAck { revision, claim: took(revision, by), granted: None })
                 }
                 Write::SetStatus { id, status } => {
                     let revision = registry.set_status(id, status, None, caller).await?.header.revision;
-                    Ok(Told { revision, claim: took(revision, None), granted: None })
+                    Ok(WriteAck { revision, claim: took(revision, None), granted: None })
                 }
             }
         };
-        let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
+        let outcome = timeout(self.call_timeout, node.call(call)).await.ok().flatten();
         self.trace.note(&[8, self.number, node.id, seq], result(&outcome));
         outcome
     }
 
-    /// Everything that is registered; whether there was an answer.
+    /// Lists all instances and returns whether the call succeeded.
     pub async fn list(&mut self, node: &Process, consistency: Consistency) -> bool {
         let (checker, floor) = (self.checker(), self.checker().floor());
         let at_least = if self.rng.bool() { self.seen } else { 0 };
@@ -240,12 +239,12 @@ impl Client {
         };
         let registry = node.registry.clone();
         let call = registry.list(None, asked, at_least);
-        let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
+        let outcome = timeout(self.call_timeout, node.call(call)).await.ok().flatten();
         self.trace.note(&[9, self.number, node.id], result(&outcome));
         let Some(Ok(answer)) = outcome else { return false };
         let revision = answer.header.revision;
         if revision < at_least {
-            checker.violated(format!("S4: revision {revision} was answered, and {at_least} was asked for"));
+            checker.violated(format!("S4: a read returned revision {revision}, expected at least {at_least}"));
         }
         checker.count(|counts| counts.reads += 1);
         let claim = Claim::Records { revision, of: Filter::All, records: answer.value };
@@ -259,7 +258,7 @@ impl Client {
         let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         let registry = node.registry.clone();
         let call = registry.get(id.clone(), Consistency::Linearizable, 0);
-        let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
+        let outcome = timeout(self.call_timeout, node.call(call)).await.ok().flatten();
         self.trace.note(&[10, self.number, node.id], result(&outcome));
         let Some(Ok(answer)) = outcome else { return };
         checker.count(|counts| counts.reads += 1);
@@ -271,7 +270,7 @@ impl Client {
         );
     }
 
-    /// Keeps an instance of its own alive, lets it die, takes it out, begins again.
+    /// Repeatedly registers an instance and renews it, then lets it expire, deregisters it or replaces it.
     pub async fn keep_alive(mut self) {
         let own = id(format!("own-{}", self.number));
         while !self.stopped() {
@@ -297,7 +296,7 @@ impl Client {
                 }
             }
             match self.rng.u32(..3) {
-                // It dies: somebody else has to notice.
+                // Stop the heartbeats, so that the lease expires.
                 0 => sleep(TTL * 2).await,
                 1 => drop(
                     self.write(&node, Write::Deregister { id: own.clone(), reg_rev: Some(reg_rev) }).await,
@@ -307,17 +306,17 @@ impl Client {
         }
     }
 
-    /// Keeps an instance alive as well as anybody can: it asks all nodes at once and again, whatever they answer.
-    /// `kept` is told when it has been renewed; it stops when it is told to.
+    /// Registers an instance and sends heartbeats to all nodes, regardless of their responses, until `stop` is set.
+    /// Counts successful renewals in `kept`.
     pub async fn keep_trying(mut self, kept: Arc<AtomicUsize>) {
-        self.patience = IMPATIENCE;
+        self.call_timeout = SHORT_TIMEOUT;
         let (own, reg_rev) = loop {
             if self.stopped() {
                 return;
             }
             self.think(Duration::from_millis(50)).await;
             let Some(node) = self.some_node() else { continue };
-            // A registration of unknown outcome may still take effect, and must not end the next one's.
+            // Use a new id for each attempt: one with an unknown outcome could otherwise replace a later registration.
             let own = id(format!("kept-{}", self.seq));
             if self.write(&node, Write::Register { id: own.clone(), expected: None }).await {
                 break (own, self.seen);
@@ -325,7 +324,7 @@ impl Client {
         };
         self.checker().keep(&own, true);
         while !self.stopped() {
-            let nodes = self.cluster.lives();
+            let nodes = self.cluster.processes();
             if self.cluster.fault() != Some(InjectedFault::SilentClient) {
                 for node in nodes {
                     let (own, kept) = (own.clone(), kept.clone());
@@ -333,7 +332,7 @@ impl Client {
                     tokio::spawn(async move {
                         let (floor, called) = (checker.floor(), trace.now());
                         let call = node.registry.heartbeat(vec![(own.clone(), Some(reg_rev))]);
-                        let outcome = timeout(IMPATIENCE, node.call(call)).await.ok().flatten();
+                        let outcome = timeout(SHORT_TIMEOUT, node.call(call)).await.ok().flatten();
                         trace.note(&[16, number, node.id], result(&outcome));
                         if let Some(Ok(answer)) = outcome
                             && answer.value == [true]
@@ -349,22 +348,22 @@ impl Client {
         self.checker().keep(&own, false);
     }
 
-    /// One heartbeat; none if nobody can say what became of it.
+    /// Sends a heartbeat and returns whether the lease was renewed, or `None` if the outcome is unknown.
     async fn beat(&mut self, node: &Process, own: &InstanceId, reg_rev: u64) -> Option<bool> {
         let (checker, floor, called) = (self.checker(), self.checker().floor(), self.trace.now());
         let registry = node.registry.clone();
         let call = registry.heartbeat(vec![(own.clone(), Some(reg_rev))]);
-        let outcome = timeout(self.patience, node.call(call)).await.ok().flatten();
+        let outcome = timeout(self.call_timeout, node.call(call)).await.ok().flatten();
         self.trace.note(&[11, self.number, node.id], result(&outcome));
-        let planted = self.cluster.fault() == Some(InjectedFault::EmptyRenewals);
-        let renewed = planted || *outcome?.ok()?.value.first()?;
+        let injected = self.cluster.fault() == Some(InjectedFault::EmptyRenewals);
+        let renewed = injected || *outcome?.ok()?.value.first()?;
         if renewed {
             checker.renewed(own, reg_rev, called, floor);
         }
         Some(renewed)
     }
 
-    /// Follows the changes of a service, or of all, from node to node.
+    /// Watches one service or all services, reconnecting to random nodes.
     pub async fn follow(mut self) {
         let service = [None, Some(name("a")), Some(name("b"))][self.rng.usize(..3)].clone();
         let mut cursor = None;
@@ -372,10 +371,10 @@ impl Client {
             self.think(Duration::from_millis(50)).await;
             let Some(node) = self.some_node() else { continue };
             let resume = match self.rng.u32(..20) {
-                // Now and then as a client that has lost its place.
+                // Occasionally act as a client that has lost its cursor.
                 0..=1 => None,
                 2 => {
-                    self.look_ahead(&node).await;
+                    self.watch_future_revision(&node).await;
                     continue;
                 }
                 _ => cursor,
@@ -384,7 +383,7 @@ impl Client {
                 u64::from(self.cluster.fault() == Some(InjectedFault::EarlyResume) && resume > Some(1));
             let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
             let from = resume.map(|revision| revision - early);
-            // Whoever starts over does not go back behind what it was told of.
+            // A restarted watch must not begin before a revision that the client has received.
             let least = if resume.is_none() { self.seen } else { 0 };
             let opened = node.call(registry.watch(service.clone(), &cluster_id, from, least, None)).await;
             self.trace.note(&[12, self.number, node.id, resume.unwrap_or(0)], result(&opened));
@@ -400,10 +399,10 @@ impl Client {
                     self.checker()
                         .violated(format!("W10: a watch from {least} began at revision {revision}"));
                 }
-                self.hear(held, update, &service);
+                self.check_update(held, update, &service);
                 (held, cursor) = (Some(revision), Some(revision));
                 self.seen = self.seen.max(revision);
-                // One that is slow: what it has not heard may be forgotten meanwhile.
+                // Act as a slow consumer, whose unread events may be compacted meanwhile.
                 if self.rng.u32(..10) == 0 {
                     self.think(Duration::from_millis(1_500)).await;
                 }
@@ -411,24 +410,24 @@ impl Client {
         }
     }
 
-    /// W9: what has not happened yet cannot be followed.
-    async fn look_ahead(&self, node: &Process) {
+    /// W9: a watch cannot resume from a future revision.
+    async fn watch_future_revision(&self, node: &Process) {
         let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
         let ahead = self.checker().floor() + 1_000;
         let opened = node.call(registry.watch(None, &cluster_id, Some(ahead), 0, None)).await;
         self.trace.note(&[15, self.number, node.id], result(&opened));
         if let Some(Ok(_)) = opened {
             self.checker()
-                .violated(format!("W9: a watch continues from revision {ahead}, which has not been"));
+                .violated(format!("W9: a watch resumed from future revision {ahead}"));
         }
     }
 
-    fn hear(&self, held: Option<u64>, update: Update, service: &Option<ServiceName>) {
+    fn check_update(&self, held: Option<u64>, update: Update, service: &Option<ServiceName>) {
         let checker = self.checker();
         self.trace.note(&[13, self.number, held.unwrap_or(0), update.revision()], "hears");
         if Some(update.revision()) < held {
             return checker
-                .violated(format!("W1: a watcher at revision {held:?} heard of {}", update.revision()));
+                .violated(format!("W1: a watcher at revision {held:?} received {}", update.revision()));
         }
         checker.count(|counts| counts.watched += 1);
         let events = |after: Option<u64>, upto, batches| {
@@ -450,14 +449,14 @@ impl Client {
         };
         match claim {
             Some(claim) => checker.answered(0, false, claim),
-            None => checker.violated("W9: a watcher that held nothing did not begin with a reset".into()),
+            None => checker.violated("W9: a new watch did not begin with a reset".into()),
         }
     }
 
-    /// Proof of life: a write and a read through a node; whether both succeed. It does not wait for what was lost
-    /// before all was well.
+    /// Sends a write and a read through `node` and returns whether both succeed. Uses the short timeout, so that it
+    /// does not wait for messages that were lost before the faults ended.
     pub async fn try_all(&mut self, node: &Process) -> bool {
-        self.patience = IMPATIENCE;
+        self.call_timeout = SHORT_TIMEOUT;
         let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         self.write(node, Write::Register { id, expected: None }).await
             && self.list(node, Consistency::Linearizable).await

@@ -1,4 +1,4 @@
-//! Nodes: each put together as a server is, on the network, the disk and the clock of the simulation.
+//! Simulated nodes, assembled as in the server but on the simulated network, disk and clock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,29 +28,29 @@ use crate::{
     trace::Trace,
 };
 
-/// Heartbeats forwarded to a leader are worked on this long, as in a server.
+/// Deadline for heartbeats that are forwarded to the leader, as in the server.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// What differs between runs.
+/// Parameters that vary between runs.
 #[derive(Debug, Clone)]
 pub struct ClusterParams {
-    /// Voters to begin with.
+    /// Initial number of voters.
     pub voters: u64,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
-    /// Log entries kept behind one.
+    /// Log entries kept after a snapshot covers them.
     pub log_keep: u64,
-    /// Longest wait of a disk, twice per batch.
+    /// Maximum disk latency, which applies twice per batch.
     pub disk_micros_max: u64,
-    /// Changes that a node remembers: who is further behind starts over.
+    /// Size of the watch history. A watcher that is further behind receives a reset.
     pub ring: usize,
-    /// What the nodes' wall clocks show, which jump with every look.
+    /// Seed of the nodes' wall clocks, which jump on every read.
     pub clocks: u64,
-    /// What was broken on purpose.
+    /// The injected fault, if any.
     pub fault: Option<InjectedFault>,
 }
 
-/// The nodes. Cheap to clone.
+/// A simulated cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -64,7 +64,7 @@ struct Inner {
 
 struct State {
     rng: fastrand::Rng,
-    /// Whatever the wall clocks show.
+    /// Generates the seeds of the wall clocks.
     clocks: fastrand::Rng,
     nodes: BTreeMap<u64, Node>,
 }
@@ -72,15 +72,15 @@ struct State {
 struct Node {
     disk: SimDisk,
     origin: Origin,
-    life: Option<Process>,
-    /// Started, and perhaps not there yet.
+    process: Option<Process>,
+    /// Set when the start begins, which may be before the process is ready.
     scope: Option<(SimContext, CancellationToken)>,
     paused: bool,
-    /// It refused to start: its disk is damaged, and it may.
+    /// The node refused to start, which is allowed if its disk is damaged.
     refused: bool,
-    /// Its disk was damaged on purpose.
+    /// The simulation corrupted the node's disk.
     damaged: bool,
-    /// Taken out of the cluster.
+    /// The node was removed from the cluster.
     removed: bool,
 }
 
@@ -95,7 +95,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// A call to this process from outside: none if the process ends before the answer.
+    /// Runs a client call on this process. Returns `None` if the process exits before it responds.
     pub async fn call<T>(&self, call: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -123,19 +123,19 @@ impl Cluster {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.nodes.lock().expect("no panic while it is held")
+        self.0.nodes.lock().expect("mutex poisoned")
     }
 
     pub fn fault(&self) -> Option<InjectedFault> {
         self.0.params.fault
     }
 
-    /// All ids that ever were, but those taken out.
+    /// Returns the ids of all nodes that have not been removed.
     pub fn ids(&self) -> Vec<u64> {
         self.state().nodes.iter().filter(|(_, node)| !node.removed).map(|(id, _)| *id).collect()
     }
 
-    /// Those that refuse to start, or whose damage is not repaired yet.
+    /// Returns the nodes that refuse to start or have unrepaired disk damage.
     pub fn refused(&self) -> BTreeSet<u64> {
         self.state()
             .nodes
@@ -145,33 +145,33 @@ impl Cluster {
             .collect()
     }
 
-    /// The processes that run and have a place in the cluster.
-    pub fn lives(&self) -> Vec<Process> {
-        self.state().nodes.values().filter_map(|node| node.life.clone()).collect()
+    /// Returns the processes that have finished starting.
+    pub fn processes(&self) -> Vec<Process> {
+        self.state().nodes.values().filter_map(|node| node.process.clone()).collect()
     }
 
-    /// One process.
-    pub fn life(&self, id: u64) -> Option<Process> {
-        self.state().nodes.get(&id)?.life.clone()
+    /// Returns the process of node `id`, if it is running.
+    pub fn process(&self, id: u64) -> Option<Process> {
+        self.state().nodes.get(&id)?.process.clone()
     }
 
     pub fn disk(&self, id: u64) -> SimDisk {
         self.state().nodes[&id].disk.clone()
     }
 
-    /// What the judge looks at.
+    /// Returns the status of every running node, for the checker.
     pub fn observe(&self) -> Vec<Observed> {
-        self.lives().iter().map(|life| Observed { id: life.id, status: life.consensus.status() }).collect()
+        self.processes().iter().map(|process| Observed { id: process.id, status: process.consensus.status() }).collect()
     }
 
-    /// Makes room for a node that joins.
+    /// Creates a node that will join through node `through`.
     pub fn add(&self, id: u64, through: u64) {
         let node = Node::new(Origin::Join(address(through)), self.0.params.fault);
         self.0.checker.add_disk(id, node.disk.clone());
         self.state().nodes.insert(id, node);
     }
 
-    /// What a joining node's operator tells the leader.
+    /// Returns the member description that an operator sends to the leader to add node `id`.
     pub fn member(id: u64) -> Member {
         let at = advertise(id);
         Member {
@@ -184,7 +184,7 @@ impl Cluster {
         }
     }
 
-    /// It is no member any more: nothing is expected of it.
+    /// Marks a node as removed and stops it.
     pub fn note_removed(&self, id: u64) {
         if let Some(node) = self.state().nodes.get_mut(&id) {
             node.removed = true;
@@ -192,7 +192,7 @@ impl Cluster {
         self.end(id, |disk, _| disk.kill_process());
     }
 
-    /// Starts a node that is down; nothing if it is not, or refuses.
+    /// Starts a node, unless it is running, has refused to start or was removed.
     pub fn start(&self, id: u64) {
         let (config, disk, scope, gone, mut latency) = {
             let state = &mut *self.state();
@@ -226,8 +226,8 @@ impl Cluster {
         gone: CancellationToken,
         latency: impl FnMut() -> Duration + Send + 'static,
     ) -> Result<(), anyhow::Error> {
-        let scope = self.state().nodes[&id].scope.clone().expect("it is being started").0;
-        // As a server ends its process: before anything else can run.
+        let scope = self.state().nodes[&id].scope.clone().expect("the node is starting").0;
+        // Like the server, exit on a disk failure before any other task can run.
         let process = scope.clone();
         let on_failure = move |_: &std::io::Error| process.kill();
         let (store, recovered, writer) =
@@ -263,24 +263,24 @@ impl Cluster {
             Box::pin(async move { keeper.renew_here(&beats, Instant::now() + GRACE).await })
         }));
         let registry = Registry::new(consensus.clone(), watchable, keeper, Arc::new(config.limits.clone()));
-        let life = Process { id, registry, consensus, scope, gone };
+        let process = Process { id, registry, consensus, scope, gone };
         if let Some(node) = self.state().nodes.get_mut(&id) {
-            node.life = Some(life);
+            node.process = Some(process);
         }
         Ok(())
     }
 
-    /// A node may refuse to start only where its disk was damaged.
+    /// Records a failed start. A node may refuse to start only if its disk was damaged.
     fn note_refused(&self, id: u64, error: &anyhow::Error) {
         self.0.trace.note(&[3, id], "refuses");
         let (damaged, removed) = {
             let state = &mut *self.state();
             let node = state.nodes.get_mut(&id).expect("a known node");
-            if node.disk.blown() {
-                return; // the power failed while it started
+            if node.disk.power_failed() {
+                return; // the power failed during startup
             }
             if matches!(error.downcast_ref(), Some(StartError::Bootstrap(BootstrapError::Join { .. }))) {
-                node.scope = None; // nobody had an answer for it: its operator tries again
+                node.scope = None; // the join got no response, so allow another start
                 return;
             }
             node.refused = true;
@@ -288,20 +288,20 @@ impl Cluster {
         };
         self.0.net.close(id);
         if !damaged && !removed {
-            self.0.checker.violated(format!("D3: node {id} refuses an undamaged disk: {error:#}"));
+            self.0.checker.violated(format!("D3: node {id} refused to start with an undamaged disk: {error:#}"));
         }
     }
 
-    /// A node may be in quarantine only where its disk was damaged, until it has been repaired.
+    /// Records a quarantine, which is allowed only while the node's disk has unrepaired damage.
     fn note_quarantine(&self, id: u64, why: &str) {
         self.0.trace.note(&[14, id], "is in quarantine");
         let damaged = self.state().nodes[&id].damaged;
         if !damaged {
-            self.0.checker.violated(format!("D3: node {id} sets an undamaged disk aside: {why}"));
+            self.0.checker.violated(format!("D3: node {id} quarantined an undamaged disk: {why}"));
         }
     }
 
-    /// Those whose damage has been repaired, or was none, are as good as the others again.
+    /// Clears the damage flag of running nodes that are not in quarantine.
     pub fn note_repaired(&self, observed: &[Observed]) {
         let state = &mut *self.state();
         for node in observed.iter().filter(|node| !node.status.quarantined) {
@@ -309,7 +309,7 @@ impl Cluster {
         }
     }
 
-    /// The process is gone, and what it had not synced with it, or not.
+    /// Kills a node's process. With `power`, unsynced writes may be lost too.
     pub fn crash(&self, id: u64, power: bool) {
         self.0.trace.note(&[4, id, u64::from(power)], "crash");
         self.end(id, |disk, rng| match power {
@@ -322,7 +322,7 @@ impl Cluster {
         self.0.net.close(id);
         let state = &mut *self.state();
         let Some(node) = state.nodes.get_mut(&id) else { return };
-        node.life = None;
+        node.process = None;
         if let Some((scope, gone)) = node.scope.take() {
             scope.kill();
             gone.cancel();
@@ -330,16 +330,16 @@ impl Cluster {
         disk(&node.disk, &mut state.rng);
     }
 
-    /// Crashes those whose disks have failed in the middle of a write.
+    /// Crashes the nodes whose power failed during a disk operation, and returns their ids.
     pub fn stop_unpowered_nodes(&self) -> Vec<u64> {
-        let blown: Vec<u64> =
-            self.state().nodes.iter().filter(|(_, node)| node.disk.blown()).map(|(id, _)| *id).collect();
-        blown.iter().for_each(|id| self.crash(*id, true));
-        blown
+        let power_failed: Vec<u64> =
+            self.state().nodes.iter().filter(|(_, node)| node.disk.power_failed()).map(|(id, _)| *id).collect();
+        power_failed.iter().for_each(|id| self.crash(*id, true));
+        power_failed
     }
 
-    /// Turns a bit on the disk of a node, and ends its process before it: only then does the sidecar say all that
-    /// the node ever promised. A bit and a power cut at once are two faults.
+    /// Kills a node's process and flips a bit on its disk. Killing it first ensures that the manifest records
+    /// everything that the node acknowledged. A bit flip together with a power cut would be a double fault.
     pub fn damage(&self, id: u64) {
         self.crash(id, false);
         let state = &mut *self.state();
@@ -347,7 +347,7 @@ impl Cluster {
         if let Some(place) = node.disk.flip(&mut state.rng) {
             node.damaged = true;
             self.0.trace.note(&[5, id], "a bit turns");
-            let _ = place; // differs with the wall clock's bytes: not for the trace
+            let _ = place; // depends on the wall clock, so it must not enter the trace
         }
     }
 
@@ -378,7 +378,7 @@ impl Node {
         Self {
             disk,
             origin,
-            life: None,
+            process: None,
             scope: None,
             paused: false,
             refused: false,
@@ -397,7 +397,7 @@ fn advertise(id: u64) -> Advertise {
     Advertise { rest: url.clone(), grpc: url.clone(), peer: url }
 }
 
-/// One for all nodes of all runs: nobody reads it.
+/// Returns the metrics that all nodes of all runs share. They are never read.
 fn metrics() -> Arc<Metrics> {
     static METRICS: OnceLock<Arc<Metrics>> = OnceLock::new();
     METRICS.get_or_init(|| Arc::new(Metrics::new())).clone()

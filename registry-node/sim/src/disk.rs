@@ -1,6 +1,6 @@
-//! A disk in memory that behaves like a database on a real one: writes reach it in order and survive a power cut once
-//! they are synced; of what was not, any prefix may survive. It reads along: every log entry, vote and snapshot
-//! that becomes durable is noted for the checks, because what is on disk is what a node can be held to.
+//! An in-memory disk that models a database on a real disk. Writes are ordered. Synced writes survive a power cut, as
+//! may any prefix of the unsynced ones. Every log entry, vote and snapshot that becomes durable is recorded for the
+//! checker.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,92 +16,92 @@ use crate::injected_fault::InjectedFault;
 type Key = (Tree, Vec<u8>);
 type Pair = (Vec<u8>, Vec<u8>);
 
-/// A node's disk over its whole life. Cheap to clone.
+/// A node's disk, which persists across restarts. Cheap to clone.
 #[derive(Clone)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// What a reader sees.
+    /// The contents visible to reads.
     seen: BTreeMap<Key, Vec<u8>>,
-    /// What survives a power cut.
+    /// The contents that survive a power cut.
     durable: BTreeMap<Key, Vec<u8>>,
     /// Writes since the last sync, in order.
     unsynced: Vec<(Key, Option<Vec<u8>>)>,
-    /// The small file beside the database: as a reader sees it, as it survives, and what was written between.
+    /// The manifest file: its visible contents, its durable contents and its unsynced writes.
     manifest: Option<Vec<u8>>,
     durable_manifest: Option<Vec<u8>>,
     unsynced_manifest: Vec<(u64, Vec<u8>)>,
     /// Numbers under which a database was set aside.
     aside: BTreeSet<u32>,
-    /// Counts power cuts: a handle from before one reaches nothing.
+    /// Counts restarts. Operations on a handle from before a restart fail.
     power: u64,
-    /// Operations until the power fails by itself.
-    fuse: Option<u32>,
-    blown: bool,
+    /// Operations left until a scheduled power cut.
+    ops_until_cut: Option<u32>,
+    power_failed: bool,
     fault: Option<InjectedFault>,
     record: Durable,
 }
 
-/// What a disk has promised.
+/// The decoded durable state of a disk.
 #[derive(Default, Clone)]
 pub struct Durable {
-    /// The log as a start would find it.
+    /// The log that a restart would recover.
     pub log: BTreeMap<u64, Entry>,
-    /// How far the snapshot reaches.
+    /// The last index that the snapshot covers.
     pub snapshot: u64,
     /// The newest vote.
     pub vote: Option<Vote>,
-    /// Every leader id that was voted for before it led.
+    /// (term, node) of every candidate that this node voted for.
     pub voted: BTreeSet<(u64, u64)>,
-    /// What was promised and not kept.
+    /// Durability violations observed on this disk.
     pub broken: Vec<String>,
-    /// What a database held that was set aside: acknowledged, and gone until the peers have repaired the node.
+    /// Acknowledged entries of a database that was set aside. They are missing until the peers repair the node.
     lost: BTreeMap<u64, Entry>,
     lost_snapshot: u64,
-    /// First index of each frame: the entries it holds.
+    /// The entry indexes in each frame, by frame key.
     frames: BTreeMap<Vec<u8>, Vec<u64>>,
 }
 
 impl SimDisk {
-    /// An empty one.
+    /// Creates an empty disk.
     pub fn new(fault: Option<InjectedFault>) -> Self {
         Self(Arc::new(Mutex::new(State { fault, ..State::default() })))
     }
 
-    /// The disk as the present process sees it.
+    /// Returns a handle for the current process.
     pub fn open(&self) -> Handle {
-        Handle { platter: self.clone(), power: self.state().power }
+        Handle { disk: self.clone(), power: self.state().power }
     }
 
-    /// The node has been repaired: what it had lost counts no more.
+    /// Discards the record of lost entries after the node has been repaired.
     pub fn note_repaired(&self) {
         let record = &mut self.state().record;
         record.lost.clear();
         record.lost_snapshot = 0;
     }
 
-    /// What it has promised so far.
+    /// Calls `look` with the durable state.
     pub fn durable<T>(&self, look: impl FnOnce(&Durable) -> T) -> T {
         look(&self.state().record)
     }
 
-    /// The power fails in the middle of the `n`th operation from now.
+    /// Schedules a power cut during the `n`th operation from now.
     pub fn schedule_power_cut(&self, n: u32) {
-        self.state().fuse = Some(n);
+        self.state().ops_until_cut = Some(n);
     }
 
-    /// It will not.
+    /// Cancels a scheduled power cut.
     pub fn cancel_power_cut(&self) {
-        self.state().fuse = None;
+        self.state().ops_until_cut = None;
     }
 
-    /// Whether the power has failed by itself.
-    pub fn blown(&self) -> bool {
-        self.state().blown
+    /// Returns whether a scheduled power cut has occurred.
+    pub fn power_failed(&self) -> bool {
+        self.state().power_failed
     }
 
-    /// The power is cut: a prefix of what was not synced survives, chosen by `rng`.
+    /// Cuts the power. A random prefix of the unsynced writes survives.
     pub fn cut_power(&self, rng: &mut fastrand::Rng) {
         let mut state = self.state();
         let kept = rng.usize(..=state.unsynced.len());
@@ -118,7 +118,7 @@ impl SimDisk {
         state.restart();
     }
 
-    /// The process dies and the kernel lives: everything written survives.
+    /// Simulates a process kill. The kernel keeps running, so all writes survive.
     pub fn kill_process(&self) {
         let mut state = self.state();
         let written = std::mem::take(&mut state.unsynced);
@@ -130,7 +130,7 @@ impl SimDisk {
         state.restart();
     }
 
-    /// One bit of a value that is on disk turns; says where, or none if there is nothing.
+    /// Flips one bit of a stored value. Returns its location, or `None` if there is nothing to corrupt.
     pub fn flip(&self, rng: &mut fastrand::Rng) -> Option<String> {
         let mut state = self.state();
         if rng.u32(..6) == 0
@@ -139,7 +139,7 @@ impl SimDisk {
             let at = rng.usize(..manifest.len());
             manifest[at] ^= 1 << rng.u8(..8);
             state.manifest = state.durable_manifest.clone();
-            return Some(format!("the sidecar's byte {at}"));
+            return Some(format!("manifest byte {at}"));
         }
         let count = state.durable.len();
         let (key, value) = state.durable.iter_mut().nth(rng.usize(..count.max(1)))?;
@@ -151,7 +151,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic while it is held")
+        self.0.lock().expect("mutex poisoned")
     }
 }
 
@@ -163,7 +163,7 @@ fn write_at(file: &mut Option<Vec<u8>>, offset: u64, bytes: &[u8]) {
 }
 
 impl State {
-    /// The database is gone from its place.
+    /// Removes the database and records its contents as lost.
     fn clear(&mut self) {
         self.seen.clear();
         self.durable.clear();
@@ -175,14 +175,14 @@ impl State {
         record.snapshot = 0;
     }
 
-    /// What survived is what the next process finds.
+    /// Resets the visible contents to the durable ones for the next process.
     fn restart(&mut self) {
         self.seen = self.durable.clone();
         self.manifest = self.durable_manifest.clone();
         self.unsynced_manifest.clear();
         self.power += 1;
-        self.fuse = None;
-        self.blown = false;
+        self.ops_until_cut = None;
+        self.power_failed = false;
     }
 }
 
@@ -194,17 +194,17 @@ fn put(tree: &mut BTreeMap<Key, Vec<u8>>, key: Key, value: Option<Vec<u8>>) {
 }
 
 impl Durable {
-    /// The entries of an index that this node has acknowledged: what it has, and what it has lost and not got back.
+    /// Returns the entries at `index` that this node has acknowledged, including a lost one that is not yet repaired.
     pub fn acknowledged(&self, index: u64) -> impl Iterator<Item = &Entry> {
         self.log.get(&index).into_iter().chain(self.lost.get(&index))
     }
 
-    /// The log up to here was in a snapshot once.
+    /// Returns the highest index that a current or lost snapshot covers.
     pub fn reached(&self) -> u64 {
         self.snapshot.max(self.lost_snapshot)
     }
 
-    /// The log and the snapshot reach up to here, exclusively.
+    /// Returns the first index after the log and the snapshot.
     pub fn end(&self) -> u64 {
         let log = self.log.last_key_value().map_or(0, |(index, _)| index + 1);
         let snapshot = if self.snapshot > 0 { self.snapshot + 1 } else { 0 };
@@ -219,7 +219,7 @@ impl Durable {
                 match storage::snapshot_index_in(value) {
                     Ok(reach) if reach < self.snapshot => {
                         self.broken.push(format!(
-                            "D1: a snapshot up to {reach} took the place of one up to {}",
+                            "D1: a snapshot up to {reach} replaced one up to {}",
                             self.snapshot
                         ));
                     }
@@ -255,9 +255,9 @@ impl Durable {
         self.frames.insert(key.to_vec(), indices);
     }
 
-    /// D2: the vote of a node only ever grows, over its whole life.
+    /// D2: a node's vote never decreases, even across restarts.
     fn note_vote(&mut self, value: &[u8]) {
-        let vote = storage::vote_in(value).ok_or_else(|| "no ballot".to_owned());
+        let vote = storage::vote_in(value).ok_or_else(|| "no vote record".to_owned());
         let vote = match vote.and_then(|vote| test_support::vote_in(&vote)) {
             Ok(vote) => vote,
             Err(error) => return self.broken.push(format!("D3: an unreadable vote was written: {error}")),
@@ -265,7 +265,7 @@ impl Durable {
         if self.vote.is_some_and(|before| before > vote) {
             self.broken.push(format!("D2: vote {vote:?} after {:?}", self.vote));
         }
-        // One that a majority gave is taken over from the leader itself.
+        // A committed vote is copied from an elected leader. This node did not cast it.
         if !vote.committed {
             self.voted.insert((vote.term, vote.node));
         }
@@ -273,21 +273,21 @@ impl Durable {
     }
 }
 
-/// A process's handle; worth nothing after a power cut.
+/// A process's handle to its disk. Invalid after a crash.
 #[derive(Clone)]
 pub struct Handle {
-    platter: SimDisk,
+    disk: SimDisk,
     power: u64,
 }
 
 impl Handle {
     fn live(&self) -> io::Result<MutexGuard<'_, State>> {
-        let mut state = self.platter.state();
-        if let Some(left) = state.fuse {
-            state.blown |= left == 0;
-            state.fuse = left.checked_sub(1);
+        let mut state = self.disk.state();
+        if let Some(left) = state.ops_until_cut {
+            state.power_failed |= left == 0;
+            state.ops_until_cut = left.checked_sub(1);
         }
-        match state.power == self.power && !state.blown {
+        match state.power == self.power && !state.power_failed {
             true => Ok(state),
             false => Err(io::Error::other("the power is off")),
         }

@@ -1,8 +1,8 @@
-//! Bugs planted in the code that is shipped: what the checks are worth is how soon they find them.
+//! Injects bugs into the production code and verifies that the checker detects each within a limit of seeds.
 //!
-//!     cargo planted                                   each bug, from seed 1 on, until a check finds it
-//!     FLUX_SABOTAGE=NAME cargo planted                that one alone
-//!     FLUX_SABOTAGE=NAME cargo planted --seed N -v    ... in one seed, and everything that happens in it
+//!     cargo planted                                   every bug, from seed 1 until it is detected
+//!     FLUX_SABOTAGE=NAME cargo planted                one bug
+//!     FLUX_SABOTAGE=NAME cargo planted --seed N -v    one bug and one seed, with the full trace
 
 use std::{
     process::ExitCode,
@@ -14,10 +14,10 @@ use failpoints::{Bug, here};
 
 use crate::{guarded, run::RunOptions};
 
-/// What of a finding fits a line.
+/// Maximum number of characters printed for a violation.
 const LINE: usize = 160;
 
-/// Seeds within which a bug must be found; none of one that lies outside of what is simulated.
+/// Returns the number of seeds within which `bug` must be detected, or `None` if the simulation does not cover it.
 fn effort(bug: Bug) -> Option<u64> {
     let seeds = match bug {
         Bug::ResumeAtR | Bug::HashOrder => 5,
@@ -26,7 +26,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
-        // Of sled's files, of watches at their other end, of a balancer.
+        // These bugs are in sled's files, the watch client or the balancer.
         Bug::SkipFdatasync | Bug::RevisionAdvances | Bug::OlderSnapshotAccepted | Bug::PostRetried => {
             return None;
         }
@@ -34,14 +34,14 @@ fn effort(bug: Bug) -> Option<u64> {
     Some(seeds)
 }
 
-/// Plants them, or only the one that is named, several at a time, and fails unless each is found in time, and its
-/// seed finds nothing without it.
+/// Tests every bug, or only `named`, in parallel. Fails if a bug is not detected within its limit, or if the detecting
+/// seed also fails without the bug.
 pub fn run_all(named: Option<Bug>) -> ExitCode {
     let bugs = Bug::ALL.iter().filter(|bug| named.is_none_or(|named| named == **bug));
     let bugs: Vec<(Bug, u64)> = bugs.filter_map(|bug| Some((*bug, effort(*bug)?))).collect();
     if bugs.is_empty() {
         eprintln!(
-            "that bug lies outside of what is simulated: jepsen-tests/failpoints/README.md says what finds it"
+            "the simulation does not cover this bug; see docs/testing.md for the test that detects it"
         );
         return ExitCode::from(64);
     }
@@ -64,7 +64,7 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
     });
     let missed = missed.into_inner();
     println!(
-        "planted bugs: {} of {} found in {:.0} s",
+        "injected bugs: {} of {} found in {:.0} s",
         bugs.len() - missed,
         bugs.len(),
         began.elapsed().as_secs_f64()
@@ -72,7 +72,7 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Which seed finds the bug, and what it says.
+/// Describes the first seed that detects `bug`, and the violation.
 fn look_for(bug: Bug, effort: u64) -> Result<String, String> {
     let mut seeds = 1..=effort;
     let finding = seeds.find_map(|seed| {
@@ -80,12 +80,12 @@ fn look_for(bug: Bug, effort: u64) -> Result<String, String> {
         report.violations.into_iter().next().map(|violation| (seed, violation))
     });
     let Some((seed, violation)) = finding else {
-        return Err(format!("{effort} seeds did not find it: the checks do not look there"));
+        return Err(format!("not detected in {effort} seeds"));
     };
     let sound = here(None, || guarded(seed, RunOptions::default()));
     if let Some(violation) = sound.violations.first() {
-        return Err(format!("seed {seed} fails without it as well: {violation}"));
+        return Err(format!("seed {seed} also fails without the bug: {violation}"));
     }
     let violation: String = violation.replace('\n', " ").chars().take(LINE).collect();
-    Ok(format!("seen by seed {seed}, of {effort} at most: {violation}"))
+    Ok(format!("detected by seed {seed} (limit {effort}): {violation}"))
 }

@@ -1,19 +1,19 @@
 //! Faults in the simulated environment that no cluster can survive. They verify that the checker detects violations.
 
-/// A fault that nothing survives: the judge must see it, or it sees nothing.
+/// A fault that the checker must report as a violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InjectedFault {
-    /// A sync that syncs nothing.
+    /// An fsync succeeds without making any write durable.
     LazySync,
     /// Votes never reach the disk.
     LostVotes,
-    /// Reads that no quorum confirmed pass for linearizable ones.
+    /// Linearizable reads are served without confirmation by a quorum.
     UnconfirmedReads,
-    /// Heartbeats are acknowledged by nobody.
+    /// Heartbeats count as acknowledged regardless of the response.
     EmptyRenewals,
     /// A watcher resumes one revision too early.
     EarlyResume,
-    /// A client that should never stop to try never tries.
+    /// A client that is expected to retry its heartbeats sends none.
     SilentClient,
 }
 

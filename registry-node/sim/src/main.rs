@@ -1,18 +1,18 @@
-//! Deterministic simulation: whole clusters in one thread and in simulated time, everything that goes wrong drawn
-//! from a seed, everything that must hold looked at every five simulated milliseconds.
+//! Deterministic simulation of whole clusters, each on one thread in simulated time. A seed determines all faults. The
+//! invariants are checked every five simulated milliseconds.
 //!
 //!     cargo test                the regression seeds, the determinism check and 20 seeds
 //!     cargo sim                 the same with `--seeds 2000`, which adds the coverage and injected-fault checks
-//!     cargo sim --seeds N       N seeds from the first on
-//!     cargo sim --seed N        one seed, once more
-//!     cargo sim --seed N -v     ... and everything that happens in it; RUST_LOG=registry_node=info adds the nodes' log
-//!     cargo planted             bugs planted in the nodes' own code: each must be found within its number of seeds
+//!     cargo sim --seeds N       the first N seeds
+//!     cargo sim --seed N        one seed
+//!     cargo sim --seed N -v     one seed with its full trace; RUST_LOG=registry_node=info adds the nodes' log
+//!     cargo planted             bugs injected into the node's code, each to be detected within its limit of seeds
 //!
-//! What runs is what is shipped: Raft, its log and state machine on the store, the proposer, bootstrap, leases,
-//! watches and the use cases above them, joined as `run.rs` joins them. Replaced are, behind seams that a server
-//! has as well: the clock (tokio's, paused), the TCP connections between nodes (`net`), the database (`disk`), the thread
-//! that writes. Every run is one seed; the same seed twice gives the same trace, whatever the nodes' wall clocks show
-//! meanwhile, which each call of this program checks on a few seeds first.
+//! The simulation runs the production code for Raft, the log, the state machine, the store, the proposer, bootstrap,
+//! leases, watches and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
+//! paused), the TCP connections between nodes (`net`), the database (`disk`) and the writer thread, through interfaces
+//! that the server also uses. A seed always produces the same trace, regardless of the nodes' wall clocks. The program
+//! verifies this on a few seeds first.
 
 mod checker;
 mod clients;
@@ -39,30 +39,30 @@ use run::{Report, RunOptions, run};
 use tikv_jemallocator::Jemalloc;
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
 
-/// As a node has it.
+/// The same allocator as the server.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// Seeds to run without `--seeds`.
 const SEEDS: u64 = 20;
-/// Those beyond that have failed once: they always run, and first. In this order they found a leader that hears nobody and
-/// is not replaced (C2), a lease that was renewed while it expired (E1), a repair without an end, mistakes of the
-/// simulation itself, and a snapshot that ended before the log did.
-const ONCE_FAILED: [u64; 7] = [2_779, 3_737, 7_548, 5_417, 8_218, 10_530, 8_813];
-/// Seeds that are run twice, to compare.
-const TWICE: u64 = 10;
-/// Seeds within which every planted fault must be noticed.
-const PLANTED: u64 = 100;
-/// Seeds in which everything happens at least once.
-const ENOUGH: u64 = 1_000;
-/// Failures after which a run ends.
+/// Seeds that failed in the past. They always run first. In order, they found: a leader that receives no messages and
+/// is not replaced (C2), a lease that was renewed while it expired (E1), a repair that never finished, bugs in the
+/// simulation itself, and a snapshot that ended before the end of the log.
+const REGRESSION_SEEDS: [u64; 7] = [2_779, 3_737, 7_548, 5_417, 8_218, 10_530, 8_813];
+/// Number of seeds that the determinism check repeats.
+const DETERMINISM_SEEDS: u64 = 10;
+/// Number of seeds within which every injected fault must be detected.
+const FAULT_SEEDS: u64 = 100;
+/// With at least this many seeds, every coverage counter must be nonzero.
+const COVERAGE_SEEDS: u64 = 1_000;
+/// Number of failed seeds after which the program stops.
 const FAILURES_MAX: usize = 5;
-/// A seed takes 50 ms. One that takes this long hangs, and says nothing by itself: in a loop that never waits
-/// simulated time stands still.
-const HANGS: Duration = Duration::from_secs(120);
+/// Wall-clock limit for one seed, which normally takes 50 ms. A busy loop stops simulated time, so no simulated timeout
+/// can detect it.
+const HANG_TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Options {
-    planted: bool,
+    injected: bool,
     first: u64,
     seeds: u64,
     /// Whether to verify first that the checker detects injected faults. Set by `--seeds`.
@@ -88,52 +88,53 @@ fn main() -> ExitCode {
     if options.seeds == 1 {
         let report = guarded(options.first, RunOptions { verbose: options.verbose, ..RunOptions::default() });
         println!("{report:#?}");
-        tell(&report);
+        print_failure(&report);
         return if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
-    if options.planted {
-        return all_planted(named);
+    if options.injected {
+        return run_injected_bugs(named);
     }
-    if let Err(what) = repeats() {
+    if let Err(what) = check_determinism() {
         eprintln!("{what}");
         return ExitCode::FAILURE;
     }
     if !options.self_check {
         return run_all(&options);
     }
-    let mut planted = Vec::new();
+    let mut injected = Vec::new();
     for fault in InjectedFault::ALL {
         let how = RunOptions { fault: Some(fault), ..RunOptions::default() };
-        match (1..=PLANTED).map(|seed| guarded(seed, how)).find(|report| !report.violations.is_empty()) {
+        match (1..=FAULT_SEEDS).map(|seed| guarded(seed, how)).find(|report| !report.violations.is_empty()) {
             Some(report) if !can_be_repeated(&report) => {
-                eprintln!("this does not say how to see it again: {}", told(&report));
+                eprintln!("the failure report has no valid command to reproduce it: {}", format_failure(&report));
                 return ExitCode::FAILURE;
             }
-            Some(report) => planted.push(format!("{fault:?} by seed {}", report.seed)),
+            Some(report) => injected.push(format!("{fault:?} by seed {}", report.seed)),
             None => {
-                eprintln!("{PLANTED} seeds did not notice {fault:?}: the checks see nothing");
+                eprintln!("the checker did not detect {fault:?} in {FAULT_SEEDS} seeds");
                 return ExitCode::FAILURE;
             }
         }
     }
-    println!("simulation: planted faults noticed: {}", planted.join(", "));
+    println!("simulation: injected faults detected: {}", injected.join(", "));
     run_all(&options)
 }
 
 #[cfg(debug_assertions)]
-fn all_planted(named: Option<failpoints::Bug>) -> ExitCode {
+fn run_injected_bugs(named: Option<failpoints::Bug>) -> ExitCode {
     injected_bugs::run_all(named)
 }
 
 #[cfg(not(debug_assertions))]
-fn all_planted(_: Option<failpoints::Bug>) -> ExitCode {
-    eprintln!("a release has no bugs to plant: build with debug assertions, as `cargo planted` does");
+fn run_injected_bugs(_: Option<failpoints::Bug>) -> ExitCode {
+    eprintln!("bugs cannot be injected into a release build; build with debug assertions, as `cargo planted` does");
     ExitCode::from(64)
 }
 
-/// Flags of other test programs are none of ours: `cargo test -- --nocapture` reaches every one of them.
+/// Parses the arguments. Unknown flags are ignored, because `cargo test -- --nocapture` passes them to every test
+/// binary.
 fn options(arguments: &[String]) -> Option<Options> {
-    let mut options = Options { planted: false, first: 1, seeds: SEEDS, self_check: false, verbose: false };
+    let mut options = Options { injected: false, first: 1, seeds: SEEDS, self_check: false, verbose: false };
     let number = |at: usize| arguments.get(at + 1).and_then(|n| n.parse().ok());
     for (at, argument) in arguments.iter().enumerate() {
         match (argument.as_str(), number(at)) {
@@ -145,9 +146,9 @@ fn options(arguments: &[String]) -> Option<Options> {
                 std::process::exit(64);
             }
             ("-v", _) => options.verbose = true,
-            ("--planted", _) => options.planted = true,
+            ("--planted", _) => options.injected = true,
             ("--list", _) => return None,
-            // A test's name: this program has no tests of that name.
+            // A test name filter. Only `sim` matches this program.
             (word, _) if !word.starts_with('-') && at == 0 => return (word == "sim").then_some(options),
             _ => {}
         }
@@ -157,41 +158,41 @@ fn options(arguments: &[String]) -> Option<Options> {
 
 fn run_all(options: &Options) -> ExitCode {
     let began = Instant::now();
-    let others = (options.first..options.first + options.seeds).filter(|seed| !ONCE_FAILED.contains(seed));
-    let seeds = Mutex::new(ONCE_FAILED.into_iter().chain(others));
+    let others = (options.first..options.first + options.seeds).filter(|seed| !REGRESSION_SEEDS.contains(seed));
+    let seeds = Mutex::new(REGRESSION_SEEDS.into_iter().chain(others));
     let (reports, failures) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {
-                    if failures.lock().expect("no panic").len() >= FAILURES_MAX {
+                    if failures.lock().expect("mutex poisoned").len() >= FAILURES_MAX {
                         return;
                     }
-                    let Some(seed) = seeds.lock().expect("no panic").next() else { return };
+                    let Some(seed) = seeds.lock().expect("mutex poisoned").next() else { return };
                     let report = guarded(seed, RunOptions::default());
-                    tell(&report);
+                    print_failure(&report);
                     if report.counts.stranded > 0 {
-                        println!("seed {seed}: no majority of the voters was left, so nothing was owed");
+                        println!("seed {seed}: no quorum remained, so liveness was not checked");
                     }
                     let list = if report.violations.is_empty() { &reports } else { &failures };
-                    list.lock().expect("no panic").push(report);
+                    list.lock().expect("mutex poisoned").push(report);
                 }
             });
         }
     });
-    let failures = failures.into_inner().expect("no panic");
-    let reports = reports.into_inner().expect("no panic");
+    let failures = failures.into_inner().expect("mutex poisoned");
+    let reports = reports.into_inner().expect("mutex poisoned");
     println!("{}", summary(&reports, began.elapsed()));
     let unseen = totals(&reports).into_iter().find(|(count, _)| *count == 0);
-    if let Some((_, what)) = unseen.filter(|_| failures.is_empty() && options.seeds >= ENOUGH) {
-        eprintln!("{} seeds saw no {what}: the simulation does not exercise what it should", options.seeds);
+    if let Some((_, what)) = unseen.filter(|_| failures.is_empty() && options.seeds >= COVERAGE_SEEDS) {
+        eprintln!("coverage counter '{what}' is zero after {} seeds", options.seeds);
         return ExitCode::FAILURE;
     }
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// A run, and whatever panicked in it as something that does not hold.
+/// Runs a seed and reports any panic as a violation.
 fn guarded(seed: u64, how: RunOptions) -> Report {
     PANICS.with(|panics| panics.borrow_mut().clear());
     running().insert(std::thread::current().id(), (seed, Instant::now()));
@@ -211,19 +212,19 @@ fn guarded(seed: u64, how: RunOptions) -> Report {
     report
 }
 
-/// The seeds that run now, and since when.
+/// Returns the seed that each thread is running, and its start time.
 fn running() -> MutexGuard<'static, HashMap<ThreadId, (u64, Instant)>> {
     static RUNNING: LazyLock<Mutex<HashMap<ThreadId, (u64, Instant)>>> = LazyLock::new(Mutex::default);
-    RUNNING.lock().expect("no panic while it is held")
+    RUNNING.lock().expect("mutex poisoned")
 }
 
-/// Ends the program when a seed does not end.
+/// Exits the program if a seed hangs.
 fn watch_for_hangs() {
     loop {
         std::thread::park_timeout(Duration::from_secs(1));
-        if let Some((seed, _)) = running().values().find(|(_, since)| since.elapsed() > HANGS) {
+        if let Some((seed, _)) = running().values().find(|(_, since)| since.elapsed() > HANG_TIMEOUT) {
             eprintln!(
-                "seed {seed} has not ended after {HANGS:?}: it hangs; again: cargo sim --seed {seed} -v"
+                "seed {seed} has not finished after {HANG_TIMEOUT:?}; reproduce with: cargo sim --seed {seed} -v"
             );
             std::process::exit(1);
         }
@@ -234,7 +235,7 @@ thread_local! {
     static PANICS: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
 }
 
-/// tokio keeps the panics of tasks to itself.
+/// Installs a hook that records panics, because tokio catches those of spawned tasks.
 fn keep_panics() {
     std::panic::set_hook(Box::new(|panic| {
         if std::env::args().any(|argument| argument == "-v") {
@@ -244,7 +245,7 @@ fn keep_panics() {
     }));
 }
 
-/// `RUST_LOG=registry_node=info,openraft=debug cargo sim --seed N -v`: what the nodes themselves say.
+/// Prints the nodes' log, as in `RUST_LOG=registry_node=info,openraft=debug cargo sim --seed N -v`.
 fn log_to_stderr() {
     let Some(levels) = std::env::var("RUST_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok())
     else {
@@ -265,35 +266,35 @@ fn log_to_stderr() {
     tracing_subscriber::registry().with(lines.with_filter(levels)).init();
 }
 
-/// The same seed leaves the same trace, and with other wall clocks too (E7).
-fn repeats() -> Result<(), String> {
-    for seed in 1..=TWICE {
+/// Checks that a seed always produces the same trace, even with different wall clocks (E7).
+fn check_determinism() -> Result<(), String> {
+    for seed in 1..=DETERMINISM_SEEDS {
         let trace = |clocks| guarded(seed, RunOptions { clocks, ..RunOptions::default() }).hash;
         let first = trace(0);
         if trace(0) != first {
             return Err(format!(
-                "seed {seed} ran twice and left two traces: something depends on more than the seed"
+                "seed {seed} produced two different traces: the simulation is not deterministic"
             ));
         }
         if trace(1) != first {
-            return Err(format!("E7: seed {seed} runs otherwise when the wall clocks show something else"));
+            return Err(format!("E7: the trace of seed {seed} depends on the wall clock"));
         }
     }
     Ok(())
 }
 
-/// Says at once what did not hold, if anything.
-fn tell(report: &Report) {
+/// Prints the violations of a run, if there are any.
+fn print_failure(report: &Report) {
     if !report.violations.is_empty() {
-        eprintln!("{}", told(report));
+        eprintln!("{}", format_failure(report));
     }
 }
 
-/// What did not hold, and on the first line how to see it again.
-fn told(report: &Report) -> String {
+/// Formats the violations of a run. The first line contains the command that reproduces them.
+fn format_failure(report: &Report) -> String {
     let what: Vec<String> = report.violations.iter().take(4).map(|what| format!("\n    {what}")).collect();
     format!(
-        "seed {} failed after {:?}; again: cargo sim --seed {}{}",
+        "seed {} failed after {:?}; reproduce with: cargo sim --seed {}{}",
         report.seed,
         report.simulated,
         report.seed,
@@ -301,15 +302,15 @@ fn told(report: &Report) -> String {
     )
 }
 
-/// Whether whoever copies the line that is told of a failure runs its seed, and no other.
+/// Returns whether the command in a failure report runs exactly the failed seed.
 fn can_be_repeated(report: &Report) -> bool {
-    let told = told(report);
-    let line = told.lines().next().and_then(|line| Some(line.split_once("cargo sim ")?.1));
+    let text = format_failure(report);
+    let line = text.lines().next().and_then(|line| Some(line.split_once("cargo sim ")?.1));
     let arguments: Vec<String> = line.unwrap_or_default().split(' ').map(str::to_owned).collect();
     options(&arguments).is_some_and(|again| (again.first, again.seeds) == (report.seed, 1))
 }
 
-/// How often everything happened that a run exercises.
+/// Returns the coverage counters, summed over all runs.
 fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
     vec![
@@ -319,11 +320,11 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.writes), "writes"),
         (sum(|r| r.counts.unknown), "of unknown outcome"),
         (sum(|r| r.counts.sent_again), "sent again"),
-        (sum(|r| r.counts.conditions), "on a condition"),
+        (sum(|r| r.counts.conditions), "conditional"),
         (sum(|r| r.counts.reads), "reads"),
         (sum(|r| r.counts.renewals), "renewals"),
         (sum(|r| r.counts.expiries), "expiries"),
-        (sum(|r| r.counts.late_expiries), "expiries of a term that was over"),
+        (sum(|r| r.counts.late_expiries), "expiries from an earlier term"),
         (sum(|r| r.counts.watched), "updates watched"),
         (sum(|r| r.counts.resets), "resets"),
         (sum(|r| r.counts.quarantines), "quarantines"),
@@ -332,14 +333,14 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.faults.power_cuts), "power cuts"),
         (sum(|r| r.faults.torn), "in the middle of a write"),
         (sum(|r| r.faults.kills), "kills"),
-        (sum(|r| r.faults.flips), "flips"),
+        (sum(|r| r.faults.flips), "bit flips"),
         (sum(|r| r.faults.pauses), "pauses"),
         (sum(|r| r.faults.cuts), "partitions"),
-        (sum(|r| r.faults.weathers), "weathers"),
+        (sum(|r| r.faults.network_changes), "network changes"),
         (sum(|r| r.faults.transfers), "transfers"),
         (sum(|r| r.faults.snapshots), "snapshots"),
         (sum(|r| r.faults.members), "membership changes"),
-        (sum(|r| r.faults.cores), "cores"),
+        (sum(|r| r.faults.cores), "healthy-majority phases"),
         (sum(|r| r.faults.messages), "messages"),
         (sum(|r| r.faults.lost), "lost"),
     ]
@@ -351,7 +352,7 @@ fn summary(reports: &[Report], took: Duration) -> String {
         totals(reports).into_iter().map(|(count, what)| format!("{count} {what}")).collect();
     let stranded: u64 = reports.iter().map(|report| report.counts.stranded).sum();
     format!(
-        "simulation: {} seeds in {:.0} s, {:.0} s simulated: {}; {stranded} clusters without a majority in the end",
+        "simulation: {} seeds in {:.0} s, {:.0} s simulated: {}; {stranded} clusters ended without a quorum",
         reports.len(),
         took.as_secs_f64(),
         simulated.as_secs_f64(),

@@ -1,7 +1,7 @@
-//! A network in memory: calls go into the client that the server was built with, whole, and out of the service
-//! that its peer port serves, so that everything but HTTP/2 itself runs. Each message alone is delayed, lost,
-//! doubled or cut off; late ones overtake, but for those of one lasting stream. As over TCP a lost message is sent again, at growing intervals, while its
-//! caller waits; and as with HTTP/2's pings a connection that stays silent breaks.
+//! An in-memory network between the server's peer client and peer service. Everything except HTTP/2 itself runs. Each
+//! message can be delayed, lost, duplicated or blocked by a partition. Messages can be reordered, except within one
+//! stream. As with TCP, a lost message is retransmitted at growing intervals while the caller waits. As with HTTP/2
+//! pings, a connection that stays silent is closed.
 
 use std::{
     collections::BTreeMap,
@@ -27,13 +27,13 @@ use tower::{Service, ServiceExt};
 
 use crate::trace::Trace;
 
-/// After this a lost message is sent again, then after twice this, and so on.
+/// The first retransmission interval. It doubles after each attempt.
 const RETRANSMIT: Duration = Duration::from_millis(200);
-/// A connection over which nothing comes back for this long is given up, as pings every 4 s with 3 s to answer do.
-const BROKEN: Duration = Duration::from_secs(7);
+/// A connection fails after this much silence. This models pings every 4 s with a 3 s timeout.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The one call that is a conversation.
-const LASTING: &str = "/raft.v1.Raft/Append";
+/// The only bidirectional streaming call.
+const STREAMING_PATH: &str = "/raft.v1.Raft/Append";
 
 /// The network. Cheap to clone.
 #[derive(Clone)]
@@ -43,10 +43,10 @@ struct State {
     rng: fastrand::Rng,
     trace: Trace,
     nodes: BTreeMap<u64, Port>,
-    /// Directions in which nothing passes.
+    /// Blocked directions, as (from, to).
     cut: BTreeMap<(u64, u64), ()>,
-    weather: NetworkConditions,
-    /// Directions with a weather of their own.
+    conditions: NetworkConditions,
+    /// Directions that override the default conditions.
     local: BTreeMap<(u64, u64), NetworkConditions>,
     sent: u64,
     lost: u64,
@@ -60,15 +60,15 @@ struct Port {
     gone: CancellationToken,
 }
 
-/// How messages fare.
+/// Delay, loss and duplication of messages.
 #[derive(Debug, Clone, Copy)]
 pub struct NetworkConditions {
     pub delay_min: Duration,
     pub delay_max: Duration,
-    /// Of a thousand messages.
+    /// Messages lost, per thousand.
     pub lost: u32,
     pub doubled: u32,
-    /// Of a thousand messages, delayed ten times as long.
+    /// Messages delayed ten times as long, per thousand.
     pub late: u32,
 }
 
@@ -90,42 +90,42 @@ impl Net {
             trace,
             nodes: BTreeMap::new(),
             cut: BTreeMap::new(),
-            weather: NetworkConditions::FAIR,
+            conditions: NetworkConditions::FAIR,
             local: BTreeMap::new(),
             sent: 0,
             lost: 0,
         })))
     }
 
-    /// A node's port opens.
+    /// Opens a node's peer port.
     pub fn open(&self, id: u64, service: PeerService, scope: SimContext, gone: CancellationToken) {
         self.state().nodes.insert(id, Port { service, scope, gone });
     }
 
-    /// A node's port is gone: its process is.
+    /// Closes a node's peer port when its process exits.
     pub fn close(&self, id: u64) {
         self.state().nodes.remove(&id);
     }
 
-    /// Nothing passes from one node to another.
+    /// Blocks all messages from `from` to `to`.
     pub fn cut(&self, from: u64, to: u64) {
         self.state().cut.insert((from, to), ());
     }
 
-    /// Ends every cut and every bad weather.
+    /// Removes all partitions and restores normal conditions.
     pub fn heal(&self) {
         let mut state = self.state();
         state.cut.clear();
         state.local.clear();
-        state.weather = NetworkConditions::FAIR;
+        state.conditions = NetworkConditions::FAIR;
     }
 
-    /// Ends every cut.
+    /// Removes all partitions.
     pub fn mend(&self) {
         self.state().cut.clear();
     }
 
-    /// Ends the cuts among these nodes, and the weather between them is fair.
+    /// Removes the partitions among `nodes` and restores normal conditions between them.
     pub fn heal_among(&self, nodes: &[u64]) {
         let mut state = self.state();
         state.cut.retain(|(from, to), ()| !(nodes.contains(from) && nodes.contains(to)));
@@ -136,9 +136,9 @@ impl Net {
         }
     }
 
-    /// The weather everywhere else.
-    pub fn set_conditions(&self, weather: NetworkConditions) {
-        self.state().weather = weather;
+    /// Sets the conditions of all directions without an override.
+    pub fn set_conditions(&self, conditions: NetworkConditions) {
+        self.state().conditions = conditions;
     }
 
     /// Messages sent, and how many of them were lost.
@@ -147,31 +147,31 @@ impl Net {
         (state.sent, state.lost)
     }
 
-    /// How a node reaches the others. Names are `http://node-ID`.
+    /// Returns the dialer of node `from`. URLs have the form `http://node-ID`.
     pub fn dial(&self, from: u64) -> Dial {
         let net = self.clone();
         Arc::new(move |url: &str| {
             let to = url.rsplit_once("node-").and_then(|(_, id)| id.split(':').next()?.parse().ok());
-            Wire::new(Way { net: net.clone(), from, to: to.unwrap_or(0) })
+            Wire::new(Connection { net: net.clone(), from, to: to.unwrap_or(0) })
         })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic while it is held")
+        self.0.lock().expect("mutex poisoned")
     }
 
-    /// What becomes of one message: how late it comes, and its double; never if none.
-    fn fate(&self, from: u64, to: u64, what: &str, bytes: usize) -> (Option<Duration>, Option<Duration>) {
+    /// Draws the delays of a message and of its duplicate. `None` means that the copy does not arrive.
+    fn draw_delays(&self, from: u64, to: u64, what: &str, bytes: usize) -> (Option<Duration>, Option<Duration>) {
         let mut state = self.state();
-        let weather = state.local.get(&(from, to)).copied().unwrap_or(state.weather);
+        let conditions = state.local.get(&(from, to)).copied().unwrap_or(state.conditions);
         let cut = state.cut.contains_key(&(from, to));
         let delay = |rng: &mut fastrand::Rng| {
-            let range = weather.delay_min.as_micros() as u64..=weather.delay_max.as_micros() as u64;
-            let micros = rng.u64(range) * if rng.u32(..1000) < weather.late { 10 } else { 1 };
+            let range = conditions.delay_min.as_micros() as u64..=conditions.delay_max.as_micros() as u64;
+            let micros = rng.u64(range) * if rng.u32(..1000) < conditions.late { 10 } else { 1 };
             Duration::from_micros(micros)
         };
-        let lost = state.rng.u32(..1000) < weather.lost || cut;
-        let doubled = state.rng.u32(..1000) < weather.doubled && !lost;
+        let lost = state.rng.u32(..1000) < conditions.lost || cut;
+        let doubled = state.rng.u32(..1000) < conditions.doubled && !lost;
         let first = (!lost).then(|| delay(&mut state.rng));
         let second = doubled.then(|| delay(&mut state.rng));
         state.sent += 1;
@@ -180,8 +180,8 @@ impl Net {
         (first, second)
     }
 
-    /// Takes a message across, however often it is lost; false if the connection breaks first. The time at which a
-    /// double of it arrives is told to `double`.
+    /// Transmits a message, with retransmissions. Returns false if the connection fails first. If the message is
+    /// duplicated, calls `double` with the duplicate's delay.
     async fn carry(
         &self,
         (from, to): (u64, u64),
@@ -191,14 +191,14 @@ impl Net {
     ) -> bool {
         let (mut waited, mut again) = (Duration::ZERO, RETRANSMIT);
         loop {
-            let (first, second) = self.fate(from, to, what, bytes);
+            let (first, second) = self.draw_delays(from, to, what, bytes);
             if let Some(delay) = first {
                 second.map(double);
                 sleep(delay).await;
                 return true;
             }
-            if waited + again > BROKEN {
-                sleep(BROKEN - waited).await;
+            if waited + again > SILENCE_TIMEOUT {
+                sleep(SILENCE_TIMEOUT - waited).await;
                 return false;
             }
             sleep(again).await;
@@ -206,7 +206,7 @@ impl Net {
         }
     }
 
-    /// A request as it arrives, and its answer; fails if there is no process, or if it ends meanwhile.
+    /// Delivers a request and returns the response. Fails if the process is not running or exits meanwhile.
     async fn deliver(&self, to: u64, request: BufferedRequest) -> Result<BufferedResponse, WireError> {
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let service = port.service.clone();
@@ -216,7 +216,7 @@ impl Net {
             let body = body.collect().await.unwrap_or_default();
             BufferedResponse { head, body }
         };
-        // The server's own task: it goes on when the caller has given up, stops with its node.
+        // The handler is a task of the server: it continues if the caller gives up, and stops with its node.
         let answer = tokio::spawn(port.scope.run(work));
         tokio::select! {
             biased;
@@ -226,20 +226,20 @@ impl Net {
     }
 }
 
-/// The messages of a stream, one way.
+/// One direction of a stream.
 type Messages = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
-/// A stream that lasts: each of its messages crosses by itself, in order, and when one cannot the stream breaks.
+/// A long-lived stream. Messages are transmitted one by one, in order. The stream fails if one cannot be delivered.
 #[derive(Clone)]
 struct Link {
     net: Net,
     path: String,
-    /// Cancelled when the called process is gone, or the connection is.
+    /// Cancelled when the called process exits or the connection fails.
     broken: CancellationToken,
 }
 
 impl Link {
-    /// Takes messages across until one end has no more, or is gone.
+    /// Forwards messages until the stream ends or either side is closed.
     async fn pump(
         self,
         way: (u64, u64),
@@ -271,8 +271,8 @@ fn lost() -> Status {
 }
 
 impl Net {
-    /// A call whose messages come one by one, both ways.
-    async fn lasting(
+    /// Makes a bidirectional streaming call.
+    async fn call_streaming(
         self,
         from: u64,
         to: u64,
@@ -285,24 +285,24 @@ impl Net {
         }
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let link = Link { net: self.clone(), path: path.clone(), broken: port.gone.child_token() };
-        let parcel = |body| BufferedRequest {
+        let buffered = |body| BufferedRequest {
             uri: head.uri.clone(),
             method: head.method.clone(),
             headers: head.headers.clone(),
             body,
         };
-        // A double comes by a stream of its own.
-        let (net, alone) = (self.clone(), parcel(Bytes::new()));
+        // A duplicate arrives on a separate stream.
+        let (net, alone) = (self.clone(), buffered(Bytes::new()));
         let double = move |body, delay| {
-            let (net, parcel) = (net.clone(), BufferedRequest { body, ..alone.clone() });
+            let (net, buffered) = (net.clone(), BufferedRequest { body, ..alone.clone() });
             drop(tokio::spawn(async move {
                 sleep(delay).await;
-                drop(net.deliver(to, parcel).await);
+                drop(net.deliver(to, buffered).await);
             }));
         };
         let (there, arriving) = mpsc::channel(1);
         tokio::spawn(link.clone().pump((from, to), body, there, double));
-        let request = parcel(Bytes::new()).unpack().map(|_| streamed(arriving));
+        let request = buffered(Bytes::new()).unpack().map(|_| streamed(arriving));
         let service = port.service.clone();
         let begun = tokio::spawn(port.scope.run(async move {
             let response: Result<_, Infallible> = service.oneshot(request).await;
@@ -314,7 +314,7 @@ impl Net {
             response = begun => response.map_err(|_| broken())?,
         };
         let (head, mut answers) = response.into_parts();
-        // What makes the answers is the server's own.
+        // Poll the response stream in a task of the server.
         let (made, making) = mpsc::channel(1);
         tokio::spawn(port.scope.run(async move {
             while let Some(frame) = answers.frame().await
@@ -338,7 +338,7 @@ fn broken() -> WireError {
     WireError("the connection broke".into())
 }
 
-/// A request in one piece, so that it can be delivered twice.
+/// A fully buffered request, which can be delivered twice.
 #[derive(Clone)]
 struct BufferedRequest {
     uri: http::Uri,
@@ -363,21 +363,21 @@ impl BufferedRequest {
     }
 }
 
-/// An answer in one piece, with its trailers.
+/// A fully buffered response, with its trailers.
 struct BufferedResponse {
     head: http::response::Parts,
     body: Collected<Bytes>,
 }
 
-/// The way from one node to another.
+/// A connection from one node to another.
 #[derive(Clone)]
-struct Way {
+struct Connection {
     net: Net,
     from: u64,
     to: u64,
 }
 
-impl Service<http::Request<Body>> for Way {
+impl Service<http::Request<Body>> for Connection {
     type Response = http::Response<Body>;
     type Error = WireError;
     type Future = BoxFuture<'static, Result<Self::Response, WireError>>;
@@ -388,23 +388,23 @@ impl Service<http::Request<Body>> for Way {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let Self { net, from, to } = self.clone();
-        if request.uri().path() == LASTING {
-            return Box::pin(net.lasting(from, to, request));
+        if request.uri().path() == STREAMING_PATH {
+            return Box::pin(net.call_streaming(from, to, request));
         }
         Box::pin(async move {
             let path = request.uri().path().to_owned();
-            let parcel = BufferedRequest::pack(request).await.ok_or_else(broken)?;
+            let buffered = BufferedRequest::pack(request).await.ok_or_else(broken)?;
             let double = |delay| {
-                let (net, parcel) = (net.clone(), parcel.clone());
+                let (net, buffered) = (net.clone(), buffered.clone());
                 drop(tokio::spawn(async move {
                     sleep(delay).await;
-                    drop(net.deliver(to, parcel).await);
+                    drop(net.deliver(to, buffered).await);
                 }));
             };
-            if !net.carry((from, to), &path, parcel.body.len(), double).await {
+            if !net.carry((from, to), &path, buffered.body.len(), double).await {
                 return Err(broken());
             }
-            let answer = net.deliver(to, parcel.clone()).await?;
+            let answer = net.deliver(to, buffered.clone()).await?;
             match net.carry((to, from), &path, 0, |_| ()).await {
                 true => Ok(http::Response::from_parts(answer.head, Body::new(answer.body))),
                 false => Err(broken()),

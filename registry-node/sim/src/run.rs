@@ -1,5 +1,5 @@
-//! One seed, one run: a cluster, its clients, and everything that goes wrong; then a part of it stays wrong for
-//! ever, and in the end nothing is wrong any more.
+//! Runs one seed: starts a cluster and its clients, injects random faults, checks progress while some faults persist,
+//! and finally removes all faults and checks recovery.
 
 use std::{
     collections::BTreeSet,
@@ -22,26 +22,27 @@ use crate::{
     trace::Trace,
 };
 
-/// How often everything is looked at.
+/// Interval between invariant checks.
 const TICK: Duration = Duration::from_millis(5);
-/// A majority that is well makes progress within this, whatever the others do (C2): each of it serves `ROUNDS` writes
-/// and reads.
+/// Each node of a healthy majority must serve `ROUNDS` writes and reads within this time, regardless of the other nodes
+/// (C2).
 const PROGRESS: Duration = Duration::from_secs(5);
 const ROUNDS: u32 = 3;
 /// Renewals after which a lease counts as renewed.
 const RENEWALS: usize = 6;
-/// More entries than a leader lets be on their way at once.
+/// More entries than a leader allows in flight.
 const IN_FLIGHT: u64 = 16;
-/// Once nothing is wrong any more, everything succeeds within this (C3).
+/// After all faults end, requests must succeed within this time (C3).
 const RECOVERY: Duration = Duration::from_secs(10);
-/// From then on a dead instance is gone within its lease, what a new leader adds to it, and a second (E2).
+/// After recovery, a dead instance must expire within its lease, plus a new leader's grace period, plus one second
+/// (E2).
 const EXPIRY: Duration = Duration::from_millis(1_500 + 500 + 600 + 1_000);
 
-/// A run is over after this, and needs a tenth of these: more is a loop.
+/// Limits on time and messages that detect a livelock. A normal run needs a tenth of each.
 const SIMULATED_MAX: Duration = Duration::from_secs(120);
 const MESSAGES_MAX: u64 = 50_000;
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub seed: u64,
@@ -61,7 +62,7 @@ pub struct Faults {
     pub flips: u64,
     pub pauses: u64,
     pub cuts: u64,
-    pub weathers: u64,
+    pub network_changes: u64,
     pub transfers: u64,
     pub snapshots: u64,
     pub members: u64,
@@ -70,23 +71,23 @@ pub struct Faults {
     pub cores: u64,
 }
 
-/// How a seed is run.
+/// Options for one run.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RunOptions {
-    /// Tells everything that happens.
+    /// Prints every trace event.
     pub verbose: bool,
-    /// What the wall clocks show: whatever it is, the run is the same (E7).
+    /// Seed of the wall clocks. It must not affect the run (E7).
     pub clocks: u64,
     pub fault: Option<InjectedFault>,
 }
 
-/// Runs a seed to its end.
+/// Runs a seed to completion.
 pub fn run(seed: u64, how: RunOptions) -> Report {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("a runtime needs nothing from outside");
+        .expect("failed to build the runtime");
     runtime.block_on(async {
         let mut world = World::new(seed, how);
         world.play().await;
@@ -139,35 +140,35 @@ impl World {
 
     async fn play(&mut self) {
         self.cluster.ids().into_iter().for_each(|id| self.cluster.start(id));
-        if !self.wait(RECOVERY, |world| world.cluster.lives().len() as u64 == world.params.voters).await {
-            return self.cluster.checker().violated("C3: the cluster was never founded".into());
+        if !self.wait(RECOVERY, |world| world.cluster.processes().len() as u64 == world.params.voters).await {
+            return self.cluster.checker().violated("C3: the cluster did not bootstrap".into());
         }
-        // Whatever founds a cluster and is lost before it is replicated takes the cluster with it.
+        // Delay faults until the bootstrap entry is replicated, because losing it would destroy the cluster.
         let founded = |world: &mut Self| {
             let all = world.cluster.observe();
             all.iter().all(|node| node.status.applied_index > 0 && node.status.not_ready.is_none())
         };
         if !self.wait(RECOVERY, founded).await {
             let states = self.states();
-            return self.cluster.checker().violated(format!("C3: the cluster never began to work: {states}"));
+            return self.cluster.checker().violated(format!("C3: the cluster did not become ready: {states}"));
         }
-        self.admit_clients();
+        self.start_clients();
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.chaos(chaos).await;
-        // Who votes is not certain while members change: then nobody can say which nodes are a majority.
+        // After a membership change the voter set is uncertain, so a majority cannot be chosen.
         if self.rng.u32(..3) == 0 && self.params.voters > 1 && self.faults.members == 0 {
-            self.only_a_core_is_well().await;
+            self.check_majority_progress().await;
         }
         if self.rng.u32(..5) == 0 && self.faults.members == 0 {
-            self.the_quorum_is_lost().await;
+            self.check_quorum_loss().await;
         }
         if self.rng.u32(..6) == 0 && self.params.voters > 1 && self.faults.members == 0 {
-            self.an_expiry_outlives_its_term().await;
+            self.check_late_expiry().await;
         }
-        self.all_is_well().await;
+        self.check_recovery().await;
     }
 
-    fn admit_clients(&mut self) {
+    fn start_clients(&mut self) {
         for number in 0..self.rng.u64(5..9) {
             let client = Client::new(
                 number,
@@ -184,15 +185,15 @@ impl World {
         }
     }
 
-    fn hurt(&self) -> bool {
+    fn has_failed(&self) -> bool {
         !self.cluster.checker().violations().is_empty()
     }
 
-    /// Lets the time pass until something holds; false if it did not in time, or something else does not.
+    /// Advances time until `until` returns true. Returns false on timeout or after a violation.
     async fn wait(&mut self, most: Duration, mut until: impl FnMut(&mut Self) -> bool) -> bool {
         let deadline = Instant::now() + most;
         while !until(self) {
-            if Instant::now() >= deadline || self.hurt() {
+            if Instant::now() >= deadline || self.has_failed() {
                 return false;
             }
             self.tick().await;
@@ -206,14 +207,14 @@ impl World {
         self.cluster.checker().look(&observed);
         self.cluster.note_repaired(&observed);
         let ((messages, _), now) = (self.net.counts(), self.trace.now());
-        if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.hurt() {
+        if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.has_failed() {
             let what =
                 format!("R2: {messages} messages in {now:?}, at most {MESSAGES_MAX} in {SIMULATED_MAX:?}");
             self.cluster.checker().violated(what);
         }
-        let blown = self.cluster.stop_unpowered_nodes();
-        self.faults.torn += blown.len() as u64;
-        for id in blown {
+        let power_failed = self.cluster.stop_unpowered_nodes();
+        self.faults.torn += power_failed.len() as u64;
+        for id in power_failed {
             self.restart_later(id, 500);
         }
     }
@@ -229,15 +230,15 @@ impl World {
 
     async fn chaos(&mut self, lasts: Duration) {
         let end = Instant::now() + lasts;
-        while Instant::now() < end && !self.hurt() {
+        while Instant::now() < end && !self.has_failed() {
             let calm = Duration::from_millis(self.rng.u64(5..300));
             let until = Instant::now() + calm;
             self.wait(calm, |_| Instant::now() >= until).await;
-            self.something_happens();
+            self.inject_random_fault();
         }
     }
 
-    fn something_happens(&mut self) {
+    fn inject_random_fault(&mut self) {
         let ids = self.cluster.ids();
         let id = ids[self.rng.usize(..ids.len())];
         match self.rng.u32(..20) {
@@ -261,36 +262,36 @@ impl World {
                     cluster.resume(id);
                 });
             }
-            9..=12 => self.cut_somehow(&ids),
+            9..=12 => self.partition_randomly(&ids),
             13..=14 => self.net.mend(),
-            15 => self.change_the_weather(),
+            15 => self.degrade_network(),
             16 => {
                 self.faults.transfers += 1;
-                self.on_a_node(|life| async move { drop(life.registry.transfer(None).await) });
+                self.on_a_node(|process| async move { drop(process.registry.transfer(None).await) });
             }
             17 => {
                 self.faults.snapshots += 1;
-                self.on_a_node(|life| async move { drop(life.registry.snapshot().await) });
+                self.on_a_node(|process| async move { drop(process.registry.snapshot().await) });
             }
             18 => self.change_members(),
             _ => self.damage_one(id),
         }
     }
 
-    /// Somebody asks a node for something, and does not wait.
+    /// Sends a request to a random node without waiting for the response.
     fn on_a_node<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         ask: impl FnOnce(Process) -> F + Send + 'static,
     ) {
-        let lives = self.cluster.lives();
-        if lives.is_empty() {
+        let processes = self.cluster.processes();
+        if processes.is_empty() {
             return;
         }
-        let life = lives[self.rng.usize(..lives.len())].clone();
-        tokio::spawn(async move { life.clone().call(ask(life)).await });
+        let process = processes[self.rng.usize(..processes.len())].clone();
+        tokio::spawn(async move { process.clone().call(ask(process)).await });
     }
 
-    fn cut_somehow(&mut self, ids: &[u64]) {
+    fn partition_randomly(&mut self, ids: &[u64]) {
         self.faults.cuts += 1;
         let one = ids[self.rng.usize(..ids.len())];
         let cut_both = |net: &Net, a: u64, b: u64| {
@@ -298,19 +299,19 @@ impl World {
             net.cut(b, a);
         };
         match self.rng.u32(..6) {
-            // One node alone.
+            // Isolate one node.
             0 => ids.iter().filter(|id| **id != one).for_each(|id| cut_both(&self.net, one, *id)),
-            // It hears nobody, or nobody hears it.
+            // Block all outgoing or all incoming messages of one node.
             1 => ids.iter().filter(|id| **id != one).for_each(|id| self.net.cut(one, *id)),
             2 => ids.iter().filter(|id| **id != one).for_each(|id| self.net.cut(*id, one)),
-            // Two parts.
+            // Split the cluster in two.
             3 => {
                 let side: BTreeSet<u64> = ids.iter().copied().filter(|_| self.rng.bool()).collect();
                 for a in ids.iter().filter(|id| side.contains(id)) {
                     ids.iter().filter(|id| !side.contains(id)).for_each(|b| cut_both(&self.net, *a, *b));
                 }
             }
-            // A ring: everybody reaches only the next one.
+            // A ring: each node reaches only the next one.
             4 => {
                 for (at, from) in ids.iter().enumerate() {
                     let next = ids[(at + 1) % ids.len()];
@@ -319,7 +320,7 @@ impl World {
                         .for_each(|to| self.net.cut(*from, *to));
                 }
             }
-            // A bridge: two parts, and one node in both.
+            // A bridge: two partitions that share one node.
             _ => {
                 for (at, a) in ids.iter().enumerate().filter(|(_, id)| **id != one) {
                     let others = ids.iter().enumerate().filter(|(n, id)| **id != one && n % 2 != at % 2);
@@ -329,42 +330,42 @@ impl World {
         }
     }
 
-    fn change_the_weather(&mut self) {
-        self.faults.weathers += 1;
+    fn degrade_network(&mut self) {
+        self.faults.network_changes += 1;
         let micros = Duration::from_micros;
-        let weather = NetworkConditions {
+        let conditions = NetworkConditions {
             delay_min: micros(self.rng.u64(50..2_000)),
             delay_max: micros(self.rng.u64(2_000..60_000)),
             lost: self.rng.u32(..200),
             doubled: self.rng.u32(..100),
             late: self.rng.u32(..50),
         };
-        self.net.set_conditions(weather);
+        self.net.set_conditions(conditions);
     }
 
-    /// A new node joins and is promoted, or one that is not needed is taken out.
+    /// Adds and promotes a new node, or removes one if there are more than three.
     fn change_members(&mut self) {
         self.faults.members += 1;
         let members = self.cluster.ids();
         if members.len() < 5 && self.rng.bool() {
-            let Some(through) = self.cluster.lives().first().map(|life| life.id) else { return };
+            let Some(through) = self.cluster.processes().first().map(|process| process.id) else { return };
             let id = self.next_id;
             self.next_id += 1;
             self.cluster.add(id, through);
             self.cluster.start(id);
             let cluster = self.cluster.clone();
-            self.everywhere(move |life| {
+            self.everywhere(move |process| {
                 let cluster = cluster.clone();
                 async move {
-                    // It has to have asked for its place before it is added.
-                    while cluster.life(id).is_none() {
+                    // The node must request to join before it is added.
+                    while cluster.process(id).is_none() {
                         cluster.start(id);
                         sleep(Duration::from_millis(100)).await;
                     }
-                    if life.registry.add_learner(Cluster::member(id)).await.is_ok() {
-                        while life.registry.promote(id).await.is_err() {
+                    if process.registry.add_learner(Cluster::member(id)).await.is_ok() {
+                        while process.registry.promote(id).await.is_err() {
                             sleep(Duration::from_millis(100)).await;
-                            if !matches!(life.consensus.leader_state(), LeaderState::Here { .. }) {
+                            if !matches!(process.consensus.leader_state(), LeaderState::Here { .. }) {
                                 return;
                             }
                         }
@@ -372,7 +373,7 @@ impl World {
                 }
             });
         } else if members.len() > 3 && self.cluster.refused().is_empty() {
-            // Who is no member yet would be stopped, and could still be added.
+            // Remove only members. Any other node would be stopped and could still be added afterwards.
             let known = self.cluster.checker().members();
             let members: Vec<u64> = members.into_iter().filter(|id| known.contains(id)).collect();
             if members.is_empty() {
@@ -380,11 +381,11 @@ impl World {
             }
             let id = members[self.rng.usize(..members.len())];
             let cluster = self.cluster.clone();
-            self.everywhere(move |life| {
+            self.everywhere(move |process| {
                 let cluster = cluster.clone();
                 async move {
-                    if life.registry.remove_member(id).await.is_ok() {
-                        // It may still lead, or have to hear of it: an operator stops it a little later.
+                    if process.registry.remove_member(id).await.is_ok() {
+                        // The node may still be the leader or be unaware of its removal, so stop it after a delay.
                         tokio::spawn(async move {
                             sleep(Duration::from_millis(200)).await;
                             cluster.note_removed(id);
@@ -395,24 +396,24 @@ impl World {
         }
     }
 
-    /// Asks every node, one of which leads.
+    /// Sends a request to every node, so that it reaches the leader.
     fn everywhere<F: Future<Output = ()> + Send + 'static>(
         &self,
         ask: impl Fn(Process) -> F + Clone + Send + 'static,
     ) {
-        for life in self.cluster.lives() {
+        for process in self.cluster.processes() {
             let ask = ask.clone();
-            tokio::spawn(async move { life.clone().call(ask(life)).await });
+            tokio::spawn(async move { process.clone().call(ask(process)).await });
         }
     }
 
-    /// A bit turns on one disk, of a minority at most: the node is exact, or is repaired by its peers, or refuses to
-    /// start; it must not be wrong.
+    /// Flips a bit on one disk, keeping the damaged nodes a minority. The node must recover the correct state, be
+    /// repaired by its peers or refuse to start.
     fn damage_one(&mut self, id: u64) {
         let (members, refused) = (self.cluster.ids().len(), self.cluster.refused().len());
         if (refused + 1) * 2 >= members
             || members as u64 != self.params.voters
-            || self.cluster.life(id).is_none()
+            || self.cluster.process(id).is_none()
         {
             return;
         }
@@ -421,42 +422,42 @@ impl World {
         self.restart_later(id, 300);
     }
 
-    /// C2: a majority is well, and whatever happens to the others, it makes progress.
-    async fn only_a_core_is_well(&mut self) {
+    /// C2: a healthy majority makes progress regardless of the other nodes.
+    async fn check_majority_progress(&mut self) {
         self.faults.cores += 1;
         let refused = self.cluster.refused();
-        let (mut well, mut others): (Vec<u64>, Vec<u64>) =
+        let (mut healthy, mut others): (Vec<u64>, Vec<u64>) =
             self.cluster.ids().into_iter().partition(|id| !refused.contains(id));
         let majority = self.cluster.ids().len() / 2 + 1;
-        if well.len() < majority {
+        if healthy.len() < majority {
             return;
         }
-        while well.len() > majority {
-            others.push(well.swap_remove(self.rng.usize(..well.len())));
+        while healthy.len() > majority {
+            others.push(healthy.swap_remove(self.rng.usize(..healthy.len())));
         }
-        self.net.heal_among(&well);
-        for id in &well {
+        self.net.heal_among(&healthy);
+        for id in &healthy {
             self.cluster.disk(*id).cancel_power_cut();
             self.cluster.resume(*id);
             self.cluster.start(*id);
         }
         let pattern = self.rng.u32(..5);
         for (at, other) in others.iter().enumerate() {
-            // Two outside and one of the core could be a quorum that the rest of the core cannot reach: Raft's
-            // leader is then no use to it, and with a quorum it does not give way.
+            // Two other nodes and one node of the majority could form a quorum that the rest cannot reach. Its leader
+            // would not step down, so block the links among the other nodes.
             if matches!(pattern, 2 | 3) {
                 others.iter().filter(|o| *o != other).for_each(|o| self.net.cut(*other, *o));
             }
-            for (n, core) in well.iter().enumerate() {
+            for (n, core) in healthy.iter().enumerate() {
                 match pattern {
-                    // It is heard and hears nothing, or the other way round.
+                    // The other node can only send, or only receive.
                     0 => self.net.cut(*core, *other),
                     1 => self.net.cut(*other, *core),
-                    // It reaches one, and is reached by another.
-                    2 if n != at % well.len() => self.net.cut(*other, *core),
+                    // The other node sends to one node and receives from the rest.
+                    2 if n != at % healthy.len() => self.net.cut(*other, *core),
                     2 => self.net.cut(*core, *other),
-                    // It knows only one of them.
-                    3 if n != at % well.len() => {
+                    // The other node is connected to only one node.
+                    3 if n != at % healthy.len() => {
                         self.net.cut(*other, *core);
                         self.net.cut(*core, *other);
                     }
@@ -468,23 +469,23 @@ impl World {
         }
         let stop = Arc::new(AtomicBool::new(false));
         let served = Arc::new(AtomicUsize::new(0));
-        for (number, id) in (100..).zip(well.clone()) {
+        for (number, id) in (100..).zip(healthy.clone()) {
             let mut client =
                 Client::new(number, self.cluster.clone(), self.trace.clone(), self.rng.fork(), stop.clone());
             let (cluster, stop, served) = (self.cluster.clone(), stop.clone(), served.clone());
             tokio::spawn(async move {
                 let mut rounds = 0;
                 while rounds < ROUNDS && !stop.load(Ordering::Relaxed) {
-                    match cluster.life(id) {
-                        Some(life) => rounds += u32::from(client.try_all(&life).await),
+                    match cluster.process(id) {
+                        Some(process) => rounds += u32::from(client.try_all(&process).await),
                         None => sleep(TICK).await,
                     }
                 }
                 served.fetch_add(usize::from(rounds == ROUNDS), Ordering::Relaxed);
             });
         }
-        // Of three nodes one outside and the one it knows are a quorum: what the other cannot reach may lead.
-        let needed = if pattern == 3 && self.params.voters == 3 { 1 } else { well.len() };
+        // With three nodes, the other node and its one neighbour form a quorum, so the third may not reach the leader.
+        let needed = if pattern == 3 && self.params.voters == 3 { 1 } else { healthy.len() };
         let flapping = pattern == 4;
         let mut flaps = 0_u32;
         let all_others = others.clone();
@@ -499,19 +500,19 @@ impl World {
             })
             .await;
         stop.store(true, Ordering::Relaxed);
-        if !ok && !self.hurt() {
+        if !ok && !self.has_failed() {
             let states = self.states();
             self.cluster.checker().violated(format!(
-                "C2: nodes {well:?} are well and made no progress in {PROGRESS:?}, pattern {pattern}: {states}"
+                "C2: healthy nodes {healthy:?} made no progress in {PROGRESS:?}, pattern {pattern}: {states}"
             ));
         }
     }
 
-    /// E6: a majority is away for any time, and whoever kept trying is still registered when it is back.
-    async fn the_quorum_is_lost(&mut self) {
+    /// E6: an instance whose client keeps sending heartbeats survives a quorum loss of any duration.
+    async fn check_quorum_loss(&mut self) {
         self.end_all_faults();
         if !self.wait(RECOVERY, |world| world.cluster.refused().is_empty()).await {
-            return; // who refuses to start stays away
+            return; // a node that refuses to start never returns
         }
         let (stop, kept) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let client =
@@ -519,7 +520,7 @@ impl World {
         tokio::spawn(client.keep_trying(kept.clone()));
         let renewed_again = || {
             let (kept, before) = (kept.clone(), kept.load(Ordering::Relaxed));
-            // A renewal that was asked for before may be told of later.
+            // Require several renewals, because responses to earlier heartbeats may arrive late.
             move |_: &mut Self| kept.load(Ordering::Relaxed) >= before + RENEWALS
         };
         if self.wait(RECOVERY, renewed_again()).await {
@@ -541,28 +542,28 @@ impl World {
             let back = Instant::now() + Duration::from_millis(self.rng.u64(100..6_000));
             self.wait(Duration::from_secs(10), |_| Instant::now() >= back).await;
             self.end_all_faults();
-            if !self.wait(RECOVERY, renewed_again()).await && !self.hurt() {
+            if !self.wait(RECOVERY, renewed_again()).await && !self.has_failed() {
                 let states = self.states();
                 let what =
-                    format!("C3: nobody renews a lease {RECOVERY:?} after the quorum is back: {states}");
+                    format!("C3: no lease was renewed within {RECOVERY:?} after the quorum returned: {states}");
                 self.cluster.checker().violated(what);
             }
-            // Whoever expires it now does so because of the time before.
+            // Wait for any expiry that the outage might still cause.
             let settled = Instant::now() + 2 * TTL;
             self.wait(3 * TTL, |_| Instant::now() >= settled).await;
-        } else if !self.hurt() && self.params.fault.is_none() {
+        } else if !self.has_failed() && self.params.fault.is_none() {
             let states = self.states();
             self.cluster
                 .checker()
-                .violated(format!("C3: nobody renews a lease within {RECOVERY:?}: {states}"));
+                .violated(format!("C3: no lease was renewed within {RECOVERY:?}: {states}"));
         }
         stop.store(true, Ordering::Relaxed);
     }
 
-    /// E4: a leader comes back in another term, and an expiry of the old one is still on its way. As many entries as
-    /// may be in flight wait for a quorum that is gone, and the expiry behind them; the lead is given up, and whoever
-    /// has the longest log gets it again, and commits all of it.
-    async fn an_expiry_outlives_its_term(&mut self) {
+    /// E4: an expiry proposed in one term is committed in a later one. The leader loses its quorum, fills its window of
+    /// in-flight entries, queues the expiry behind them and steps down. It has the longest log, so it is re-elected and
+    /// commits all of them.
+    async fn check_late_expiry(&mut self) {
         self.end_all_faults();
         let settled = |world: &mut Self| world.cluster.refused().is_empty() && world.leader().is_some();
         if !self.wait(RECOVERY, settled).await {
@@ -582,7 +583,7 @@ impl World {
         for (from, to) in ids.iter().flat_map(|a| ids.iter().map(move |b| (*a, *b))).filter(|(a, b)| a != b) {
             self.net.cut(from, to);
         }
-        // One after the other: what comes together is one entry.
+        // Space the writes out, because simultaneous writes share one entry.
         for number in 0..IN_FLIGHT + 4 {
             let (mut client, leader) = (self.client(401 + number), leader.clone());
             tokio::spawn(async move {
@@ -590,13 +591,14 @@ impl World {
                 client.write_something(&leader).await;
             });
         }
-        // The lease has run out, and that a quorum was heard is not so long ago that this could not be said.
+        // The lease has ended, and the last contact with a quorum is recent enough for the leader to propose the
+        // expiry.
         self.wait_until(granted + TTL + ms(250)).await;
         let asked = leader.clone();
         tokio::spawn(async move { asked.clone().call(asked.registry.transfer(None)).await });
-        let leads = |life: &Process| matches!(life.consensus.leader_state(), LeaderState::Here { term: now } if now == term);
+        let leads = |process: &Process| matches!(process.consensus.leader_state(), LeaderState::Here { term: now } if now == term);
         self.wait(RECOVERY, |_| !leads(&leader)).await;
-        // The others cannot elect each other: its log is longer.
+        // The other nodes cannot win an election, because the old leader's log is longer.
         ids.iter().filter(|id| **id != leader.id).for_each(|id| self.net.heal_among(&[leader.id, *id]));
         self.wait(RECOVERY, |world| world.leader().is_some()).await;
         self.end_all_faults();
@@ -607,12 +609,12 @@ impl World {
         self.wait(then.saturating_duration_since(Instant::now()) + TICK, |_| Instant::now() >= then).await;
     }
 
-    /// Who leads and can prove it, and in which term.
+    /// Returns the leader that a quorum has confirmed, and its term.
     fn leader(&self) -> Option<(Process, u64)> {
         self.cluster
-            .lives()
+            .processes()
             .into_iter()
-            .find_map(|life| life.consensus.confirmed_term().map(|term| (life, term)))
+            .find_map(|process| process.consensus.confirmed_term().map(|term| (process, term)))
     }
 
     fn client(&mut self, number: u64) -> Client {
@@ -628,9 +630,9 @@ impl World {
         }
     }
 
-    /// C3, E2, S7: in the end everything succeeds, everybody agrees, and who is dead is gone.
-    async fn all_is_well(&mut self) {
-        if self.hurt() {
+    /// C3, E2, S7: after all faults end, requests succeed, the catalogs converge and dead instances expire.
+    async fn check_recovery(&mut self) {
+        if self.has_failed() {
             return;
         }
         self.end_all_faults();
@@ -644,10 +646,10 @@ impl World {
         tokio::spawn(async move {
             let mut client = Client::new(200, cluster.clone(), trace, rng, Arc::default());
             for id in everyone {
-                // Of one that was never added, or has been taken out, nothing is expected.
+                // Skip nodes that were never added or have been removed.
                 while cluster.checker().members().contains(&id) {
-                    match cluster.life(id) {
-                        Some(life) if client.try_all(&life).await => break,
+                    match cluster.process(id) {
+                        Some(process) if client.try_all(&process).await => break,
                         _ => sleep(Duration::from_millis(20)).await,
                     }
                 }
@@ -655,12 +657,12 @@ impl World {
             done.store(true, Ordering::Relaxed);
         });
         let all_served = |world: &mut Self| {
-            // One that joined and whom nobody answered: its operator tries again.
+            // Restart nodes whose join got no response, as an operator would.
             world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
             succeeded.load(Ordering::Relaxed)
         };
         if !self.wait(RECOVERY, all_served).await {
-            self.owed(&up, |states| format!("C3: not everything succeeded within {RECOVERY:?}: {states}"));
+            self.report_no_progress(&up, |states| format!("C3: some requests still failed after {RECOVERY:?}: {states}"));
             return;
         }
         let gone = |world: &mut Self| {
@@ -672,27 +674,27 @@ impl World {
         };
         let mut leaders = self.cluster.checker().counts().leaders;
         while !self.wait(EXPIRY + TTL, gone).await {
-            // Members may still change, and leaders with them: each change adds its bound.
+            // A membership change may still change the leader. Each new leader extends the deadline.
             let more = self.cluster.checker().counts().leaders;
-            if self.hurt() || more == leaders || self.faults.members == 0 {
+            if self.has_failed() || more == leaders || self.faults.members == 0 {
                 let left = self.cluster.checker().registered().len();
-                self.owed(&up, |states| {
-                    format!("E2: {left} dead instances are still there, or the nodes do not agree: {states}")
+                self.report_no_progress(&up, |states| {
+                    format!("E2: {left} dead instances remain, or the catalogs differ: {states}")
                 });
                 break;
             }
             leaders = more;
         }
         if self.rng.u32(..4) == 0 && self.faults.members == 0 {
-            self.one_falls_silent().await;
+            self.check_expiry_deadline().await;
         }
         self.cluster.checker().close();
     }
 
-    /// E2: an instance that nobody keeps alive is gone a second after its lease has run out, unless the lead moves.
-    async fn one_falls_silent(&mut self) {
+    /// E2: an instance without heartbeats is removed within a second after its lease ends, unless the leader changes.
+    async fn check_expiry_deadline(&mut self) {
         let Some((leader, term)) = self.leader() else { return };
-        // A leader that is new, or behind a small ring, arms every lease afresh, and with more time.
+        // A leader that is new or has fallen behind its watch history restarts every lease with a grace period.
         self.wait_until(Instant::now() + Duration::from_millis(300)).await;
         tokio::spawn(self.client(500).abandon(leader, Arc::default()));
         let there = |world: &mut Self| !world.cluster.checker().registered().is_empty();
@@ -700,20 +702,20 @@ impl World {
             return;
         }
         let gone = self.wait(TTL + Duration::from_secs(1), |world| !there(world)).await;
-        if !gone && !self.hurt() && self.leader().is_some_and(|(_, now)| now == term) {
+        if !gone && !self.has_failed() && self.leader().is_some_and(|(_, now)| now == term) {
             let states = self.states();
-            let what = format!("E2: an instance is there a second after its lease of {TTL:?}: {states}");
+            let what = format!("E2: an instance outlived its lease of {TTL:?} by a second: {states}");
             self.cluster.checker().violated(what);
         }
     }
 
-    /// Something that should have been did not happen. That is a violation if the nodes that are `up` can decide:
-    /// where a removal and a damaged disk have left no majority of the voters, nothing can.
-    fn owed(&self, up: &[u64], what: impl FnOnce(String) -> String) {
+    /// Reports a liveness violation if the nodes in `up` form a quorum. A removal combined with a damaged disk can
+    /// leave no quorum, and then no progress is expected.
+    fn report_no_progress(&self, up: &[u64], what: impl FnOnce(String) -> String) {
         let checker = self.cluster.checker();
         let up = up.iter().copied().filter(|id| self.cluster.ids().contains(id)).collect();
         match checker.can_decide(&up) {
-            _ if self.hurt() => {}
+            _ if self.has_failed() => {}
             true => checker.violated(what(self.states())),
             false => checker.count(|counts| counts.stranded += 1),
         }

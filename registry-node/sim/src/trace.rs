@@ -1,4 +1,4 @@
-//! What happened, folded into one number: two runs of one seed must come to the same.
+//! A hash of all events in a run. Two runs of the same seed must produce the same hash.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,14 +15,14 @@ struct State {
 }
 
 impl Trace {
-    /// An empty one; `verbose` prints every line.
+    /// Creates an empty trace. With `verbose`, every event is printed.
     pub fn new(verbose: bool) -> Self {
         Self(Arc::new(Mutex::new(State { began: Instant::now(), hash: 0xcbf2_9ce4_8422_2325, verbose })))
     }
 
-    /// Adds what happened now.
+    /// Records an event at the current simulated time.
     pub fn note(&self, numbers: &[u64], what: &str) {
-        let mut state = self.0.lock().expect("no panic while it is held");
+        let mut state = self.0.lock().expect("mutex poisoned");
         let at = state.began.elapsed().as_micros() as u64;
         let bytes = std::iter::once(&at).chain(numbers).flat_map(|n| n.to_le_bytes()).chain(what.bytes());
         // FNV-1a, 64 bits.
@@ -33,13 +33,13 @@ impl Trace {
         }
     }
 
-    /// What it has come to.
+    /// Returns the hash of the events so far.
     pub fn hash(&self) -> u64 {
-        self.0.lock().expect("no panic while it is held").hash
+        self.0.lock().expect("mutex poisoned").hash
     }
 
-    /// Since it began.
+    /// Returns the simulated time since the start of the run.
     pub fn now(&self) -> std::time::Duration {
-        self.0.lock().expect("no panic while it is held").began.elapsed()
+        self.0.lock().expect("mutex poisoned").began.elapsed()
     }
 }
