@@ -1,4 +1,4 @@
-//! openraft's own storage suite on our store, and the bytes that we put on disk and between nodes.
+//! Runs openraft's storage suite on the store, and tests the disk and wire encodings.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -98,7 +98,7 @@ fn entries() -> Vec<Entry> {
 }
 
 #[test]
-fn what_is_encoded_comes_back() {
+fn encoding_round_trips() {
     for entry in entries() {
         let back = codec::decode_entry(&codec::encode_entry(&entry)).expect("readable");
         assert_eq!(format!("{back:?}"), format!("{entry:?}"));
@@ -118,7 +118,7 @@ fn what_is_encoded_comes_back() {
     assert_eq!(codec::decode_identity(&codec::encode_identity(&identity)).expect("readable"), identity);
 }
 
-/// The log and every follower get the same bytes, and a follower keeps those that came.
+/// The log and all followers share one encoded buffer, and a follower reuses the bytes that it received.
 #[test]
 fn an_entry_is_encoded_once() {
     let entry = &entries()[1];
@@ -126,15 +126,15 @@ fn an_entry_is_encoded_once() {
     assert_eq!(codec::encode_entry(&entry.clone()).as_ptr(), bytes.as_ptr());
     let taken = codec::decode_entry(&bytes).expect("readable");
     assert_eq!(codec::encode_entry(&taken).as_ptr(), bytes.as_ptr());
-    // The same batch as another entry is another entry.
+    // The same batch under a different log id is encoded again.
     let moved = Entry { log_id: id(3, 1, 9), ..taken };
     let back = codec::decode_entry(&codec::encode_entry(&moved)).expect("readable");
     assert_eq!(back.log_id, moved.log_id);
 }
 
-/// Bytes of version 1. They never change: what a directory holds must stay readable.
+/// The version 1 encoding must never change, so that existing data directories stay readable.
 #[test]
-fn version_1_keeps_its_bytes() {
+fn version_1_encoding_is_stable() {
     let hex = |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
     let mut lines = vec![
         format!("vote {}", hex(codec::encode_vote(&Vote::new_committed(4, 2)))),
@@ -160,7 +160,7 @@ fn version_1_keeps_its_bytes() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// Nothing that comes from a disk or a peer panics, and nothing damaged is taken for sound.
+    /// Decoding a truncated or corrupted entry returns an error and does not panic.
     #[test]
     fn damaged_bytes_are_refused(which in 0usize..3, at in any::<prop::sample::Index>(), bit in 0u8..8, cut in any::<bool>()) {
         let mut bytes = Vec::from(codec::encode_entry(&entries()[which]));
@@ -178,7 +178,7 @@ fn entries_older_than_the_tail_are_read_from_disk() {
         let (store, found) = Store::open(dir.path(), &super::verify, Arc::new(NoMetrics), |e| panic!("{e}"))
             .expect("an empty store");
         let mut log = LogStore::open(store.clone(), &found).await.expect("an empty log");
-        // 64 KiB each: the first of 600 have left the 16 MiB that stay in memory.
+        // Each entry is 64 KiB, so the oldest of the 600 are evicted from the 16 MiB cache.
         let big = "x".repeat(200);
         for index in 0..600 {
             let batch: Vec<EncodedProposal> =
@@ -194,9 +194,9 @@ fn entries_older_than_the_tail_are_read_from_disk() {
     });
 }
 
-/// A node whose consensus has ended still answers; it must not spend its processor on asking itself why.
+/// A node still serves requests after consensus stops. Waiting for a leader must not become a busy loop then.
 #[tokio::test]
-async fn a_lead_that_nobody_follows_any_more_is_waited_for_all_the_same() {
+async fn closed_leader_channel_waits_until_deadline() {
     let (sender, mut lead) = crate::ordered_watch::channel(super::LeaderState::Nowhere);
     drop(sender);
     let until = tokio::time::Instant::now() + std::time::Duration::from_millis(20);

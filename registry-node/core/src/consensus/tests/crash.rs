@@ -1,5 +1,6 @@
-//! A crash at every single step that consensus takes on its disk, and an error at every one: what was acknowledged
-//! is there when the node comes back, its catalog is that of the committed entries, and nothing else is claimed.
+//! Injects a crash and an I/O error at every disk operation of consensus. After a restart, the node must hold
+//! everything that it acknowledged and nothing that was never written, and its catalog must match the committed
+//! entries.
 
 use std::{
     collections::BTreeMap,
@@ -33,24 +34,24 @@ use super::{
 };
 use crate::watch::WatchableStore;
 
-/// What consensus asks of its store, one after the other, as in the life of a node: it votes, leads, takes
-/// snapshots, loses the end of its log to another leader, is far behind and gets a snapshot, and votes again.
+/// A storage operation of consensus. In the test sequence, a node votes, leads, takes snapshots, has its log truncated
+/// by a new leader, falls behind, installs a snapshot and votes again.
 #[derive(Debug, Clone, Copy)]
 enum Op {
     Vote(u64),
-    /// So many entries of a term.
+    /// Appends entries: (term, count).
     Append(u64, u64),
-    /// Commits and applies up to here.
+    /// Commits and applies up to this index.
     Commit(u64),
     Snapshot,
     Purge(u64),
-    /// Drops what follows.
+    /// Removes the entries after this index.
     Truncate(u64),
-    /// Takes the leader's snapshot that reaches to here.
+    /// Installs a snapshot from the leader that ends at this index.
     Install(u64),
 }
 
-const LIFE: [Op; 20] = [
+const OPS: [Op; 20] = [
     Op::Vote(1),
     Op::Append(1, 5),
     Op::Commit(4),
@@ -73,7 +74,7 @@ const LIFE: [Op; 20] = [
     Op::Append(3, 2),
 ];
 
-/// What a node holds, or must hold.
+/// The expected state of a node.
 #[derive(Debug, Clone, Default)]
 struct Model {
     vote: Option<Vote>,
@@ -134,7 +135,7 @@ fn entry(term: u64, index: u64) -> Entry {
     Entry { log_id: id(term, 1, index), payload }
 }
 
-/// Registers one of a few instances anew: what comes later is seen, and an entry too many or too few as well.
+/// Re-registers one of five instances, so that a missing or extra entry changes the catalog.
 fn register(term: u64, index: u64) -> EncodedProposal {
     let name = format!("i{}", index % 5);
     let instance = InstanceId::new(name).expect("valid");
@@ -152,7 +153,7 @@ fn apply(catalog: &mut Catalog, entry: &Entry) {
     }
 }
 
-/// A node's log and machine on a medium, and the task that writes.
+/// A node's log store, state machine and writer task.
 struct Node {
     log: LogStore,
     machine: StateMachine,
@@ -174,24 +175,24 @@ impl Node {
             on_failure,
             || Duration::ZERO,
         )?;
-        assert_eq!(found.quarantine, None, "a crash is no damage");
+        assert_eq!(found.quarantine, None, "a crash must not cause quarantine");
         let work = tokio::spawn(work);
         let watchable = WatchableStore::new(8);
-        let log = LogStore::open(store.clone(), &found).await.expect("what was opened can be read");
+        let log = LogStore::open(store.clone(), &found).await.expect("the recovered store is readable");
         let machine = StateMachine::open(watchable.clone(), store, found.snapshot)
-            .expect("what was opened can be read");
+            .expect("the recovered store is readable");
         Ok(Node { log, machine, watchable, failed, work })
     }
 
     async fn close(self) {
         drop((self.log, self.machine));
-        self.work.await.expect("it ends with its handles");
+        self.work.await.expect("the writer stops when its handles are dropped");
     }
 
-    /// Does it, from one model to the next; durable if it succeeds.
+    /// Performs `op`, which leads from `before` to `after`. The result is durable on success.
     async fn act(&mut self, op: Op, before: &Model, after: &Model) -> io::Result<()> {
         match op {
-            Op::Vote(_) => self.log.save_vote(&after.vote.expect("there is one now")).await,
+            Op::Vote(_) => self.log.save_vote(&after.vote.expect("the model has a vote")).await,
             Op::Append(..) => {
                 let new = after.log.iter().filter(|(index, _)| !before.log.contains_key(index));
                 let new: Vec<Entry> = new.map(|(_, entry)| entry.clone()).collect();
@@ -203,9 +204,9 @@ impl Node {
             }
             Op::Snapshot => {
                 let builder = self.machine.try_create_snapshot_builder(true).await;
-                builder.expect("it is forced").build_snapshot().await.map(drop)
+                builder.expect("the snapshot is forced").build_snapshot().await.map(drop)
             }
-            Op::Purge(_) => self.log.purge(after.purged.expect("there is one now")).await,
+            Op::Purge(_) => self.log.purge(after.purged.expect("the model has a purge point")).await,
             Op::Truncate(_) => self.log.truncate_after(after.last()).await,
             Op::Install(_) => {
                 let last_membership = StoredMembership::new(Some(id(1, 1, 0)), membership());
@@ -217,7 +218,7 @@ impl Node {
         }
     }
 
-    /// Applies what follows, up to and with `to`.
+    /// Applies the remaining entries up to and including `to`.
     async fn apply(&mut self, log: &BTreeMap<u64, Entry>, to: u64) -> io::Result<()> {
         let applied = self.machine.applied_state().await?.0;
         let from = applied.map_or(0, |id| id.index + 1);
@@ -229,13 +230,13 @@ impl Node {
     }
 }
 
-/// Lives until the disk fails. How many operations were acknowledged.
-async fn live(backend: &Memory, models: &[Model]) -> usize {
+/// Performs the operations until the disk fails. Returns the number that were acknowledged.
+async fn run_until_failure(backend: &Memory, models: &[Model]) -> usize {
     let Ok(mut node) = Node::open(backend).await else { return 0 };
     let mut acknowledged = 0;
-    for (op, states) in LIFE.into_iter().zip(models.windows(2)) {
+    for (op, states) in OPS.into_iter().zip(models.windows(2)) {
         if node.act(op, &states[0], &states[1]).await.is_err() {
-            assert!(node.failed.load(Ordering::Acquire), "{op:?} failed, and the node goes on");
+            assert!(node.failed.load(Ordering::Acquire), "{op:?} failed without stopping the node");
             let late = node.log.save_vote(&Vote::new(99, 1)).await;
             assert!(late.is_err(), "{op:?} failed, and a vote was acknowledged after it");
             break;
@@ -246,7 +247,7 @@ async fn live(backend: &Memory, models: &[Model]) -> usize {
     acknowledged
 }
 
-/// Opens what was left and compares: everything in both models must be there, nothing that is in neither.
+/// Reopens the disk. It must hold everything that is in both models, and nothing that is in neither.
 async fn check(left: &Memory, before: &Model, after: &Model, catalogs: &BTreeMap<u64, Catalog>, at: &str) {
     let mut node = Node::open(left).await.unwrap_or_else(|error| panic!("{at}: {error}"));
     let vote = node.log.read_vote().await.expect("read");
@@ -261,9 +262,9 @@ async fn check(left: &Memory, before: &Model, after: &Model, catalogs: &BTreeMap
         |a: Option<&Entry>, b: &Entry| a.is_some_and(|a| codec::encode_entry(a) == codec::encode_entry(b));
     let begin = purged.map_or(0, |id| id.index + 1);
     for (number, (index, entry)) in found.iter().enumerate() {
-        assert_eq!(*index, begin + number as u64, "{at}: a hole");
+        assert_eq!(*index, begin + number as u64, "{at}: gap in the log");
         let known = same(before.log.get(index), entry) || same(after.log.get(index), entry);
-        assert!(known, "{at}: nobody wrote {}", entry.log_id);
+        assert!(known, "{at}: unexpected entry {}", entry.log_id);
     }
     for (index, entry) in before.log.range(begin..).filter(|(index, entry)| same(after.log.get(index), entry))
     {
@@ -271,27 +272,27 @@ async fn check(left: &Memory, before: &Model, after: &Model, catalogs: &BTreeMap
     }
 
     let reach = node.machine.applied_state().await.expect("read").0;
-    assert!(reach == before.snapshot || reach == after.snapshot, "{at}: the snapshot reaches to {reach:?}");
+    assert!(reach == before.snapshot || reach == after.snapshot, "{at}: the snapshot ends at {reach:?}");
     let catalog_at = |id: Option<LogId>| id.map_or_else(Catalog::default, |id| catalogs[&id.index].clone());
     assert_eq!(*node.watchable.catalog(), catalog_at(reach), "{at}: the snapshot's catalog");
-    // As openraft does at start: up to the mark; and then up to what had been acknowledged.
-    let mark = node.log.read_committed().await.expect("read");
-    assert!(mark <= after.committed, "{at}: {mark:?} was never committed");
-    for to in [mark, before.committed].into_iter().flatten() {
+    // Apply up to the stored commit index, as openraft does at startup, then up to the acknowledged one.
+    let stored_commit = node.log.read_committed().await.expect("read");
+    assert!(stored_commit <= after.committed, "{at}: {stored_commit:?} was never committed");
+    for to in [stored_commit, before.committed].into_iter().flatten() {
         node.apply(&found, to.index).await.unwrap_or_else(|error| panic!("{at}: up to {to}: {error}"));
         assert_eq!(
             *node.watchable.catalog(),
-            catalog_at(reach.max(Some(to)).max(mark)),
+            catalog_at(reach.max(Some(to)).max(stored_commit)),
             "{at}: applied to {to}"
         );
     }
     node.close().await;
 }
 
-/// The catalog at every index at which one is ever looked at.
+/// Returns the expected catalog at every index that the test checks.
 fn catalogs(models: &[Model]) -> BTreeMap<u64, Catalog> {
     let mut catalogs = BTreeMap::new();
-    for (op, model) in LIFE.into_iter().zip(&models[1..]) {
+    for (op, model) in OPS.into_iter().zip(&models[1..]) {
         if let Op::Commit(to) | Op::Install(to) = op {
             catalogs.insert(to, model.catalog.clone());
         }
@@ -302,14 +303,14 @@ fn catalogs(models: &[Model]) -> BTreeMap<u64, Catalog> {
 #[tokio::test]
 async fn consensus_survives_a_crash_and_an_error_at_every_step() {
     let mut models = vec![Model::default()];
-    for op in LIFE {
+    for op in OPS {
         models.push(models.last().expect("never empty").after(op));
     }
     let catalogs = catalogs(&models);
     let whole = Memory::default();
-    assert_eq!(live(&whole, &models).await, LIFE.len(), "nothing fails");
+    assert_eq!(run_until_failure(&whole, &models).await, OPS.len(), "nothing fails");
     let steps = whole.steps();
-    assert!(steps > 2 * LIFE.len(), "{steps} steps");
+    assert!(steps > 2 * OPS.len(), "{steps} steps");
     let end = models.last().expect("never empty");
     check(&whole.killed(), end, end, &catalogs, "whole").await;
 
@@ -317,9 +318,9 @@ async fn consensus_survives_a_crash_and_an_error_at_every_step() {
     for step in 0..=steps {
         let backend = Memory::default();
         backend.fail_after(step);
-        let acknowledged = live(&backend, &models).await;
-        let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(LIFE.len())]);
-        let at = format!("step {step} of {steps}, in {:?}", LIFE.get(acknowledged));
+        let acknowledged = run_until_failure(&backend, &models).await;
+        let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(OPS.len())]);
+        let at = format!("step {step} of {steps}, in {:?}", OPS.get(acknowledged));
         check(&backend.killed(), before, after, &catalogs, &format!("killed at {at}")).await;
         for (left, torn) in backend.power_cuts() {
             check(&left, before, after, &catalogs, &format!("power cut at {at}, torn {torn}")).await;
@@ -328,9 +329,9 @@ async fn consensus_survives_a_crash_and_an_error_at_every_step() {
 
         let backend = Memory::default();
         backend.fail_once_after(step);
-        let acknowledged = live(&backend, &models).await;
-        let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(LIFE.len())]);
-        let at = format!("an error at step {step} of {steps}, in {:?}", LIFE.get(acknowledged));
+        let acknowledged = run_until_failure(&backend, &models).await;
+        let (before, after) = (&models[acknowledged], &models[(acknowledged + 1).min(OPS.len())]);
+        let at = format!("an error at step {step} of {steps}, in {:?}", OPS.get(acknowledged));
         check(&backend.killed(), before, after, &catalogs, &at).await;
     }
     assert!(crashes > steps, "{crashes} power cuts at {steps} steps");

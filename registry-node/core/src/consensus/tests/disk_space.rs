@@ -1,5 +1,5 @@
-//! Disks that are nearly full, in simulated time. A leader's: it makes way for one that has room, if most have. Those of its
-//! followers: it refuses writes while too few have room.
+//! Nearly full disks, in simulated time. A leader that is low on space transfers leadership if most voters have space.
+//! It refuses writes while too few followers have space.
 
 use std::time::Duration;
 
@@ -10,76 +10,76 @@ use super::{
     trio::{Node, Trio, until},
 };
 
-/// Less is too little for new writes: `--disk-free-min-mib`. A follower takes what was agreed on down to half of it.
+/// The `--disk-free-min-mib` threshold for new writes. A follower accepts entries down to half of it.
 const FREE_MIN: u64 = 64 << 20;
 const FULL: u64 = FREE_MIN - 1;
 const AMPLE: u64 = 2 * FREE_MIN;
-/// A follower takes nothing more.
+/// Free space at which a follower refuses entries.
 const TOO_FULL_TO_FOLLOW: u64 = FREE_MIN / 2 - 1;
 
-/// Nodes tell each other every second: by then all know, and have acted on it.
-const HEARD: Duration = Duration::from_secs(5);
+/// Nodes exchange their free space every second, so all have reacted after this time.
+const PROPAGATION: Duration = Duration::from_secs(5);
 
-/// Waits until all follow another node.
-async fn makes_way(trio: &Trio, leader: &Node) {
+/// Waits until all nodes report a different leader.
+async fn await_new_leader(trio: &Trio, leader: &Node) {
     let another = |node: &Node| node.leads().is_some_and(|id| id != leader.id);
-    until("the lead has moved", || trio.nodes().all(another)).await;
+    until("the leader changes", || trio.nodes().all(another)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_room_makes_way_for_one_that_has_room() {
+async fn leader_with_full_disk_transfers_leadership() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     leader.space.leave(FULL);
-    makes_way(&trio, leader).await;
-    leader.register("after").await.expect("there is room");
+    await_new_leader(&trio, leader).await;
+    leader.register("after").await.expect("enough disk space");
 }
 
-/// With a little more than it needs a node would be full after a few writes, and one with room cannot commit anything alone.
+/// A node just above the threshold would be full after a few writes, and one node with space cannot commit alone.
 #[tokio::test(start_paused = true)]
-async fn where_most_voters_have_no_room_the_lead_stays() {
+async fn leader_stays_when_most_voters_lack_space() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     let term = leader.consensus.status().term;
-    trio.others(leader.id).next().expect("two others").space.leave(AMPLE - 1);
-    sleep_until(Instant::now() + HEARD).await;
+    trio.others(leader.id).next().expect("a follower").space.leave(AMPLE - 1);
+    sleep_until(Instant::now() + PROPAGATION).await;
     leader.space.leave(FULL);
-    sleep_until(Instant::now() + HEARD).await;
+    sleep_until(Instant::now() + PROPAGATION).await;
     let refused = leader.register("more").await;
     assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
     assert_eq!((leader.leads(), leader.consensus.status().term), (Some(leader.id), term));
 }
 
-/// However often it is given the lead: here by an operator.
+/// The limit holds even if an operator transfers leadership back to the node.
 #[tokio::test(start_paused = true)]
-async fn a_node_makes_way_once_a_minute_at_most() {
+async fn full_disk_transfers_at_most_once_a_minute() {
     let trio = Trio::start().await;
     let full = trio.leader().await;
     let began = Instant::now();
     full.space.leave(FULL);
-    makes_way(&trio, full).await;
+    await_new_leader(&trio, full).await;
     let successor = trio.leader().await;
-    sleep_until(Instant::now() + HEARD).await;
-    successor.consensus.transfer(Some(full.id)).await.expect("it is up");
+    sleep_until(Instant::now() + PROPAGATION).await;
+    successor.consensus.transfer(Some(full.id)).await.expect("the target is running");
     sleep_until(began + Duration::from_secs(59)).await;
-    assert_eq!(full.leads(), Some(full.id), "it has made way a moment ago");
-    makes_way(&trio, full).await;
+    assert_eq!(full.leads(), Some(full.id), "second transfer within a minute");
+    await_new_leader(&trio, full).await;
 }
 
-/// They would hang, as the first does, by which the leader finds out.
+/// The first write blocks, which is how the leader detects the condition. Later writes fail at once.
 #[tokio::test(start_paused = true)]
-async fn while_too_few_voters_have_room_writes_are_refused() {
+async fn writes_are_refused_without_quorum_of_disk_space() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     let followers: Vec<&Node> = trio.others(leader.id).collect();
     followers[0].space.leave(TOO_FULL_TO_FOLLOW);
     for name in ["a", "b"] {
-        leader.register(name).await.expect("two have room");
-        sleep_until(Instant::now() + HEARD).await;
+        leader.register(name).await.expect("two nodes have disk space");
+        sleep_until(Instant::now() + PROPAGATION).await;
     }
     followers[1].space.leave(TOO_FULL_TO_FOLLOW);
     let refused = async {
-        sleep_until(Instant::now() + HEARD).await;
+        sleep_until(Instant::now() + PROPAGATION).await;
         let since = Instant::now();
         let refused = leader.register("more").await;
         assert!(since.elapsed() < Duration::from_secs(1), "it waited for {:?}: {refused:?}", since.elapsed());
@@ -87,10 +87,10 @@ async fn while_too_few_voters_have_room_writes_are_refused() {
         refused
     };
     let (first, refused) = tokio::join!(leader.register("first"), refused);
-    first.expect("it is sent again, and now two have room");
+    first.expect("the retry succeeds once two nodes have space");
     let Err(Error::DiskFull { why }) = &refused else { panic!("{refused:?}") };
     for part in followers.iter().map(|node| format!("Node {}: the disk of", node.id)) {
         assert!(why.contains(&part), "{part}: {why}");
     }
-    leader.register("after").await.expect("two have room");
+    leader.register("after").await.expect("two nodes have disk space");
 }

@@ -1,4 +1,4 @@
-//! Elections that nobody needs are not held.
+//! Tests that nodes avoid unnecessary elections.
 
 use std::time::Duration;
 
@@ -10,32 +10,32 @@ use super::{
 };
 use crate::config::Config;
 
-/// A follower that hears nobody asks whether it could win before it stands: it cannot, so its term does not rise, and no
-/// leader has to give way to it when it is back.
+/// An isolated follower loses the pre-vote, so its term does not increase and it does not depose the leader when it
+/// reconnects.
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_was_cut_off_comes_back_unnoticed() {
+async fn reconnected_follower_does_not_disrupt_leader() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     leader.register("before").await.expect("a quorum");
     let term = leader.consensus.status().term;
-    let away = trio.others(leader.id).next().expect("two others");
+    let away = trio.others(leader.id).next().expect("a follower");
     trio.cut(away.id, true);
     sleep_until(Instant::now() + Duration::from_secs(5)).await;
     trio.cut(away.id, false);
     let effect = leader.register("after").await.expect("a quorum");
-    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows again");
+    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("the follower catches up");
     sleep_until(Instant::now() + 3 * leader.consensus.election_max()).await;
     assert_eq!(trio.leader().await.id, leader.id);
-    assert!(trio.nodes().all(|node| node.consensus.status().term == term), "a term was begun for nothing");
+    assert!(trio.nodes().all(|node| node.consensus.status().term == term), "the term changed");
 }
 
-/// What is decided about openraft, whatever its own defaults become.
+/// Pins the openraft settings, in case its defaults change.
 #[test]
-fn what_openraft_is_told_stays() {
+fn openraft_settings_are_pinned() {
     let config = Config { dir: "/nowhere".into(), ..Config::default() };
     let settings = settings(&config).expect("valid settings");
     assert_eq!((settings.enable_pre_vote, settings.enable_leader_restore), (Some(true), Some(false)));
-    // A leader without a quorum is silent for as long as a lease and an election take together.
+    // A leader without a quorum sends nothing for one leader lease plus one election.
     let probe = settings.quorum_loss_probe_interval;
     assert!(probe.is_some_and(|ms| ms >= 1_200), "{probe:?}");
 }

@@ -1,4 +1,4 @@
-//! Programs of several versions in one cluster, as while it is upgraded node by node, in simulated time.
+//! Mixed-version clusters, as during a rolling upgrade, in simulated time.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn levels(trio: &Trio) -> Vec<u32> {
     trio.nodes().map(|node| node.watchable.read(Catalog::feature_level)).collect()
 }
 
-/// Raises the cluster's level to 1, whatever its members understand.
+/// Raises the cluster's level to 1, regardless of what its members support.
 async fn raise(leader: &Node) {
     let command = Command::SetFeatureLevel { level: 1 };
     let encoded =
@@ -30,56 +30,56 @@ async fn raise(leader: &Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_level_rises_to_what_every_member_understands() {
+async fn level_rises_to_lowest_supported() {
     let trio = Trio::understanding([7, 5, 6]).await;
     until("the level rises", || levels(&trio) == [5; 3]).await;
 }
 
-/// Whether it answers or not: who is away may come back with the program that it had.
+/// This also holds while the member is unreachable, because it may return with the same version.
 #[tokio::test(start_paused = true)]
-async fn one_member_that_understands_no_more_holds_the_level() {
-    // Nodes tell each other every second.
+async fn older_member_prevents_level_increase() {
+    // Nodes exchange their levels every second.
     let often = Duration::from_secs(5);
     let trio = Trio::understanding([1, 1, 0]).await;
     sleep_until(Instant::now() + often).await;
-    assert_eq!(levels(&trio), [0; 3], "it said that it does not understand more");
+    assert_eq!(levels(&trio), [0; 3], "node 3 supports only level 0");
     trio.cut(3, true);
     trio.leader_among(&[1, 2]).await;
     sleep_until(Instant::now() + often).await;
-    assert_eq!(levels(&trio), [0; 3], "it says nothing");
+    assert_eq!(levels(&trio), [0; 3], "node 3 is unreachable");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_that_understands_less_than_the_cluster_takes_no_part() {
+async fn node_below_cluster_level_halts() {
     let trio = Trio::understanding([1, 1, 0]).await;
-    // As if the third had understood it, too, and were started again with an older program.
+    // Simulate node 3 being downgraded after the level was raised.
     raise(trio.leader().await).await;
     let older = &trio.node(3).consensus;
-    until("it is told", || older.check_not_halted().is_err()).await;
-    let why = older.alarm().expect("it says why");
+    until("the node halts", || older.check_not_halted().is_err()).await;
+    let why = older.alarm().expect("an alarm");
     assert!(why.contains("feature level 1, and node 3 supports only 0"), "{why}");
-    // A write of a pipeline, too, is sent away for good: tried again here it would only be late elsewhere.
+    // A pipelined write is also rejected at once. Retrying here would only delay the client's failover.
     let (reply, mut told) = oneshot::channel();
     older.submit(registration("late"), Instant::now() + PATIENCE, Reply::One(reply));
     let told = told.try_recv().expect("an answer at once");
     assert!(matches!(&told, Err(Error::NotReady { why }) if why.contains("feature level 1")), "{told:?}");
 
-    // The others go on, and let no such program join.
+    // The other nodes continue, and reject a join by an older version.
     let leader = trio.leader_among(&[1, 2]).await;
     leader.register_again("after").await;
     assert!([1, 2].iter().all(|id| trio.node(*id).consensus.check_not_halted().is_ok()));
     let question = pb::IdentifyRequest { from: 4, joining: true };
     let refused = RaftClient::new(leader.server.service()).identify(question).await;
-    let why = refused.expect_err("it names no level");
+    let why = refused.expect_err("the request has no feature level");
     assert!(
         why.code() == Code::PermissionDenied && why.message().contains("node 4 supports only 0"),
         "{why:?}"
     );
 }
 
-/// The others need not wait until they miss it.
+/// The followers do not have to wait for an election timeout.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_takes_no_part_any_more_hands_over() {
+async fn halted_leader_transfers_leadership() {
     // Followers hold an election after 300 ms without a heartbeat, and there was one in the last 100 ms.
     const ELECTION_MIN: Duration = Duration::from_millis(200);
     let trio = Trio::start().await;
@@ -91,25 +91,25 @@ async fn a_leader_that_takes_no_part_any_more_hands_over() {
         trio.leader_among(&others).await;
         since.elapsed()
     });
-    assert!(took < ELECTION_MIN, "it took {took:?}: as long as an election");
+    assert!(took < ELECTION_MIN, "the transfer took {took:?}, as long as an election");
     assert_eq!(older.leads(), None);
     trio.leader_among(&others).await.register("after").await.expect("a quorum");
 }
 
-/// Nobody else is there to refuse it.
+/// A single node has no peer to reject it, so it must check the level itself.
 #[tokio::test(start_paused = true)]
-async fn a_node_alone_refuses_itself() {
+async fn single_node_below_cluster_level_halts() {
     let newer = Node::alone(1, Memory::default()).await;
     until("the level rises", || newer.watchable.read(Catalog::feature_level) == 1).await;
-    // What is committed is noted on disk with the next entry.
+    // The commit index is persisted with the next entry.
     newer.register("before").await.expect("it leads");
     let older = Node::alone(0, newer.disk.killed()).await;
-    let why = older.consensus.check_not_halted().expect_err("it has read the level").to_string();
+    let why = older.consensus.check_not_halted().expect_err("the stored level is too high").to_string();
     assert!(why.contains("feature level 1, and node 1 supports only 0"), "{why}");
     assert_eq!(older.leads(), None);
 
-    // As if the level were in the last entry, which is committed only once the node leads again.
+    // Simulate a level in the last entry, which is committed only after the node is re-elected.
     let older = Node::alone(0, Memory::default()).await;
     raise(&older).await;
-    until("it looks again", || older.consensus.check_not_halted().is_err()).await;
+    until("the node halts", || older.consensus.check_not_halted().is_err()).await;
 }

@@ -1,4 +1,4 @@
-//! What a follower takes to its leader while the lead changes, in simulated time.
+//! Forwarding of writes during a leader change, in simulated time.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{
     trio::{Node, PATIENCE, Trio, registration, until},
 };
 
-/// Longer than an election takes, and shorter than a call that nobody answers.
+/// Longer than an election, and shorter than the timeout of an unanswered call.
 const SOON: Duration = Duration::from_secs(10);
 
 fn register(node: &Node, name: &str, within: Duration) -> JoinHandle<Outcome> {
@@ -18,36 +18,36 @@ fn register(node: &Node, name: &str, within: Duration) -> JoinHandle<Outcome> {
     tokio::spawn(async move { consensus.propose(encoded, Instant::now() + within).await })
 }
 
-/// A leader that hangs answers none of the calls that it was sent, and nobody knows what became of them. Whatever waits
-/// behind them was not sent: it is the next leader's.
+/// Calls already sent to a hung leader have an unknown outcome. Writes queued behind them were not sent, so they go to
+/// the next leader.
 #[tokio::test(start_paused = true)]
-async fn a_write_that_waits_behind_a_leader_that_hangs_goes_to_the_next_one() {
+async fn queued_write_goes_to_next_leader() {
     let trio = Trio::start().await;
     let leader = trio.leader().await.id;
-    let follower = trio.others(leader).next().expect("two of them");
+    let follower = trio.others(leader).next().expect("a follower");
     trio.hang(leader);
     let before = trio.calls("/Propose");
     let mut sent = Vec::new();
     while sent.len() < CALLS {
         sent.push(register(follower, &format!("sent-{}", sent.len()), PATIENCE));
-        until("it is on its way", || trio.calls("/Propose") >= before + sent.len()).await;
+        until("the write is forwarded", || trio.calls("/Propose") >= before + sent.len()).await;
     }
     let waiting = register(follower, "waiting", SOON).await.expect("no panic");
     assert!(waiting.is_ok(), "{waiting:?}");
     for outcome in join_all(sent).await {
         assert!(matches!(outcome, Ok(Err(Error::Unknown { .. }))), "{outcome:?}");
     }
-    assert_eq!(follower.watchable.read(|catalog| catalog.len()), 1, "one was sent twice");
+    assert_eq!(follower.watchable.read(|catalog| catalog.len()), 1, "a write with an unknown outcome was resent");
 }
 
-/// It hands over, and until it has the others still take it for their leader.
+/// The followers still forward to the quarantined leader until it has transferred leadership.
 #[tokio::test(start_paused = true)]
-async fn a_write_for_a_leader_in_quarantine_goes_to_the_next_one() {
+async fn write_for_quarantined_leader_goes_to_next_leader() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
-    let follower = trio.others(leader.id).next().expect("two of them");
+    let follower = trio.others(leader.id).next().expect("a follower");
     let condemned = leader.consensus.quarantine("its catalog is wrong");
     let (condemned, written) = tokio::join!(condemned, follower.register("meanwhile"));
-    condemned.expect("its disk works");
+    condemned.expect("the disk write succeeds");
     assert!(written.is_ok(), "{written:?}");
 }

@@ -1,4 +1,4 @@
-//! Leases in simulated time: while the lead changes hands again and again, and at nodes that take no part.
+//! Leases during repeated leader changes and on nodes that are out of service, in simulated time.
 
 use std::{collections::BTreeMap, slice, sync::Arc, time::Duration};
 
@@ -9,10 +9,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::trio::{Node, PATIENCE, Trio};
 use crate::{consensus::Error, lease::LeaseKeeper, metrics::Metrics};
 
-/// Leaders after each other, each for half a lease.
+/// Number of consecutive leaders. Each leads for half a lease.
 const LEADERS: u64 = 12;
 
-/// Looks after the leases of a node while that leads, as in a server.
+/// Starts the lease keeper of a node, as the server does.
 fn keeper(node: &Node) -> LeaseKeeper {
     let (keeper, queue) =
         LeaseKeeper::new(node.consensus.clone(), node.watchable.clone(), Arc::new(Metrics::new()));
@@ -20,10 +20,11 @@ fn keeper(node: &Node) -> LeaseKeeper {
     keeper
 }
 
-/// Whoever beats is kept by all of them. Whoever fell silent is gone once one of them has led for a lease, a third of it
-/// and an election; not before, because each can only count from its own beginning.
+/// An instance that sends heartbeats survives all leader changes. A silent one expires once a single leader has lasted
+/// 4/3 of a lease plus an election timeout. It cannot expire earlier, because each leader counts from the start of its
+/// own term.
 #[tokio::test(start_paused = true)]
-async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
+async fn leader_changes_do_not_expire_renewed_leases() {
     let trio = Trio::start().await;
     let keepers: BTreeMap<u64, LeaseKeeper> = trio.nodes().map(|node| (node.id, keeper(node))).collect();
     let first = trio.leader().await;
@@ -39,10 +40,10 @@ async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
         loop {
             let leader = trio.leader().await;
             match keepers[&leader.id].renew_here(slice::from_ref(&lease), deadline).await {
-                Ok(renewed) => return assert_eq!(renewed, [true], "its lease is lost"),
+                Ok(renewed) => return assert_eq!(renewed, [true], "the lease was lost"),
                 Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }
-            // It cannot prove yet that it leads.
+            // A quorum has not confirmed the leader yet.
             leader.consensus.await_change(deadline).await;
         }
     };
@@ -52,7 +53,7 @@ async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
         trio.leader().await.consensus.hand_over().await;
     }
     let last = trio.leader().await;
-    assert!(last.consensus.status().term >= term + LEADERS, "the lead has not changed each time");
+    assert!(last.consensus.status().term >= term + LEADERS, "some leadership transfers failed");
 
     let gone = ttl + ttl / 3 + last.consensus.election_max() + Duration::from_secs(1);
     for _ in 0..4 {
@@ -67,28 +68,28 @@ async fn changes_of_the_leader_without_end_expire_nobody_who_beats() {
     }
 }
 
-/// The lease may be over before the deadline, until which it would wait for an answer.
+/// Waiting for the hung leader until the deadline could outlast the lease.
 #[tokio::test(start_paused = true)]
-async fn a_heartbeat_that_a_leader_that_hangs_has_not_answered_goes_to_the_next_one() {
+async fn heartbeat_to_hung_leader_goes_to_next_leader() {
     let trio = Trio::start().await;
     let leader = trio.leader().await.id;
-    let keeper = keeper(trio.others(leader).next().expect("two of them"));
+    let keeper = keeper(trio.others(leader).next().expect("a follower"));
     trio.hang(leader);
     let renewed = keeper.renew(&[], Instant::now() + PATIENCE).await;
     assert!(renewed.is_ok(), "{renewed:?}");
 }
 
-/// A lease may last no longer than 3 s: whoever hears so late has lost it before another node is asked.
+/// A lease can be as short as 3 s. After a slow rejection it would expire before the client tries another node.
 #[tokio::test(start_paused = true)]
-async fn heartbeats_are_sent_away_at_once_by_a_node_that_takes_no_part() {
+async fn out_of_service_node_rejects_heartbeats_at_once() {
     const AT_ONCE: Duration = Duration::from_millis(50);
     const WRONG: &str = "its catalog is wrong";
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     let others: Vec<&Node> = trio.others(leader.id).collect();
-    let [damaged, removed] = others[..] else { panic!("there are three") };
+    let [damaged, removed] = others[..] else { panic!("expected two followers") };
     let keepers = [damaged, removed].map(keeper);
-    damaged.consensus.quarantine(WRONG).await.expect("its disk works");
+    damaged.consensus.quarantine(WRONG).await.expect("the disk write succeeds");
     leader.consensus.remove(removed.id).await.expect("a quorum");
     for (keeper, reason) in keepers.iter().zip([WRONG, "was removed"]) {
         let began = Instant::now();

@@ -1,5 +1,5 @@
-//! What a broken peer may send: each field of each call garbled, arbitrary bytes, numbers that nobody counts up to.
-//! The call fails with a status, nothing is changed, and the node lives on. What it may answer is no better.
+//! Malformed peer messages: invalid values in each field of each call, arbitrary bytes and out-of-range numbers. The
+//! call must fail with a status, change nothing and leave the node running. Malformed responses are tested too.
 
 use std::{cell::Cell, future::ready, sync::Arc};
 
@@ -33,7 +33,7 @@ use super::{
 use crate::config::Config;
 
 const PATH: &str = "/raft.v1.Raft";
-/// Calls with one message, and one that streams.
+/// The methods of the peer service.
 const METHODS: [&str; 11] = [
     "Append",
     "Vote",
@@ -48,20 +48,20 @@ const METHODS: [&str; 11] = [
     "Adopt",
 ];
 
-/// A follower that has heard its leader and is cut off from it, so that only these tests speak to it.
+/// A follower that has caught up and is then isolated, so that it receives only the test's messages.
 struct Victim {
     trio: Trio,
     id: u64,
     leader: u64,
-    /// The leader's.
+    /// The leader's vote.
     vote: Vote,
     /// The last entry, which is committed and applied.
     last: LogId,
 }
 
-/// What must not change.
+/// The state that a rejected call must not change.
 #[derive(Debug, PartialEq)]
-struct Held {
+struct NodeState {
     vote: String,
     log: [u64; 4],
     hash: u64,
@@ -73,7 +73,7 @@ impl Victim {
         let trio = Trio::start().await;
         let leader = trio.leader().await.id;
         let effect = trio.node(leader).register("before").await.expect("a quorum");
-        let id = trio.others(leader).next().expect("two others").id;
+        let id = trio.others(leader).next().expect("a follower").id;
         let victim = trio.node(id);
         victim.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("replicated");
         trio.cut(id, true);
@@ -95,10 +95,10 @@ impl Victim {
         self.node().header(self.leader)
     }
 
-    fn held(&self) -> Held {
+    fn held(&self) -> NodeState {
         let status = self.node().consensus.status();
         let metrics = self.node().consensus.0.raft.metrics();
-        Held {
+        NodeState {
             vote: metrics.borrow_watched().vote.to_string(),
             log: [status.last_log_index, status.applied_index, status.snapshot_index, status.purged_index],
             hash: status.catalog_hash,
@@ -119,7 +119,7 @@ impl Victim {
         assert!(!self.node().consensus.stopped(), "consensus has ended");
     }
 
-    /// What the leader would send next.
+    /// Returns the append request that the leader would send next.
     fn append(&self) -> pb::AppendRequest {
         let next = LogId { index: self.last.index + 1, ..self.last };
         pb::AppendRequest {
@@ -131,7 +131,7 @@ impl Victim {
         }
     }
 
-    /// A candidate's question that would be granted once the leader has been silent for long.
+    /// Returns a valid vote request for the next term.
     fn question(&self) -> pb::VoteRequest {
         pb::VoteRequest {
             header: self.header(),
@@ -150,7 +150,7 @@ impl Victim {
         }
     }
 
-    /// The leader's catalog as a snapshot that reaches further than this node.
+    /// Returns the leader's catalog as a snapshot that ends after this node's log.
     fn snapshot(&self) -> Vec<pb::SnapshotChunk> {
         let chunks = self.trio.node(self.leader).watchable.catalog().to_chunks();
         let last = LogId { index: self.last.index + 10, ..self.last };
@@ -178,7 +178,7 @@ fn entry(id: LogId) -> Bytes {
     codec::encode_entry(&Entry { log_id: id, payload })
 }
 
-/// An entry that is whole and has so many bytes.
+/// Returns a valid entry of exactly `bytes` bytes.
 fn entry_of(id: LogId, bytes: usize) -> Bytes {
     let with = |url_bytes| {
         let payload = EntryPayload::Normal(Batch::new([registration_at("told", &"x".repeat(url_bytes))]));
@@ -206,7 +206,7 @@ fn no_leader(index: u64) -> Option<pb::LogId> {
     Some(pb::LogId { leader: None, index })
 }
 
-/// Ways to garble a log id that stands beside `vote`.
+/// Returns log ids that are invalid in a message with `vote`.
 fn wrong_ids(last: LogId, vote: Vote) -> [Option<pb::LogId>; 4] {
     let newer = LogId { leader_id: LeaderId::new(vote.leader_id.term + 9, 1), ..last };
     let far = LogId { index: u64::MAX, ..last };
@@ -214,12 +214,12 @@ fn wrong_ids(last: LogId, vote: Vote) -> [Option<pb::LogId>; 4] {
     [no_leader(last.index), Some(to_log_id(&newer)), Some(to_log_id(&far)), Some(to_log_id(&long_after))]
 }
 
-/// Ways to garble a vote of a leader, or of a candidate.
+/// Returns invalid variants of a leader's or candidate's vote.
 fn wrong_votes(vote: Vote) -> [Option<pb::Vote>; 4] {
     let other_kind = Vote { committed: !vote.committed, ..vote };
     let far = Vote { leader_id: LeaderId::new(u64::MAX, 1), ..vote };
-    let nobody = pb::Vote { leader: None, committed: vote.committed };
-    [None, Some(nobody), Some(to_vote(&other_kind)), Some(to_vote(&far))]
+    let without_leader = pb::Vote { leader: None, committed: vote.committed };
+    [None, Some(without_leader), Some(to_vote(&other_kind)), Some(to_vote(&far))]
 }
 
 fn wrong_headers(right: &pb::PeerHeader) -> [Option<pb::PeerHeader>; 3] {
@@ -227,7 +227,7 @@ fn wrong_headers(right: &pb::PeerHeader) -> [Option<pb::PeerHeader>; 3] {
     [None, Some(other_cluster), Some(pb::PeerHeader { to: 9, ..right.clone() })]
 }
 
-/// The request with each of its fields garbled, one at a time: what is in `wrong` put where `field` is.
+/// Returns one copy of `right` for each value in `wrong`, with `field` set to that value.
 fn each<R: Clone, T>(
     right: &R,
     wrong: impl IntoIterator<Item = T>,
@@ -241,7 +241,7 @@ fn each<R: Clone, T>(
     wrong.into_iter().map(garble).collect()
 }
 
-/// A call that must fail and change nothing.
+/// Asserts that a call fails and changes nothing.
 async fn refused<T: std::fmt::Debug>(
     victim: &Victim,
     what: &str,
@@ -257,13 +257,13 @@ async fn refused<T: std::fmt::Debug>(
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_garbled_field_of_a_leaders_entries_is_refused() {
+async fn malformed_append_is_rejected() {
     let victim = Victim::new().await;
     let (right, last) = (victim.append(), victim.last);
     let next = LogId { index: last.index + 1, ..last };
     let older = LogId { leader_id: LeaderId::new(0, 0), ..next };
     let newer = LogId { leader_id: LeaderId::new(victim.vote.leader_id.term + 1, 1), ..next };
-    // Another entry than the one this node has applied at that index.
+    // Conflicts with the entry that this node has applied at that index.
     let contradiction = LogId { leader_id: LeaderId::new(0, 0), ..last };
     let wrong_entries = [
         vec![entry(last)],
@@ -275,7 +275,7 @@ async fn every_garbled_field_of_a_leaders_entries_is_refused() {
         vec![Bytes::new()],
         vec![entry_of(next, ENTRY_BYTES_MAX + 1)],
     ];
-    let mut garbled = each(&right, wrong_headers(&victim.header().expect("one")), |it| &mut it.header);
+    let mut garbled = each(&right, wrong_headers(&victim.header().expect("a header")), |it| &mut it.header);
     garbled.extend(each(&right, wrong_votes(victim.vote), |it| &mut it.vote));
     garbled.extend(each(&right, wrong_ids(last, victim.vote), |it| &mut it.prev));
     garbled.extend(each(&right, [None, Some(to_log_id(&contradiction))], |it| &mut it.prev));
@@ -288,16 +288,16 @@ async fn every_garbled_field_of_a_leaders_entries_is_refused() {
         })
         .await;
     }
-    // What was not garbled is taken, however large its entry is.
+    // A valid request is accepted, even with an entry of the maximum size.
     let right = pb::AppendRequest { entries: vec![entry_of(next, ENTRY_BYTES_MAX)], ..right };
-    let taken = victim.appended(right).await.expect("the leader's own");
+    let taken = victim.appended(right).await.expect("a valid message is accepted");
     assert!(matches!(taken.result, Some(Answer::Success(_))), "{taken:?}");
     assert_eq!(victim.held().log[0], next.index);
 }
 
-/// A leader that was deposed may know another end of the log: it must hear that it is deposed.
+/// A deposed leader may have a conflicting log. It must still receive the higher vote.
 #[tokio::test(start_paused = true)]
-async fn a_deposed_leader_with_another_history_is_told_so() {
+async fn deposed_leader_receives_higher_vote() {
     let victim = Victim::new().await;
     let old = LeaderId::new(0, 0);
     let prev = LogId { leader_id: old, index: victim.last.index + 3 };
@@ -316,11 +316,11 @@ async fn a_deposed_leader_with_another_history_is_told_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_garbled_field_of_a_candidates_question_is_refused() {
+async fn malformed_vote_and_transfer_are_rejected() {
     let victim = Victim::new().await;
     let right = victim.question();
     let candidate = Vote::new(victim.vote.leader_id.term + 1, victim.leader);
-    let mut garbled = each(&right, wrong_headers(&victim.header().expect("one")), |it| &mut it.header);
+    let mut garbled = each(&right, wrong_headers(&victim.header().expect("a header")), |it| &mut it.header);
     garbled.extend(each(&right, wrong_votes(candidate), |it| &mut it.vote));
     garbled.extend(each(&right, wrong_ids(victim.last, candidate), |it| &mut it.last_log));
     for request in garbled {
@@ -328,22 +328,22 @@ async fn every_garbled_field_of_a_candidates_question_is_refused() {
         refused(&victim, &format!("{request:?}"), victim.client().pre_vote(request.clone())).await;
     }
     let right_transfer = victim.transfer();
-    let headers = wrong_headers(&victim.header().expect("one"));
+    let headers = wrong_headers(&victim.header().expect("a header"));
     let mut garbled = each(&right_transfer, headers, |it| &mut it.header);
     garbled.extend(each(&right_transfer, wrong_votes(victim.vote), |it| &mut it.from_leader));
     garbled.extend(each(&right_transfer, wrong_ids(victim.last, victim.vote), |it| &mut it.last_log));
     for request in garbled {
         refused(&victim, &format!("{request:?}"), victim.client().transfer_leader(request.clone())).await;
     }
-    let granted = victim.client().vote(right).await.expect("a candidate's own").into_inner();
+    let granted = victim.client().vote(right).await.expect("a valid message is accepted").into_inner();
     assert!(granted.granted, "{granted:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_garbled_part_of_a_snapshot_is_refused() {
+async fn malformed_snapshot_is_rejected() {
     let victim = Victim::new().await;
     let right = victim.snapshot();
-    let meta = right[0].meta.clone().expect("the first chunk names it");
+    let meta = right[0].meta.clone().expect("the first chunk has metadata");
     let contradiction = LogId { leader_id: LeaderId::new(0, 0), index: victim.last.index + 10 };
     let after = LogId { index: victim.last.index + 11, ..victim.last };
     let wrong_members = [
@@ -353,7 +353,7 @@ async fn every_garbled_part_of_a_snapshot_is_refused() {
         membership(victim.last, []),
         named_membership(victim.last, [1, 2, 3], &"x".repeat(ENTRY_BYTES_MAX)),
     ];
-    let mut metas = each(&meta, wrong_headers(&victim.header().expect("one")), |it| &mut it.header);
+    let mut metas = each(&meta, wrong_headers(&victim.header().expect("a header")), |it| &mut it.header);
     metas.extend(each(&meta, wrong_votes(victim.vote), |it| &mut it.vote));
     metas.extend(each(&meta, wrong_ids(victim.last, victim.vote), |it| &mut it.last_log));
     metas.extend(each(&meta, [Some(to_log_id(&contradiction))], |it| &mut it.last_log));
@@ -378,34 +378,34 @@ async fn every_garbled_part_of_a_snapshot_is_refused() {
         let what = format!("{chunks:?}");
         refused(&victim, &what, async { victim.install(chunks).await.map(tonic::Response::new) }).await;
     }
-    victim.install(right).await.expect("the leader's own");
+    victim.install(right).await.expect("a valid message is accepted");
     assert_eq!(victim.held().log[2], victim.last.index + 10);
 }
 
-/// A leader that does not know how far a follower has come sends a snapshot, which may end before the follower's log does.
+/// A leader that has no record of a follower's progress sends a snapshot, which may end before the follower's log does.
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_within_the_log_says_only_what_is_committed() {
+async fn snapshot_within_log_only_advances_commit_index() {
     let victim = Victim::new().await;
     let [first, second] = [1, 2].map(|n| LogId { index: victim.last.index + n, ..victim.last });
     let both = pb::AppendRequest { entries: vec![entry(first), entry(second)], ..victim.append() };
-    victim.appended(both).await.expect("the leader's own");
+    victim.appended(both).await.expect("a valid message is accepted");
     let mut snapshot = victim.snapshot();
-    snapshot[0].meta.as_mut().expect("the first chunk names it").last_log = Some(to_log_id(&first));
+    snapshot[0].meta.as_mut().expect("the first chunk has metadata").last_log = Some(to_log_id(&first));
     let before = victim.held().log;
-    victim.install(snapshot).await.expect("the leader's own");
+    victim.install(snapshot).await.expect("a valid message is accepted");
     super::trio::until("it applies what is committed", || victim.held().log[1] == first.index).await;
     assert_eq!(victim.held().log, [second.index, first.index, before[2], before[3]]);
     let prev = Some(to_log_id(&second));
     let next = pb::AppendRequest { prev, entries: Vec::new(), ..victim.append() };
-    let taken = victim.appended(next).await.expect("the leader's own");
+    let taken = victim.appended(next).await.expect("a valid message is accepted");
     assert!(matches!(taken.result, Some(Answer::Success(_))), "{taken:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_garbled_field_of_what_is_forwarded_is_refused() {
+async fn malformed_forwarded_request_is_rejected() {
     let victim = Victim::new().await;
     let header = victim.header();
-    let wrong = wrong_headers(&header.clone().expect("one"));
+    let wrong = wrong_headers(&header.clone().expect("a header"));
     let command = registration("forwarded").bytes;
     let right = pb::ProposeRequest { header: header.clone(), commands: vec![command.clone()] };
     let mut garbled = each(&right, wrong.clone(), |it| &mut it.header);
@@ -441,21 +441,21 @@ async fn every_garbled_field_of_what_is_forwarded_is_refused() {
     }
 }
 
-/// A node's way to a peer that says the same whatever it is asked.
-async fn link_to_one_that_says(answer: &impl Message) -> Link {
+/// Returns a link to a peer that sends `answer` in response to every request.
+async fn link_with_response(answer: &impl Message) -> Link {
     let answer = answer.encode_to_vec();
     let peer = service_fn(move |_: http::Request<Body>| ready(Ok::<_, WireError>(answered(&answer))));
     network_to(BoxCloneSyncService::new(peer)).new_client(2, &Address::default()).await
 }
 
-/// A node's way to its peers, where this one answers for all.
+/// Returns a network in which `peer` handles the calls to all nodes.
 pub fn network_to(peer: Wire) -> Network {
     let config = Config { dir: "/one".into(), ..Config::default() };
     let peers = Peers::new(&config, "a cluster".into(), Arc::new(move |_: &str| peer.clone()));
     Network::new(&config, peers)
 }
 
-/// An answer of gRPC that holds this message.
+/// Returns a gRPC response that contains `message`.
 pub fn answered(message: &[u8]) -> http::Response<Body> {
     let mut end = http::HeaderMap::new();
     end.insert("grpc-status", http::HeaderValue::from_static("0"));
@@ -463,9 +463,9 @@ pub fn answered(message: &[u8]) -> http::Response<Body> {
     http::Response::new(Body::new(body))
 }
 
-/// A term that nobody can count on from would be taken over, kept, and spread by the next candidate.
+/// A term too large to increment would otherwise be adopted, persisted and spread by the next candidate.
 #[tokio::test(start_paused = true)]
-async fn every_garbled_answer_to_a_leader_or_a_candidate_is_refused() {
+async fn malformed_peer_response_is_rejected() {
     let last = LogId { leader_id: LeaderId::new(3, 1), index: 7 };
     let next = LogId { index: 8, ..last };
     let append = AppendEntriesRequest {
@@ -475,13 +475,13 @@ async fn every_garbled_answer_to_a_leader_or_a_candidate_is_refused() {
         leader_commit: None,
     };
     let appended = async |append: &AppendEntriesRequest<Types>, result: Option<Answer>| {
-        let mut link = link_to_one_that_says(&pb::AppendResponse { result }).await;
+        let mut link = link_with_response(&pb::AppendResponse { result }).await;
         link.append_entries(append.clone(), RPCOption::new(PATIENCE)).await
     };
     let voted = async |answer: pb::VoteResponse| {
         let (vote, last_log_id) = (Vote::new(4, 1), Some(last));
         let question = VoteRequest::<Types> { vote, last_log_id, leadership_transfer: false };
-        let mut link = link_to_one_that_says(&answer).await;
+        let mut link = link_with_response(&answer).await;
         let asked_before = link.pre_vote(question.clone(), RPCOption::new(PATIENCE)).await;
         [asked_before, link.vote(question, RPCOption::new(PATIENCE)).await]
     };
@@ -495,13 +495,13 @@ async fn every_garbled_answer_to_a_leader_or_a_candidate_is_refused() {
         assert!(answers.iter().all(Result::is_err), "{answers:?}");
     }
     let wrong_ids = wrong_ids(last, newer);
-    let [nobodys, _, far_on, far_later] = wrong_ids;
+    let [without_leader, _, far_on, far_later] = wrong_ids;
     let right = pb::VoteResponse { vote: Some(to_vote(&newer)), granted: false, last_log: None };
-    for last_log in [nobodys, far_on, far_later] {
+    for last_log in [without_leader, far_on, far_later] {
         let answers = voted(pb::VoteResponse { last_log, ..right }).await;
         assert!(answers.iter().all(Result::is_err), "{answers:?}");
     }
-    // Entries that it was not sent would count as replicated.
+    // Otherwise entries that were never sent would count as replicated.
     for id in wrong_ids.into_iter().flatten() {
         let answer = appended(&append, Some(Answer::Partial(id))).await;
         assert!(answer.is_err(), "{answer:?}");
@@ -512,7 +512,7 @@ async fn every_garbled_answer_to_a_leader_or_a_candidate_is_refused() {
         assert!(answer.is_err(), "{answer:?}");
     }
 
-    // What is not garbled comes through.
+    // Valid responses are accepted.
     let answers = voted(right).await;
     assert!(answers.iter().all(|answer| answer.as_ref().is_ok_and(|it| it.vote == newer)), "{answers:?}");
     let expected = [
@@ -521,7 +521,7 @@ async fn every_garbled_answer_to_a_leader_or_a_candidate_is_refused() {
         (Answer::Conflict(pb::append_response::Conflict::default()), AppendEntriesResponse::Conflict),
     ];
     for (answer, expected) in expected {
-        assert_eq!(appended(&append, Some(answer)).await.expect("the follower's own"), expected);
+        assert_eq!(appended(&append, Some(answer)).await.expect("a valid message is accepted"), expected);
     }
 }
 
@@ -529,7 +529,7 @@ fn runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime")
 }
 
-/// A message of gRPC.
+/// Adds the gRPC length prefix to `message`.
 fn framed(message: &[u8]) -> Bytes {
     let length = u32::try_from(message.len()).expect("short").to_be_bytes();
     [&[0][..], &length, message].concat().into()
@@ -546,7 +546,7 @@ async fn raw(victim: &Victim, method: &str, body: Bytes) -> http::HeaderMap {
     end.trailers().cloned().unwrap_or(head.headers)
 }
 
-/// Numbers as they are, beside them, and out of all bounds.
+/// Generates realistic, boundary and out-of-range numbers.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0u64..8, 1 => Just((1 << 62) - 1), 1 => Just(u64::MAX), 1 => any::<u64>()]
 }
@@ -565,15 +565,15 @@ fn any_vote() -> impl Strategy<Value = Vote> {
     vote.prop_map(|(term, node, committed)| Vote { leader_id: LeaderId::new(term, node), committed })
 }
 
-/// A call that is well formed, whatever it says.
+/// A well-formed call with arbitrary values.
 #[derive(Debug, Clone)]
 enum Call {
-    /// Entries after the one before, of these leaders.
+    /// Vote, previous log id, (term, node) of each entry, and commit id.
     Append(Vote, Option<LogId>, Vec<(u64, u64)>, Option<LogId>),
     Vote(Vote, Option<LogId>),
     PreVote(Vote, Option<LogId>),
     Transfer(Vote, u64, Option<LogId>),
-    /// A catalog that ends there, with a membership of that entry.
+    /// Vote, last log id, and log id of the membership.
     Snapshot(Vote, Option<LogId>, LogId),
 }
 
@@ -623,7 +623,7 @@ impl Call {
             }
             Self::Snapshot(vote, last, members) => {
                 let mut chunks = victim.snapshot();
-                let meta = chunks[0].meta.as_mut().expect("the first chunk names it");
+                let meta = chunks[0].meta.as_mut().expect("the first chunk has metadata");
                 meta.vote = Some(to_vote(&vote));
                 meta.last_log = id(last);
                 meta.membership = membership(members, [1, 2, 3]);
@@ -634,7 +634,7 @@ impl Call {
 }
 
 #[test]
-fn no_bytes_and_no_numbers_of_a_peer_end_a_node() {
+fn arbitrary_peer_input_does_not_stop_node() {
     let runtime = runtime();
     let victim = runtime.block_on(Victim::new());
     let any_bytes = prop::collection::vec(any::<u8>(), 0..200);
@@ -643,21 +643,21 @@ fn no_bytes_and_no_numbers_of_a_peer_end_a_node() {
         let body = if frame { framed(&bytes) } else { bytes.into() };
         let end = runtime.block_on(raw(&victim, method, body));
         let status = end.get("grpc-status").map(|status| status.as_bytes().to_vec());
-        // Who asks who this is need not say who asks.
+        // `Identify` does not require a peer header.
         prop_assert!(method == "Identify" || status.as_deref().is_some_and(|status| status != b"0"), "{end:?}");
         prop_assert_eq!(victim.held(), before);
         runtime.block_on(victim.is_alive());
     });
-    // With the right header the bytes of a field come further.
+    // With a valid header, the random bytes reach the field decoders.
     let any_bytes = prop::collection::vec(any::<u8>(), 0..200);
     proptest!(ProptestConfig::with_cases(256), |(bytes in any_bytes)| {
         let before = victim.held();
         let append = pb::AppendRequest { entries: vec![bytes.clone().into()], ..victim.append() };
         let propose = pb::ProposeRequest { header: victim.header(), commands: vec![bytes.clone().into()] };
         let mut snapshot = victim.snapshot();
-        snapshot[0].meta.as_mut().expect("the first chunk names it").membership = bytes.clone().into();
+        snapshot[0].meta.as_mut().expect("the first chunk has metadata").membership = bytes.clone().into();
         let mut altered = victim.snapshot();
-        altered[0].meta.as_mut().expect("the first chunk names it").total_bytes = bytes.len() as u64;
+        altered[0].meta.as_mut().expect("the first chunk has metadata").total_bytes = bytes.len() as u64;
         altered.splice(1..altered.len() - 1, [pb::SnapshotChunk { data: bytes.into(), ..Default::default() }]);
         runtime.block_on(async {
             let answers = [
@@ -674,7 +674,7 @@ fn no_bytes_and_no_numbers_of_a_peer_end_a_node() {
 }
 
 #[test]
-fn no_well_formed_call_ends_a_node_whatever_it_says() {
+fn arbitrary_well_formed_calls_do_not_stop_node() {
     let runtime = runtime();
     let calls = prop::collection::vec(any_call(), 1..8);
     let answered = Cell::new(0);
@@ -691,5 +691,5 @@ fn no_well_formed_call_ends_a_node_whatever_it_says() {
             }
         });
     });
-    assert!(answered.get() > 0, "every call was refused: nothing was tried");
+    assert!(answered.get() > 0, "every call was rejected, so no handler was tested");
 }

@@ -1,4 +1,4 @@
-//! Changes of members whose caller is gone, and as many members as there can be.
+//! Interrupted membership changes, and the member limit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,17 +19,17 @@ use super::{
 };
 use crate::config::MEMBERS_MAX;
 
-/// Voters change in two steps. Whoever began may die between them, and then nobody is left to take the second: a
-/// majority of the old voters would be needed for ever, also of those that are gone for good.
+/// A voter change has two steps, and its caller may exit between them. Unless the leader completes the change, the
+/// cluster needs a majority of the old voters forever, including removed ones.
 #[tokio::test(start_paused = true)]
-async fn a_change_of_voters_that_was_left_halfway_is_completed() {
+async fn interrupted_voter_change_is_completed() {
     let trio = Trio::start().await;
-    // Nothing is committed while the caller is still there.
+    // Delay commits until the caller has been cancelled.
     trio.delay(Duration::from_millis(20));
     let leader = trio.leader().await;
-    let gone = trio.others(leader.id).next().expect("two others").id;
+    let gone = trio.others(leader.id).next().expect("a follower").id;
     tokio::select! {
-        outcome = leader.consensus.remove(gone) => panic!("it was to be left halfway: {outcome:?}"),
+        outcome = leader.consensus.remove(gone) => panic!("the change finished before it was interrupted: {outcome:?}"),
         () = until("the first step is taken", || leader.consensus.halfway().is_some()) => {}
     }
     until("the second step is taken", || leader.consensus.halfway().is_none()).await;
@@ -38,7 +38,7 @@ async fn a_change_of_voters_that_was_left_halfway_is_completed() {
     assert_eq!(leader.consensus.members().iter().map(|member| member.id).collect::<BTreeSet<u64>>(), others);
 }
 
-/// With texts as long as they may be.
+/// Returns an address with all fields at their maximum length.
 fn longest() -> Address {
     let name = "x".repeat(NAME_BYTES_MAX);
     let url = format!("http://{}", &name["http://".len()..]);
@@ -48,41 +48,41 @@ fn longest() -> Address {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_that_is_full_takes_nobody_else() {
+async fn full_cluster_rejects_new_members() {
     let trio = Trio::start().await;
     let leader = &trio.leader().await.consensus;
     let add = async |id| leader.add_learner(Member::new(id, longest(), Role::Learner)).await;
     let last = MEMBERS_MAX as u64;
     for id in 4..=last {
-        add(id).await.expect("there is a place");
+        add(id).await.expect("the cluster is below the limit");
     }
     let refused = add(last + 1).await;
     assert!(matches!(&refused, Err(Error::Refused { why }) if why.contains("32 members")), "{refused:?}");
-    add(last).await.expect("it is one of them");
+    add(last).await.expect("the node is already a member");
     assert_eq!(leader.members().len(), MEMBERS_MAX);
 
-    // One that was larger before there was a limit keeps whom it has.
+    // A cluster that grew beyond the limit in an older version keeps its members.
     let more = ChangeMembers::AddNodes(BTreeMap::from([(last + 1, longest())]));
     leader.0.raft.change_membership(more, false).await.expect("a quorum");
-    add(last + 1).await.expect("it is one of them");
+    add(last + 1).await.expect("the node is already a member");
     assert!(matches!(add(last + 2).await, Err(Error::Refused { .. })));
 }
 
-/// Its old address would be kept without a word, and everybody would go on dialling it.
+/// Otherwise the old address would be kept silently, and the peers would keep connecting to it.
 #[tokio::test(start_paused = true)]
-async fn a_member_cannot_be_added_again_somewhere_else() {
+async fn member_cannot_be_added_with_different_address() {
     let trio = Trio::start().await;
     let leader = &trio.leader().await.consensus;
     let add = async |address| leader.add_learner(Member::new(4, address, Role::Learner)).await;
     add(longest()).await.expect("a quorum");
-    add(longest()).await.expect("it is a member, and there");
+    add(longest()).await.expect("adding the same address is idempotent");
     let moved = add(Address { peer: "http://elsewhere:1".into(), ..longest() }).await;
     assert!(matches!(&moved, Err(Error::Refused { why }) if why.contains("cluster replace 4")), "{moved:?}");
 }
 
-/// Also while all of them are voters, before and after a change; and twice as many.
+/// The entry must fit twice over, even for a joint membership in which all members vote.
 #[test]
-fn an_entry_holds_all_members_that_there_can_be() {
+fn largest_membership_fits_in_one_entry() {
     let nodes: BTreeMap<u64, Address> = (1..=MEMBERS_MAX as u64).map(|id| (id, longest())).collect();
     let voters: BTreeSet<u64> = nodes.keys().copied().collect();
     let members = Membership::new(vec![voters.clone(), voters], nodes).expect("valid");

@@ -1,5 +1,5 @@
-//! A leader that hears nobody, in simulated time: it has to fall silent, for whatever it sends keeps the others from
-//! electing another, and to send clients away.
+//! A leader that receives no responses, in simulated time. It must stop sending, because its messages prevent the
+//! followers from electing a new leader, and it must reject client requests.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use super::{
     trio::{PATIENCE, Trio, registration},
 };
 
-/// The longest election time-out, after which a leader that has heard no quorum says nothing.
+/// The maximum election timeout. A leader without contact with a quorum stops sending after this time.
 const ELECTION_MAX: Duration = Duration::from_millis(600);
-/// A heartbeat that was due just then, and its way.
+/// Allowance for one last heartbeat and its network delay.
 const LATE: Duration = Duration::from_millis(110);
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hears_nobody_sends_nothing_while_the_others_elect() {
-    // The answers are lost from any moment of a write on: that to its entry, or that to the mark that it is committed.
+async fn leader_without_responses_stops_sending() {
+    // Vary the first lost response: the one to the entry, or the one to the commit index update.
     for after_ms in 0..12 {
         let trio = Trio::start().await;
         trio.delay(Duration::from_millis(3));
@@ -31,27 +31,27 @@ async fn a_leader_that_hears_nobody_sends_nothing_while_the_others_elect() {
             let (consensus, until) = (leader.consensus.clone(), deaf + 5 * ELECTION_MAX);
             tokio::spawn(async move {
                 sleep(Duration::from_millis(20 * number)).await;
-                let _ = consensus.propose(registration(&format!("i{number}")), until).await; // nobody can confirm it
+                let _ = consensus.propose(registration(&format!("i{number}")), until).await; // cannot be acknowledged
             });
         }
         sleep_until(deaf + 5 * ELECTION_MAX).await;
         let appends = trio.appends_of(leader.id);
-        assert!(appends.iter().any(|at| *at > deaf), "it is heard");
+        assert!(appends.iter().any(|at| *at > deaf), "the leader's appends still arrive");
         let silence = deaf + ELECTION_MAX + LATE..deaf + 3 * ELECTION_MAX;
         let heard: Vec<_> = appends.iter().filter(|at| silence.contains(at)).map(|at| *at - deaf).collect();
-        assert!(heard.is_empty(), "deaf {after_ms} ms after a write, and heard {heard:?} later");
+        assert!(heard.is_empty(), "responses lost {after_ms} ms after a write; appends still arrived {heard:?} later");
     }
 }
 
-/// Whoever still reaches it must learn soon that there is nothing to be had here: the others have a leader by then.
+/// Clients of an isolated leader must fail fast, because the other nodes have elected a new leader by then.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_off_sends_everybody_away_until_it_is_heard_again() {
+async fn isolated_leader_rejects_requests_until_reconnected() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     leader.register("before").await.expect("a quorum");
     trio.cut(leader.id, true);
     let until = Instant::now() + PATIENCE;
-    // Before it notices, it takes what it can never commit.
+    // Until it detects the partition, the leader accepts writes that it cannot commit.
     for number in 0..8 {
         let consensus = leader.consensus.clone();
         tokio::spawn(async move { consensus.propose(registration(&format!("taken-{number}")), until).await });
@@ -68,9 +68,9 @@ async fn a_leader_that_is_cut_off_sends_everybody_away_until_it_is_heard_again()
 
     trio.cut(leader.id, false);
     let effect = leader.register_again("after").await;
-    leader.watchable.reached(effect.revision, until).await.expect("it follows the others");
+    leader.watchable.reached(effect.revision, until).await.expect("the follower catches up");
     let is_there = |name: &str| {
         leader.watchable.read(|catalog| catalog.get(&InstanceId::new(name).expect("valid")).is_some())
     };
-    assert!(is_there("before") && !is_there("in-vain"), "what was refused has no effect");
+    assert!(is_there("before") && !is_there("in-vain"), "a rejected write must have no effect");
 }

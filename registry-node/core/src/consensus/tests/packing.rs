@@ -1,4 +1,4 @@
-//! How little it takes to do much at once: what waits together goes together, in simulated time.
+//! Batching of concurrent proposals and reads, in simulated time.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use super::{
     trio::{Node, PATIENCE, Trio, registration, registration_at},
 };
 
-/// A log entry holds no more bytes than this, however many proposals wait.
+/// Maximum size of a log entry, regardless of the number of queued proposals.
 const ENTRY_BYTES_MAX: usize = 64 << 10;
 
-/// Submits so many registrations before anybody else has had a turn, and waits for all outcomes.
+/// Submits `count` registrations without yielding, then waits for all outcomes.
 async fn submit_at_once(node: &Node, count: u64) -> Vec<Outcome> {
     submit_all(node, (0..count).map(|number| registration(&format!("i{number}")))).await
 }
 
-/// The same of any proposals.
+/// Submits `proposals` without yielding, then waits for all outcomes.
 async fn submit_all(node: &Node, proposals: impl Iterator<Item = EncodedProposal>) -> Vec<Outcome> {
     let (replies, mut answers) = mpsc::unbounded_channel();
     for (number, encoded) in (0..).zip(proposals) {
@@ -37,7 +37,7 @@ async fn submit_all(node: &Node, proposals: impl Iterator<Item = EncodedProposal
     outcomes
 }
 
-/// Proposals that wait together share entries of the log, within a bound of their bytes.
+/// Queued proposals share log entries, up to the size limit.
 #[tokio::test(start_paused = true)]
 async fn proposals_that_wait_share_entries() {
     const PROPOSALS: u64 = 4_000;
@@ -54,7 +54,7 @@ async fn proposals_that_wait_share_entries() {
     assert!(largest <= ENTRY_BYTES_MAX, "a frame of {largest} bytes");
 }
 
-/// One proposal that is large would keep others out of its entry, and one that is larger than an entry would end the node.
+/// A large proposal would crowd others out of its entry, and one larger than an entry would stop the node.
 #[tokio::test(start_paused = true)]
 async fn a_proposal_that_is_too_large_is_refused() {
     let trio = Trio::start().await;
@@ -66,22 +66,22 @@ async fn a_proposal_that_is_too_large_is_refused() {
     }
 }
 
-/// A few entries overlap, so that none waits for the disk and the network of the one before. Proposals that come while so
-/// many are on their way wait, and share the next one.
+/// Entries are pipelined to overlap disk and network latency. Proposals that arrive while the pipeline is full share
+/// the next entry.
 #[tokio::test(start_paused = true)]
-async fn four_entries_are_on_their_way_at_once_and_no_more() {
+async fn at_most_four_entries_are_in_flight() {
     const PROPOSALS: u64 = 12;
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     let before = leader.consensus.status().last_log_index;
     let entries = || leader.consensus.status().last_log_index - before;
-    // No follower's answer comes before all are proposed.
+    // Delay the followers' responses until all proposals are submitted.
     trio.delay(Duration::from_millis(40));
     let (replies, mut answers) = mpsc::unbounded_channel();
     for number in 0..PROPOSALS {
         let encoded = registration(&format!("i{number}"));
         leader.consensus.submit(encoded, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
-        // Time passes only once everybody has done what there was to do: no two of them come together.
+        // Simulated time advances only when all tasks are idle, so each proposal arrives separately.
         sleep(Duration::from_millis(1)).await;
     }
     assert!(answers.is_empty(), "an entry was committed too early for this test");
@@ -92,29 +92,29 @@ async fn four_entries_are_on_their_way_at_once_and_no_more() {
         outcomes.push(outcome);
     }
     assert!(outcomes.len() as u64 == PROPOSALS && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-    assert_eq!(entries(), 5, "what had to wait was not packed together");
+    assert_eq!(entries(), 5, "the queued proposals were not batched");
 }
 
-/// A follower takes what waits there to its leader in few calls.
+/// A follower forwards its queued proposals to the leader in a few calls.
 #[tokio::test(start_paused = true)]
 async fn a_follower_forwards_in_batches() {
     let trio = Trio::start().await;
     let leader = trio.leader().await.id;
-    let follower = trio.others(leader).next().expect("two of them");
+    let follower = trio.others(leader).next().expect("a follower");
     let before = trio.calls("/Propose");
     let outcomes = submit_at_once(follower, 4_096).await;
     assert!(outcomes.len() == 4_096 && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-    // 512 of them in one call.
+    // Each call carries 512 proposals.
     assert_eq!(trio.calls("/Propose") - before, 8);
 }
 
-/// A change of status is small, and its answer is the whole record: too much in one message, and nobody would know that
-/// it was done.
+/// A status change is small, but its response contains the whole record. If the batched response exceeded the message
+/// limit, the outcome of the writes would be unknown.
 #[tokio::test(start_paused = true)]
-async fn answers_to_what_is_forwarded_together_fit_into_a_message() {
+async fn forwarded_batch_response_fits_in_one_message() {
     let trio = Trio::start().await;
     let leader = trio.leader().await.id;
-    let follower = trio.others(leader).next().expect("two of them");
+    let follower = trio.others(leader).next().expect("a follower");
     let largest = registration_at("largest", &"x".repeat(24 << 10));
     follower.consensus.propose(largest, Instant::now() + PATIENCE).await.expect("a quorum");
     let id = InstanceId::new("largest").expect("valid");
@@ -126,14 +126,14 @@ async fn answers_to_what_is_forwarded_together_fit_into_a_message() {
     assert!(outcomes.len() == 1_024 && failed.is_empty(), "{failed:?}");
 }
 
-/// However many read at once: those that come while a round is under way share the next one, on the leader its
-/// quorum's and on a follower its leader's.
+/// Reads that arrive during a read index round share the next round: with the quorum on a leader, and with the leader
+/// on a follower.
 #[tokio::test(start_paused = true)]
 async fn reads_that_wait_share_a_round() {
     let trio = Trio::start().await;
     let leader = trio.leader().await.id;
     for node in trio.nodes() {
-        // No round is over before all have asked.
+        // Delay responses until all reads have started.
         trio.delay(Duration::from_millis(10));
         let rounds = || {
             let status = node.consensus.status();

@@ -1,4 +1,4 @@
-//! A node that takes itself out of service while it runs.
+//! A running node that quarantines itself.
 
 use std::{
     path::Path,
@@ -26,22 +26,22 @@ use super::{
 const WHY: &str = "its catalog is wrong";
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
+async fn quarantined_leader_steps_down_and_stops_serving() {
     let trio = Trio::start().await;
     let odd = trio.leader().await;
     odd.register("before").await.expect("a quorum");
-    odd.consensus.quarantine(WHY).await.expect("its disk works");
+    odd.consensus.quarantine(WHY).await.expect("the disk write succeeds");
 
-    // The others go on at once, and it follows them.
+    // The other nodes continue at once, and the quarantined node follows the new leader.
     let rest: Vec<u64> = trio.others(odd.id).map(|node| node.id).collect();
     let leader = trio.leader_among(&rest).await;
     let effect = leader.register("after").await.expect("a quorum");
     odd.watchable
         .reached(effect.revision, Instant::now() + PATIENCE)
         .await
-        .expect("it takes entries like any other");
+        .expect("the quarantined node still replicates entries");
 
-    // It answers nobody, and says why.
+    // The node rejects all requests and returns the reason.
     let soon = Instant::now() + Duration::from_secs(1);
     let refusals = [
         odd.register("through-it").await.err(),
@@ -58,7 +58,7 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
         assert!(told.as_ref().is_some_and(|told| told.contains(WHY)), "{told:?}");
     }
 
-    // It has no say in who leads, whoever asks.
+    // The node rejects votes, pre-votes and leadership transfers.
     let mut client = RaftClient::new(odd.server.service());
     let candidate = Vote::new(status.term + 1, leader.id);
     let last = LogId { leader_id: LeaderId::new(status.term, leader.id), index: status.last_log_index };
@@ -80,20 +80,21 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
         client.transfer_leader(transfer).await.err(),
     ];
     for refusal in refusals {
-        let why = refusal.expect("it must not help to elect anybody");
+        let why = refusal.expect("a quarantined node must not take part in elections");
         assert!(why.code() == Code::FailedPrecondition && why.message().contains(WHY), "{why:?}");
     }
 
-    // Two whole nodes would elect a leader within 1.2 s. It neither stands nor votes, so the other one cannot win.
+    // Two healthy nodes would elect a leader within 1.2 s. The quarantined node neither campaigns nor votes, so the
+    // other node cannot win.
     trio.cut(leader.id, true);
     let other = *rest.iter().find(|id| **id != leader.id).expect("three nodes");
     sleep_until(Instant::now() + 20 * odd.consensus.election_max()).await;
     let terms = [odd.id, other].map(|id| trio.node(id).consensus.status().term);
-    assert_eq!(terms, [status.term; 2], "a leader was elected, or tried for");
+    assert_eq!(terms, [status.term; 2], "an election was started");
     trio.cut(leader.id, false);
     trio.leader_among(&rest).await.register_again("healed").await;
 
-    // At its next start its database is set aside: its peers repair it.
+    // At the next start, the database is set aside so that the peers can repair the node.
     let disk = odd.disk.killed();
     let opened = Store::in_task(
         disk,
@@ -104,23 +105,23 @@ async fn a_leader_that_quarantines_itself_hands_over_and_takes_no_part() {
         || Duration::ZERO,
     );
     let (_, found, _) = opened.expect("its peers can repair it");
-    let quarantine = found.quarantine.as_ref().expect("it was condemned");
+    let quarantine = found.quarantine.as_ref().expect("the quarantine was persisted");
     assert!(quarantine.why.contains(WHY), "{quarantine:?}");
     assert!(found.log.is_empty() && found.vote.is_some(), "{found:?}");
 }
 
-/// It cannot note there why it is out of service, and the others go on without it all the same.
+/// The node cannot persist the quarantine, but the other nodes must continue without it.
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_disk_hangs_hands_over_before_it_is_condemned() {
+async fn leader_with_hung_disk_steps_down_before_persisting_quarantine() {
     let trio = Trio::start().await;
     let odd = trio.leader().await;
     odd.register("before").await.expect("a quorum");
     odd.disk_ms.store(1_000 * PATIENCE.as_millis() as u64, Ordering::Relaxed);
-    // Its audit finds it outvoted.
+    // Make the leader's catalog hash differ from the majority's.
     for node in trio.nodes() {
         node.consensus.0.checkpoints.note(CHECKPOINT_INTERVAL, u64::from(node.id == odd.id));
     }
     let rest: Vec<u64> = trio.others(odd.id).map(|node| node.id).collect();
     trio.leader_among(&rest).await.register("after").await.expect("a quorum");
-    assert!(odd.consensus.quarantined().is_some(), "it has lost the lead for another reason");
+    assert!(odd.consensus.quarantined().is_some(), "the node lost leadership for another reason");
 }

@@ -1,5 +1,4 @@
-//! A disk that becomes slow while the node runs: the node says so, and what to do, and stops saying it once it is over.
-//! And one that a few large entries would fill.
+//! Tests the slow disk warning, which includes a remedy and clears after recovery, and snapshots triggered by log size.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -8,10 +7,10 @@ use tokio::time::{Instant, sleep_until};
 use super::trio::{PATIENCE, Trio, registration_at, until};
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_too_slow_for_elections_is_told_and_forgotten() {
+async fn slow_disk_warning_is_raised_and_cleared() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
-    let slow = trio.others(leader.id).next().expect("two others");
+    let slow = trio.others(leader.id).next().expect("a follower");
     for name in ["a", "b", "c"] {
         leader.register(name).await.expect("a quorum");
     }
@@ -20,13 +19,13 @@ async fn a_disk_too_slow_for_elections_is_told_and_forgotten() {
     slow.disk_ms.store(150, Ordering::Relaxed);
     for number in 0..5 {
         let effect = leader.register(&format!("slow-{number}")).await.expect("a quorum of two");
-        slow.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("it follows, slowly");
+        slow.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("the follower catches up");
     }
-    let why = slow.consensus.status().disk_slow.expect("it is slow");
+    let why = slow.consensus.status().disk_slow.expect("a slow disk warning");
     for part in ["150 ms", "--election-min-ms 600 --election-max-ms 1200"] {
         assert!(why.contains(part), "{part}: {why}");
     }
-    assert!(trio.others(slow.id).all(|node| node.consensus.disk_slow().is_none()), "theirs are fast");
+    assert!(trio.others(slow.id).all(|node| node.consensus.disk_slow().is_none()), "the other disks are fast");
 
     slow.disk_ms.store(1, Ordering::Relaxed);
     leader.register("after").await.expect("a quorum");
@@ -34,9 +33,9 @@ async fn a_disk_too_slow_for_elections_is_told_and_forgotten() {
     assert_eq!(slow.consensus.status().disk_slow, None, "its last slow write was two minutes ago");
 }
 
-/// Far fewer of them than make a snapshot due by their number.
+/// The test writes far fewer entries than the count that triggers a snapshot.
 #[tokio::test(start_paused = true)]
-async fn a_few_large_entries_make_a_snapshot_due_on_every_node() {
+async fn large_entries_trigger_snapshot_on_every_node() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     let url = "x".repeat(20_000);

@@ -1,4 +1,4 @@
-//! Snapshots: whoever takes, hands out, sends or receives one keeps nobody else waiting, and waits for nothing in vain.
+//! Taking, serving, sending and receiving a snapshot must neither block other tasks nor wait indefinitely.
 
 use std::{cell::RefCell, future::pending, sync::atomic::Ordering, time::Duration};
 
@@ -29,21 +29,21 @@ use super::{
 };
 use crate::config::Config;
 
-/// Raft asks for it between two entries that it applies, and again whenever a peer has not taken it.
+/// Raft requests the snapshot between applying two entries, and again after each failed transfer.
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_is_handed_out_without_a_look_at_the_disk() {
+async fn snapshot_is_served_without_disk_access() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
-    leader.consensus.snapshot().await.expect("there is room for it");
+    leader.consensus.snapshot().await.expect("enough disk space");
     leader.disk_ms.store(1_000, Ordering::Relaxed);
     let asked = Instant::now();
     let snapshot = leader.consensus.0.raft.get_snapshot().await.expect("it runs");
     assert_eq!((snapshot.is_some(), asked.elapsed()), (true, Duration::ZERO));
 }
 
-/// Raft takes one at a time, and the one that is being taken does not hold what came since.
+/// Raft takes one snapshot at a time, and the one in progress lacks the later entries.
 #[tokio::test(start_paused = true)]
-async fn who_asks_while_a_snapshot_is_taken_gets_another_one() {
+async fn concurrent_request_gets_newer_snapshot() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     leader.disk_ms.store(200, Ordering::Relaxed);
@@ -53,13 +53,14 @@ async fn who_asks_while_a_snapshot_is_taken_gets_another_one() {
         (wanted, leader.consensus.snapshot().await.expect("it is taken, too"))
     };
     let (first, (wanted, second)) = tokio::join!(leader.consensus.snapshot(), second);
-    let first = first.expect("there is room for it");
+    let first = first.expect("enough disk space");
     assert!(first < wanted && wanted <= second, "{first} {wanted} {second}");
 }
 
-/// What is under way takes the last room: whoever asks meanwhile must not ask again and again until the time is over.
+/// The snapshot in progress uses the remaining space. A concurrent request must fail without retrying until its
+/// deadline.
 #[tokio::test(start_paused = true)]
-async fn who_asks_while_the_last_room_is_taken_hears_that_there_is_none() {
+async fn concurrent_request_fails_when_disk_fills() {
     let trio = Trio::start().await;
     let leader = trio.leader().await;
     leader.disk_ms.store(200, Ordering::Relaxed);
@@ -69,12 +70,12 @@ async fn who_asks_while_the_last_room_is_taken_hears_that_there_is_none() {
         tokio::join!(biased; asked, async { leader.space.leave(0) }).0
     };
     let (first, second) = tokio::join!(leader.consensus.snapshot(), second);
-    first.expect("there was room for it");
+    first.expect("enough disk space");
     assert!(matches!(second, Err(Error::DiskFull { .. })), "{second:?}");
 }
 
 #[tokio::test]
-async fn a_snapshot_for_which_there_is_no_room_is_refused() {
+async fn snapshot_is_refused_without_disk_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let none = Space::of(dir.path(), u64::MAX, 0).expect("it is there");
     let SingleNode { consensus, dir: _dir, .. } = SingleNode::start_within(none, Config::default()).await;
@@ -82,8 +83,8 @@ async fn a_snapshot_for_which_there_is_no_room_is_refused() {
     assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
 }
 
-/// Sends a snapshot of ten chunks to a peer that needs so long for each.
-async fn send_to_one_that_takes(pace: Duration) -> Result<(), StreamingError<Types>> {
+/// Sends a snapshot of ten chunks to a peer that takes `pace` for each.
+async fn send_to_slow_peer(pace: Duration) -> Result<(), StreamingError<Types>> {
     let vote = Vote::new_committed(1, 1);
     let peer = service_fn(move |request: http::Request<Body>| async move {
         let mut body = request.into_body();
@@ -95,7 +96,7 @@ async fn send_to_one_that_takes(pace: Duration) -> Result<(), StreamingError<Typ
     });
     let mut network = network_to(BoxCloneSyncService::new(peer));
     let mut link = network.new_snapshot_client(2, &Address::default()).await;
-    // Each is larger than what would travel together.
+    // The chunks are too large to be coalesced.
     let chunks = vec![Bytes::from(vec![0; 40_000]); 10];
     let payload = Payload::Received(Catalog::default(), chunks);
     let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: payload };
@@ -103,19 +104,19 @@ async fn send_to_one_that_takes(pace: Duration) -> Result<(), StreamingError<Typ
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_may_take_long_and_must_not_stand_still() {
+async fn snapshot_transfer_times_out_only_when_stalled() {
     let minutes = |count: u64| Duration::from_secs(60 * count);
     let began = Instant::now();
-    send_to_one_that_takes(minutes(1) / 2).await.expect("it moves");
+    send_to_slow_peer(minutes(1) / 2).await.expect("a slow transfer succeeds");
     assert!(began.elapsed() >= minutes(5), "{:?}", began.elapsed());
     let began = Instant::now();
-    send_to_one_that_takes(minutes(60)).await.expect_err("it stands still");
+    send_to_slow_peer(minutes(60)).await.expect_err("a stalled transfer times out");
     assert!(began.elapsed() <= minutes(2), "{:?}", began.elapsed());
 }
 
-/// A large one takes seconds to restore, and a small machine has one thread for everything.
+/// Restoring a large snapshot takes seconds, and a small machine has only one runtime thread.
 #[tokio::test]
-async fn others_have_their_turn_while_a_snapshot_is_received() {
+async fn receiving_snapshot_yields_to_other_tasks() {
     const TURNS: usize = 10;
     let mut catalog = Catalog::default();
     for number in 0..1_000 {

@@ -1,4 +1,4 @@
-//! What a node says of itself, to whoever asks, from whichever thread.
+//! Status and failure reporting, including from other threads.
 
 use std::{
     sync::{
@@ -13,10 +13,10 @@ use std::{
 use super::{SingleNode, trio::Trio};
 use crate::config::Config;
 
-/// Scrapes come from other threads than that on which the leader reports its state. It hung for good when it reported between
-/// two looks of one scrape.
+/// Metrics scrapes run on other threads. A state update by the leader between two reads of one scrape must not
+/// deadlock.
 #[test]
-fn a_leader_goes_on_while_others_look_at_it() {
+fn concurrent_status_reads_do_not_block_leader() {
     let (done, end) = mpsc::channel();
     thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
@@ -41,12 +41,12 @@ fn a_leader_goes_on_while_others_look_at_it() {
             enough.store(true, Ordering::Relaxed);
             looking.into_iter().for_each(|one| one.join().expect("no panic"));
         });
-        done.send(()).expect("it is waited for");
+        done.send(()).expect("the test is waiting");
     });
     end.recv_timeout(Duration::from_secs(120)).expect("the leader hangs");
 }
 
-/// A node without consensus that stays is of no use to anybody, and nobody starts it anew.
+/// The node must exit if consensus panics. Otherwise it would serve nothing and never be restarted.
 #[tokio::test]
 async fn a_panic_within_consensus_is_a_failure() {
     let SingleNode { consensus, dir: _dir, .. } = SingleNode::start(Config::default()).await;
@@ -55,9 +55,9 @@ async fn a_panic_within_consensus_is_a_failure() {
         async move { consensus.failed().await }
     });
     let panics = consensus.0.raft.external_request(|_| panic!("on purpose"));
-    panics.await.expect("it runs until then");
+    panics.await.expect("consensus is running");
     tokio::time::timeout(Duration::from_secs(30), failed)
         .await
-        .expect("it is noticed")
+        .expect("the failure is reported")
         .expect("no panic here");
 }

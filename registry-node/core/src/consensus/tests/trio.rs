@@ -1,5 +1,5 @@
-//! Three nodes in one thread and in simulated time, put together as in a server up to consensus: their disks are in
-//! memory, and a call to another node is a call of its service.
+//! A three-node test cluster on one thread, in simulated time. The nodes are assembled as in the server, up to the
+//! consensus layer. Disks are in memory, and peer calls invoke the peer's service directly.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,43 +29,43 @@ use crate::{
     watch::WatchableStore,
 };
 
-/// What is not bounded by a promise takes this long at most, in simulated time.
+/// Timeout, in simulated time, for operations without a specified time limit.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 const IDS: [u64; 3] = [1, 2, 3];
 
-/// Who can be called, and who is cut off from everybody, hears no answers or hangs.
+/// The simulated network and its faults.
 #[derive(Default)]
 struct Net {
     services: BTreeMap<String, (u64, PeerService)>,
     cut: BTreeSet<u64>,
     deaf: BTreeSet<u64>,
     hung: BTreeSet<u64>,
-    /// How long a call takes to arrive, and its answer.
+    /// One-way delay of requests and responses.
     delay: Duration,
-    /// When an append arrived, and whose.
+    /// Arrival time and sender of each append.
     appends: Vec<(Instant, u64)>,
     /// How often each method was called.
     calls: BTreeMap<String, usize>,
-    /// In the order in which they were opened.
+    /// All channels, in the order in which they were opened.
     channels: Vec<Channel>,
 }
 
-/// A node's way to another, for as many calls as it likes.
+/// A reusable connection from one node to another.
 struct Channel {
     from: u64,
     url: String,
-    /// Which were called.
+    /// The methods called on this channel.
     methods: BTreeSet<String>,
 }
 
-/// The nodes.
+/// A three-node cluster.
 pub struct Trio {
     nodes: Vec<Node>,
     net: Arc<Mutex<Net>>,
 }
 
-/// One of them.
+/// A node of the test cluster.
 pub struct Node {
     pub id: u64,
     pub consensus: Consensus,
@@ -74,17 +74,17 @@ pub struct Node {
     pub disk: Memory,
     /// How long its disk takes to make a batch durable, in milliseconds.
     pub disk_ms: Arc<AtomicU64>,
-    /// How much room is left on it.
+    /// The free space on the disk.
     pub space: Space,
 }
 
 impl Trio {
-    /// Founds a cluster and waits for its leader.
+    /// Bootstraps a cluster and waits for its leader.
     pub async fn start() -> Self {
         Self::understanding([FEATURE_LEVEL; 3]).await
     }
 
-    /// The same with programs of several versions, which understand these feature levels.
+    /// Bootstraps a cluster whose nodes support the given feature levels.
     pub async fn understanding(levels: [u32; 3]) -> Self {
         let net = Arc::<Mutex<Net>>::default();
         let programs = IDS.into_iter().zip(levels);
@@ -94,39 +94,39 @@ impl Trio {
         trio
     }
 
-    /// The node of this id.
+    /// Returns node `id`.
     pub fn node(&self, id: u64) -> &Node {
         self.nodes.iter().find(|node| node.id == id).expect("one of the three")
     }
 
-    /// All of them.
+    /// Returns all nodes.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter()
     }
 
-    /// All but this one.
+    /// Returns all nodes except `id`.
     pub fn others(&self, id: u64) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.id != id)
     }
 
-    /// The leader, once all agree who that is.
+    /// Waits until all nodes agree on a leader, and returns it.
     pub async fn leader(&self) -> &Node {
         self.leader_among(&IDS).await
     }
 
-    /// The leader, once these agree who that is.
+    /// Waits until the nodes in `ids` agree on a leader among them, and returns it.
     pub async fn leader_among(&self, ids: &[u64]) -> &Node {
         let mut leader = None;
-        until("these agree on a leader", || {
+        until("the nodes agree on a leader", || {
             let views: BTreeSet<Option<u64>> = ids.iter().map(|id| self.node(*id).leads()).collect();
             leader = views.first().copied().flatten().filter(|leader| ids.contains(leader));
             views.len() == 1 && leader.is_some()
         })
         .await;
-        self.node(leader.expect("it was waited for"))
+        self.node(leader.expect("a leader was found"))
     }
 
-    /// Cuts a node off from the others, or ends that.
+    /// Isolates a node from the others, or reconnects it.
     pub fn cut(&self, id: u64, cut: bool) {
         let mut net = self.net();
         match cut {
@@ -135,32 +135,32 @@ impl Trio {
         };
     }
 
-    /// From now on a node's calls arrive, and it hears no answer.
+    /// Drops all responses to a node. Its requests still arrive.
     pub fn deafen(&self, id: u64) {
         self.net().deaf.insert(id);
     }
 
-    /// From now on nothing that a node is sent or sends arrives, and nobody is told: its connections stand.
+    /// Silently drops all messages to and from a node. Its connections stay open.
     pub fn hang(&self, id: u64) {
         self.net().hung.insert(id);
     }
 
-    /// From now on calls take so long to arrive, and so do their answers.
+    /// Sets the one-way delay of requests and responses.
     pub fn delay(&self, delay: Duration) {
         self.net().delay = delay;
     }
 
-    /// When appends of this node have arrived at others.
+    /// Returns the times at which appends from node `id` arrived.
     pub fn appends_of(&self, id: u64) -> Vec<Instant> {
         self.net().appends.iter().filter(|(_, from)| *from == id).map(|(at, _)| *at).collect()
     }
 
-    /// How often a method was called so far, by whomever.
+    /// Returns the number of calls to `method` by all nodes.
     pub fn calls(&self, method: &str) -> usize {
         self.net().calls.iter().filter(|(path, _)| path.ends_with(method)).map(|(_, count)| count).sum()
     }
 
-    /// Which methods one node has called at another, on each channel that it has opened to it.
+    /// Returns the methods called on each channel from `from` to `to`.
     pub fn channels(&self, from: u64, to: u64) -> Vec<BTreeSet<String>> {
         let net = self.net();
         let leads_there = |url: &String| net.services.get(url).is_some_and(|(id, _)| *id == to);
@@ -169,12 +169,12 @@ impl Trio {
     }
 
     fn net(&self) -> MutexGuard<'_, Net> {
-        self.net.lock().expect("no panic while it is held")
+        self.net.lock().expect("mutex poisoned")
     }
 }
 
 impl Net {
-    /// Whether the node hangs that calls a URL, or the one that is there.
+    /// Returns whether the caller or the node at `url` is hung.
     fn hangs(&self, from: u64, url: &str) -> bool {
         self.hung.contains(&from) || self.services.get(url).is_some_and(|(to, _)| self.hung.contains(to))
     }
@@ -196,7 +196,7 @@ impl Node {
         Self::run(config, Memory::default(), net).await
     }
 
-    /// One that is a cluster by itself, and goes on with what this disk holds.
+    /// Starts a single-node cluster from the contents of `disk`.
     pub async fn alone(feature_level: u32, disk: Memory) -> Self {
         let config = Config { dir: "/alone".into(), ..Config::default() };
         Self::run(Config { feature_level, ..config }, disk, Arc::default()).await
@@ -205,7 +205,7 @@ impl Node {
     async fn run(config: Config, disk: Memory, net: Arc<Mutex<Net>>) -> Self {
         let (id, disk_ms) = (config.id, Arc::<AtomicU64>::default());
         let waits = disk_ms.clone();
-        // Half before the writes and half before anybody is told.
+        // The latency applies twice: before the writes and before the acknowledgement.
         let latency = move || Duration::from_millis(waits.load(Ordering::Relaxed)) / 2;
         let (store, recovered, writing) = Store::in_task(
             disk.clone(),
@@ -222,7 +222,7 @@ impl Node {
         let identity = identity_in(&recovered).expect("readable, if there is one");
         let server = PeerServer::new(&config, store.clone(), identity, recovered.vote.is_some());
         let at = (id, server.service());
-        net.lock().expect("no panic while it is held").services.insert(config.advertise.peer.clone(), at);
+        net.lock().expect("mutex poisoned").services.insert(config.advertise.peer.clone(), at);
         let watchable = WatchableStore::new(8);
         let parts = Parts {
             config: &config,
@@ -233,12 +233,12 @@ impl Node {
             server: &server,
             tracker: &TaskTracker::new(),
         };
-        let consensus = Consensus::start(parts).await.expect("it founds a cluster, or has one");
+        let consensus = Consensus::start(parts).await.expect("consensus starts");
         server.open_leases(Box::new(|beats| Box::pin(async move { Ok(vec![true; beats.len()]) })));
         Self { id, consensus, watchable, server, disk, disk_ms, space }
     }
 
-    /// Who leads, as it knows.
+    /// Returns the id of the leader according to this node.
     pub fn leads(&self) -> Option<u64> {
         match self.consensus.leader_state() {
             LeaderState::Here { .. } => Some(self.id),
@@ -247,12 +247,13 @@ impl Node {
         }
     }
 
-    /// Registers an instance through it.
+    /// Registers an instance through this node.
     pub async fn register(&self, name: &str) -> Outcome {
         self.consensus.propose(registration(name), Instant::now() + PATIENCE).await
     }
 
-    /// The same as soon as it can: a leader that was cut off sends everybody away until it has heard who leads now.
+    /// Registers an instance, with retries. A leader that was isolated rejects writes until it discovers the new
+    /// leader.
     pub async fn register_again(&self, name: &str) -> Effect {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -263,7 +264,7 @@ impl Node {
         }
     }
 
-    /// Calls it as the node `from` would.
+    /// Returns the header of a call from node `from` to this node.
     pub fn header(&self, from: u64) -> Option<pb::PeerHeader> {
         Some(pb::PeerHeader { cluster_id: self.consensus.cluster_id().to_string(), from, to: self.id })
     }
@@ -274,7 +275,7 @@ pub fn registration(name: &str) -> EncodedProposal {
     registration_at(name, "http://127.0.0.1:1")
 }
 
-/// The same with an address of one's own.
+/// A proposal that registers an instance with the given URL.
 pub fn registration_at(name: &str, url: &str) -> EncodedProposal {
     let id = InstanceId::new(name).expect("valid");
     let spec = Spec::new(id, ServiceName::new("web").expect("valid"), url);
@@ -282,11 +283,11 @@ pub fn registration_at(name: &str, url: &str) -> EncodedProposal {
     EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None })
 }
 
-/// Waits until `done` says so.
+/// Waits until `done` returns true. Panics with `what` on timeout.
 pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
-        assert!(Instant::now() < deadline, "{what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -295,13 +296,13 @@ fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
     Arc::new(move |url: &str| {
         let (net, url) = (net.clone(), url.to_owned());
         let channel = {
-            let mut net = net.lock().expect("no panic while it is held");
+            let mut net = net.lock().expect("mutex poisoned");
             net.channels.push(Channel { from, url: url.clone(), methods: BTreeSet::new() });
             net.channels.len() - 1
         };
         BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
             let called = {
-                let mut net = net.lock().expect("no panic while it is held");
+                let mut net = net.lock().expect("mutex poisoned");
                 let path = request.uri().path();
                 *net.calls.entry(path.to_owned()).or_default() += 1;
                 let method = path.rsplit('/').next().unwrap_or_default();
@@ -313,13 +314,13 @@ fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
             async move {
                 let service = called.ok_or_else(|| WireError(Box::new(NoConnection)))?;
                 if request.uri().path().ends_with("/Append") {
-                    let way = Way { net, from, url };
+                    let way = StreamPath { net, from, url };
                     let request = request.map(|body| way.clone().crossed(body, true));
                     let answer = service.oneshot(request).await.map_err(|never| match never {})?;
                     return Ok(answer.map(|body| way.crossed(body, false)));
                 }
                 let (delay, hangs) = {
-                    let net = net.lock().expect("no panic while it is held");
+                    let net = net.lock().expect("mutex poisoned");
                     (net.delay, net.hangs(from, &url))
                 };
                 if hangs {
@@ -328,28 +329,28 @@ fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
                 tokio::time::sleep(delay).await;
                 let answer = service.oneshot(request).await.map_err(|never| match never {});
                 tokio::time::sleep(delay).await;
-                let lost = net.lock().expect("no panic while it is held").deaf.contains(&from);
+                let lost = net.lock().expect("mutex poisoned").deaf.contains(&from);
                 if lost { std::future::pending().await } else { answer }
             }
         }))
     })
 }
 
-/// The way that the messages of a stream take, one by one.
+/// Applies the network's delay and faults to each message of a stream.
 #[derive(Clone)]
-struct Way {
+struct StreamPath {
     net: Arc<Mutex<Net>>,
     from: u64,
     url: String,
 }
 
-impl Way {
-    /// The same messages as they arrive: `there`, or back.
+impl StreamPath {
+    /// Wraps the request stream if `there` is true, and the response stream otherwise.
     fn crossed(self, body: Body, there: bool) -> Body {
         let frames = BodyStream::new(body).then(move |frame| {
             let way = self.clone();
             async move {
-                let delay = way.net.lock().expect("no panic while it is held").delay;
+                let delay = way.net.lock().expect("mutex poisoned").delay;
                 tokio::time::sleep(delay).await;
                 let (cut, lost) = way.noted(there);
                 match () {
@@ -362,9 +363,9 @@ impl Way {
         Body::new(StreamBody::new(Box::pin(frames)))
     }
 
-    /// Whether nothing passes any more, and whether this one gets lost.
+    /// Records a message. Returns whether the connection is cut, and whether the message is lost.
     fn noted(&self, there: bool) -> (bool, bool) {
-        let mut net = self.net.lock().expect("no panic while it is held");
+        let mut net = self.net.lock().expect("mutex poisoned");
         let to = net.services.get(&self.url).map(|(to, _)| *to);
         let hangs = net.hangs(self.from, &self.url);
         if there && !hangs {
