@@ -10,7 +10,6 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::signals::Signals;
 use super::telemetry::Exporters;
 use super::workers::Workers;
 use crate::admin::Admin;
@@ -21,7 +20,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The handles needed to stop a running balancer.
 pub struct Running {
-    pub signals: Signals,
+    pub signals: flux_runtime::ShutdownSignals,
     pub admin: Arc<Admin>,
     pub workers: Workers,
     pub control: JoinHandle<()>,

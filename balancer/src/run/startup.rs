@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::listeners;
 use super::shutdown::Running;
-use super::signals::{Signals, on_hangup};
+use super::signals::on_hangup;
 use super::telemetry::Exporters;
 use super::workers::Workers;
 use crate::admin::{self, Admin};
@@ -54,7 +54,7 @@ struct Common {
 /// Binds the listeners and starts the workers and all background tasks.
 pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let config = &loaded.config;
-    let signals = Signals::new()?;
+    let signals = flux_runtime::shutdown_signals()?;
     let limits = fit_open_file_limit(config.limits.clone());
     let listeners = Arc::new(Listeners::new(config.workers));
     listeners.change(&config.listeners)?;
