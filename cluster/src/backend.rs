@@ -27,7 +27,6 @@ use flux::{Client, Instance, Registration, ShutdownOptions, Status};
 use flux_runtime::Lines;
 use tokio::{
     net::{TcpListener, lookup_host},
-    signal::unix::{Signal, SignalKind, signal},
     time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -92,7 +91,7 @@ pub fn main(args: Args) -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<()> {
-    let mut signals = Signals::new()?;
+    let mut signals = flux_runtime::shutdown_signals().context("cannot install signal handlers")?;
     let metrics = Arc::new(Metrics::new()?);
     let http = bind(&args.host, args.port).await?;
     let scrape = bind(&args.host, args.metrics_port).await?;
@@ -115,10 +114,10 @@ async fn run(args: Args) -> Result<()> {
 
     let registration = tokio::select! {
         registration = client.register(instance) => Some(registration.context("the registry rejected this instance")?),
-        () = signals.recv() => None,
+        _ = signals.next() => None,
     };
     if let Some(registration) = &registration {
-        signals.recv().await;
+        signals.next().await;
         start_draining(registration).await;
     }
     info!("stopping");
@@ -166,25 +165,5 @@ async fn deregister(registration: &Registration) {
         Ok(Ok(())) => info!("deregistered"),
         Ok(Err(error)) => warn!(%error, "failed to deregister; the lease will expire instead"),
         Err(_) => warn!("failed to deregister: the registry call timed out; the lease will expire instead"),
-    }
-}
-
-/// SIGTERM and SIGINT.
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn new() -> Result<Signals> {
-        let on = |kind| signal(kind).context("cannot install signal handlers");
-        Ok(Signals { terminate: on(SignalKind::terminate())?, interrupt: on(SignalKind::interrupt())? })
-    }
-
-    async fn recv(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => (),
-            _ = self.interrupt.recv() => (),
-        }
     }
 }
