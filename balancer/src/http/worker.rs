@@ -76,6 +76,18 @@ pub struct ExchangeBuffers {
     pub head: Vec<u8>,
 }
 
+impl ExchangeBuffers {
+    /// Capacity that an unused `head` may keep. It fits ordinary heads, and stops a burst of large ones from holding memory.
+    const IDLE_HEAD_BYTES_MAX: usize = 8 * 1024;
+
+    /// Returns the buffers to the worker's free list.
+    pub fn release(mut self: Box<Self>, worker: &Worker) {
+        self.head.clear();
+        self.head.shrink_to(Self::IDLE_HEAD_BYTES_MAX);
+        worker.exchange_buffers.give_back(self);
+    }
+}
+
 /// The state that the tasks of one worker thread share.
 pub struct Worker {
     /// The latest routing table.

@@ -34,7 +34,7 @@ pub async fn serve(client: &mut Client, request: &mut Request) -> After {
         Outcome::Complete => After::Linger,
     };
     drop(exchange);
-    worker.exchange_buffers.give_back(buffers);
+    buffers.release(&worker);
     after
 }
 

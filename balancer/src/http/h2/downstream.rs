@@ -59,7 +59,7 @@ pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<Re
         }
     }
     worker.requests.give_back(request);
-    worker.exchange_buffers.give_back(buffers);
+    buffers.release(worker);
 }
 
 /// Records that the client reset the stream or closed the connection.
