@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::listeners::Listener;
-use crate::access::Sink;
 use crate::control::record::Probe;
 use crate::control::state;
+use crate::picker;
 use crate::route::Routes;
-use crate::{picker, trace};
+use crate::telemetry::access::Sink;
+use crate::telemetry::trace;
 
 mod args;
 pub mod duration;

@@ -28,11 +28,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::metrics::Metrics;
 use crate::pool::{HealthStatus, PendingQueue};
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
+use crate::telemetry::metrics::Metrics;
 use probe::Prober;
 use record::Change;
 use state::{Policy, ProbeResult, ProbeTicket, State};

@@ -15,8 +15,6 @@
 //! Only [`main`] and [`Args`] are a stable API. Other public modules exist for this package's tests and benchmarks.
 
 #[doc(hidden)]
-pub mod access;
-#[doc(hidden)]
 pub mod admin;
 mod clock;
 #[doc(hidden)]
@@ -28,8 +26,6 @@ mod grpc;
 mod header_map;
 #[doc(hidden)]
 pub mod http;
-#[doc(hidden)]
-pub mod metrics;
 #[doc(hidden)]
 pub mod net;
 #[doc(hidden)]
@@ -50,8 +46,6 @@ mod tasks;
 pub mod telemetry;
 #[cfg(test)]
 mod tidy;
-#[doc(hidden)]
-pub mod trace;
 mod upstream;
 
 pub use config::Args;

@@ -13,9 +13,9 @@ use tracing::{info, warn};
 
 use crate::config::listeners::Listener;
 use crate::config::{Config, Error, FileStamp, Limits, Loaded, Source};
-use crate::metrics::Metrics;
 use crate::picker::Strategy;
 use crate::route::Routes;
+use crate::telemetry::metrics::Metrics;
 
 /// How often the file is checked for changes. Polling costs one system call. Unlike inotify, it keeps working when the
 /// file is renamed or a symlink is swapped, as editors and Kubernetes do.

@@ -173,7 +173,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
     }
     info!("stopping");
     // First the lead moves on, while forwarded calls can still be answered; then clients finish what is open.
-    let _ = tokio::time::timeout(GRACE, consensus.hand_over()).await; // a disk that hangs must not hold it up
+    let _ = tokio::time::timeout(GRACE, consensus.try_transfer_leadership()).await; // a disk that hangs must not hold it up
     clients.close();
     let _ = tokio::time::timeout(GRACE, clients.wait()).await; // streams end with their connections
     consensus.stop().await;

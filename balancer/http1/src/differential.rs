@@ -195,7 +195,12 @@ fn parse_leniently(bytes: &[u8], is_response: bool) -> Option<(Vec<u8>, &[u8])> 
 /// for the first request.
 pub fn check_requests(bytes: &[u8], cut: usize) {
     let (before, after) = bytes.split_at(cut.min(bytes.len()));
-    assert_eq!(summarize_reads(&[before, after]), summarize(bytes), "cut at {cut}: {:?}", String::from_utf8_lossy(bytes));
+    assert_eq!(
+        summarize_reads(&[before, after]),
+        summarize(bytes),
+        "cut at {cut}: {:?}",
+        String::from_utf8_lossy(bytes)
+    );
     if let Some((body, left)) = first(bytes) {
         compare(bytes, false, (&body, left));
     }

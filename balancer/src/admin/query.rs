@@ -4,11 +4,11 @@ use axum::extract::Query;
 use http::Uri;
 use percent_encoding::percent_decode_str;
 
-use crate::http::explain::Question;
+use crate::http::explain::ExplainRequest;
 
 /// Returns the request to explain, with defaults for omitted parameters. The error is a message for the client.
-pub fn question(uri: &Uri) -> Result<Question, String> {
-    let mut question = Question {
+pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
+    let mut question = ExplainRequest {
         method: "GET".to_owned(),
         path: "/".to_owned(),
         host: "localhost".to_owned(),

@@ -8,9 +8,9 @@ use arc_swap::ArcSwap;
 use tokio_util::sync::CancellationToken;
 
 use crate::control::DiscoveryStatus;
-use crate::metrics::Metrics;
 use crate::reload::Reloader;
 use crate::table::Table;
+use crate::telemetry::metrics::Metrics;
 
 /// Handles to the parts of the balancer that the admin API exposes.
 pub struct Admin {

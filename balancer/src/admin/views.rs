@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use super::state::Admin;
 use crate::http::explain::named;
-use crate::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
 use crate::route::{Action, Mirror};
 use crate::table::Table;
+use crate::telemetry::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 
 /// Maximum endpoints in an overview, which the status page requests every second. `/v1/endpoints` lists all of them.
 pub const OVERVIEW_ENDPOINTS_MAX: usize = 500;

@@ -10,11 +10,12 @@ use super::file::{File, Tracing, parse_error};
 use super::listeners::{self, Listener};
 use super::values::{GoDuration, OneOrMany};
 use super::{Config, DebugHeaders, Limits, load_balancing, routes};
-use crate::access::Sink;
 use crate::control::record::Probe;
 use crate::control::state;
+use crate::picker;
 use crate::route::{self, Routes};
-use crate::{picker, trace};
+use crate::telemetry::access::Sink;
+use crate::telemetry::trace;
 
 /// Returns the effective configuration, or the first error. Flags take precedence over the file.
 pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {

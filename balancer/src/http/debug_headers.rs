@@ -6,7 +6,7 @@ use balancer_http1::Request;
 
 use super::context::RequestContext;
 use super::headers;
-use crate::access::line::write;
+use crate::telemetry::access::line::write;
 
 /// Adds the debug headers, if any, to the complete response `head`.
 pub fn append(context: &RequestContext, request: &Request, head: &mut Vec<u8>) {

@@ -31,10 +31,10 @@ use super::relay::{ClientError, Download, DownloadError, Upload, UploadError};
 use super::select::{Selection, UpstreamSelector};
 use super::worker::{ExchangeBuffers, Worker};
 use super::{debug_headers, mirror};
-use crate::access::reason::Reason;
 use crate::clock;
 use crate::pool::Endpoint;
 use crate::report::Failure;
+use crate::telemetry::access::reason::Reason;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::retry::RequestBody;
 

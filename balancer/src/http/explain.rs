@@ -21,7 +21,7 @@ mod tests;
 
 /// A hypothetical request to explain.
 #[derive(Clone, Debug)]
-pub struct Question {
+pub struct ExplainRequest {
     /// The method.
     pub method: String,
     /// The path and optional query.
@@ -106,7 +106,7 @@ enum Verdict {
 }
 
 /// Explains how `table` would handle a request.
-pub fn explain(table: &Table, question: &Question) -> Explanation {
+pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     let mut request = Request::default();
     if let Err(why) = request.parse(&head(question)) {
         return Explanation::without_endpoint(
@@ -158,7 +158,7 @@ pub fn explain(table: &Table, question: &Question) -> Explanation {
 }
 
 /// Explains the endpoint pick for a request on a forwarding route.
-fn forwarded(table: &Table, route: &Route, question: &Question, request: &Request) -> Explanation {
+fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &Request) -> Explanation {
     let load_balancing = &route.load_balancing;
     let tried = |e: &&Entry| question.tried.iter().any(|id| **id == *e.endpoint.id);
     let tried: Vec<u64> = table.entries().filter(tried).map(|e| e.endpoint.key).collect();
@@ -264,9 +264,7 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
         (Strategy::PeakEwma, _) => format!("lower expected latency {by_load}; {draws}"),
         (Strategy::Random, _) => format!("drawn by weight; {draws}"),
         (Strategy::ConsistentHash | Strategy::StickySessions, None) => {
-            format!(
-                "the request has no hash key; fewer requests in flight {by_load}; {draws}"
-            )
+            format!("the request has no hash key; fewer requests in flight {by_load}; {draws}")
         }
         (Strategy::StickySessions, Some(_)) if affinity.cookie().is_some() => {
             format!("the request has no session and gets a new one for this endpoint; {draws}")
@@ -286,8 +284,7 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
                     owner.health.name(),
                     owner.endpoint.in_flight()
                 ),
-                None => "the request's key maps to a removed endpoint; this endpoint is next"
-                    .to_owned(),
+                None => "the request's key maps to a removed endpoint; this endpoint is next".to_owned(),
             }
         }
     }
@@ -297,8 +294,8 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
 struct Evaluator<'a> {
     here: HashMap<u64, f64>,
     known: HashMap<u64, &'a Entry>,
-    peers: Vec<u64>,
-    spares: Vec<u64>,
+    standby_keys: Vec<u64>,
+    fallback_keys: Vec<u64>,
     selector: &'a Selector,
     load_balancing: &'a Settings,
     tried: &'a [u64],
@@ -318,8 +315,8 @@ impl<'a> Evaluator<'a> {
         Evaluator {
             here: pool.shares().map(|(entry, share)| (entry.endpoint.key, share)).collect(),
             known: pool.entries().iter().map(|entry| (entry.endpoint.key, entry)).collect(),
-            peers: pool.standbys().map(|entry| entry.endpoint.key).collect(),
-            spares: pool.fallbacks().map(|entry| entry.endpoint.key).collect(),
+            standby_keys: pool.standbys().map(|entry| entry.endpoint.key).collect(),
+            fallback_keys: pool.fallbacks().map(|entry| entry.endpoint.key).collect(),
             selector,
             load_balancing,
             tried,
@@ -359,10 +356,7 @@ impl<'a> Evaluator<'a> {
         }
         let in_flight = entry.endpoint.in_flight();
         if in_flight >= self.load_balancing.requests_max {
-            return (
-                Verdict::LeftOut,
-                format!("at its limit with {in_flight} requests in flight"),
-            );
+            return (Verdict::LeftOut, format!("at its limit with {in_flight} requests in flight"));
         }
         if self.here.contains_key(&key) {
             return match entry.health {
@@ -370,11 +364,11 @@ impl<'a> Evaluator<'a> {
                 _ => (Verdict::Candidate, format!("{health}; in rotation because no endpoint is healthier")),
             };
         }
-        if self.peers.contains(&key) {
+        if self.standby_keys.contains(&key) {
             let why = format!("in zone {:?}; the local zone has enough endpoints", entry.zone);
             return (Verdict::Spare, why);
         }
-        match self.spares.contains(&key) {
+        match self.fallback_keys.contains(&key) {
             true => (Verdict::Spare, format!("{health}; healthier endpoints are preferred")),
             false => (Verdict::LeftOut, health),
         }
@@ -392,8 +386,8 @@ pub fn named(selector: &Selector) -> String {
 }
 
 /// Builds the request head that a client would send.
-fn head(question: &Question) -> Vec<u8> {
-    let Question { method, path, host, .. } = question;
+fn head(question: &ExplainRequest) -> Vec<u8> {
+    let ExplainRequest { method, path, host, .. } = question;
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\n");
     question.fields.iter().for_each(|(name, value)| head += &format!("{name}: {value}\r\n"));
     (head + "\r\n").into_bytes()

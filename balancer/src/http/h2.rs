@@ -181,7 +181,7 @@ fn spawn_stream(client: &Rc<Client>, request: http::Request<RecvStream>, respons
 /// reading responses, because the PING is queued behind them.
 async fn keep_alive(mut pings: PingPong, streams: &Streams) {
     loop {
-        let until = Instant::from_std(streams.heard_at()) + PING_INTERVAL;
+        let until = Instant::from_std(streams.last_read()) + PING_INTERVAL;
         if Instant::now() < until {
             sleep_until(until).await;
             continue;
@@ -191,7 +191,7 @@ async fn keep_alive(mut pings: PingPong, streams: &Streams) {
         loop {
             match timeout(PING_TIMEOUT, pong.as_mut()).await {
                 Ok(Ok(_)) => break,
-                Err(_) if streams.is_taking(since) => since = clock::now(),
+                Err(_) if streams.is_reading_since(since) => since = clock::now(),
                 _ => return,
             }
         }

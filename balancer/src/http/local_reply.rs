@@ -12,9 +12,9 @@ use tracing::debug;
 use super::context::RequestContext;
 use super::headers::{LocalReplyParts, PLAIN};
 use super::worker::Worker;
-use crate::access::reason::Reason;
 use crate::route::limit::RateLimitKey;
 use crate::route::{Action, MatchError, Route, Routes};
+use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 
 /// Metrics are also served on the data port, because existing scrape configurations expect them there.

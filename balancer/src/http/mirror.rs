@@ -14,9 +14,9 @@ use tokio::io::AsyncWriteExt;
 
 use super::context::RequestContext;
 use super::worker::Worker;
-use crate::metrics::MirrorResult;
 use crate::picker::{self, PickError, PickRequest, Settings, Strategy};
 use crate::pool::{Endpoint, InFlight};
+use crate::telemetry::metrics::MirrorResult;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::pool::ConnectionPool;

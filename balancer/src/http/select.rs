@@ -11,10 +11,10 @@ use tracing::debug;
 use super::context::RequestContext;
 use super::local_reply::LocalReply;
 use super::pick;
-use crate::access::reason::Reason;
 use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
 use crate::pool::{Endpoint, InFlight, QueueTicket};
+use crate::telemetry::access::reason::Reason;
 use crate::upstream::retry::{Fault, RequestBody, RetryDecision, RetryState};
 
 /// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.

@@ -14,11 +14,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::date::DateCache;
-use crate::access::LogHandle;
-use crate::access::reason::Reason;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
-use crate::metrics::Metrics;
 use crate::net::buffer::BufferPool;
 use crate::net::deadline::{Deadline, Deadlines};
 use crate::net::socket::WriteBatch;
@@ -27,10 +24,13 @@ use crate::report::Reporter;
 use crate::route::Route;
 use crate::table::Table;
 use crate::table::local::TableCache;
+use crate::telemetry::access::LogHandle;
+use crate::telemetry::access::reason::Reason;
 use crate::telemetry::exposition::Exposition;
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::request_log::Telemetry;
+use crate::telemetry::trace::Tracer;
 use crate::telemetry::worker_metrics::WorkerMetrics;
-use crate::trace::Tracer;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::retry::RetryBudget;
 

@@ -7,9 +7,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::Error;
-use crate::metrics::Metrics;
 use crate::net::listeners::Listeners;
 use crate::reload::ApplyListeners;
+use crate::telemetry::metrics::Metrics;
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(1);

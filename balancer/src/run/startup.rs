@@ -22,7 +22,6 @@ use crate::control::probe::Prober;
 use crate::control::store::Store;
 use crate::control::{Control, DiscoveryStatus, Parts};
 use crate::http::Shared;
-use crate::metrics::Metrics;
 use crate::net::listeners::Listeners;
 use crate::pool::PendingQueue;
 use crate::reload::{ApplyListeners, Reloader};
@@ -32,6 +31,7 @@ use crate::server;
 use crate::table::Table;
 use crate::tasks::Tasks;
 use crate::telemetry::exposition::Exposition;
+use crate::telemetry::metrics::Metrics;
 
 /// File descriptors reserved for listeners, health checks, the registry client and the admin server.
 const FILES_RESERVED: usize = 256;

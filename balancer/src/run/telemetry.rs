@@ -8,12 +8,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::signals::on_hangup;
-use crate::access::{AccessLog, LogHandle};
 use crate::config::Config;
-use crate::metrics::Metrics;
 use crate::tasks::Tasks;
-use crate::trace::export::Exporter;
-use crate::trace::{self, Tracer};
+use crate::telemetry::access::{AccessLog, LogHandle};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::trace::export::Exporter;
+use crate::telemetry::trace::{self, Tracer};
 
 /// The access log and the span exporter. Each is present only if it is configured.
 pub struct Exporters {

@@ -14,7 +14,6 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::access::reason::Reason;
 use crate::clock;
 use crate::http::h1;
 use crate::http::worker::Worker;
@@ -22,6 +21,7 @@ use crate::net::acceptor::Acceptor;
 use crate::net::listeners::{Accepted, ClosingListener, Event, WorkerListeners};
 use crate::net::socket::Socket;
 use crate::net::stream::Stream;
+use crate::telemetry::access::reason::Reason;
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, so other connections must close first.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX};
 use super::span::{self, RequestSpan};
-use crate::access::line::{JsonObject, TimestampCache};
-use crate::access::reason::Reason;
-use crate::access::{FLUSH_INTERVAL, LogBuffer};
 use crate::free_list::FreeList;
 use crate::pool::Endpoint;
-use crate::trace::Tracer;
-use crate::trace::context::TraceId;
+use crate::telemetry::access::line::{JsonObject, TimestampCache};
+use crate::telemetry::access::reason::Reason;
+use crate::telemetry::access::{FLUSH_INTERVAL, LogBuffer};
+use crate::telemetry::trace::Tracer;
+use crate::telemetry::trace::context::TraceId;
 use balancer_http1::Request;
 
 /// A worker's access log buffer and tracer.

@@ -11,11 +11,11 @@ use balancer_http1::Response;
 use http::{Method, StatusCode};
 
 use super::worker_metrics::WorkerMetrics;
-use crate::metrics::{NO_BACKEND, method_index};
 use crate::picker::Strategy;
 use crate::pool::{Endpoint, InFlight};
 use crate::report::{Failure, Report};
 use crate::table::local::LocalTable;
+use crate::telemetry::metrics::{NO_BACKEND, method_index};
 use crate::{clock, grpc};
 
 /// The status recorded when the client closes before a response starts, as in nginx.

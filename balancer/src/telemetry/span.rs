@@ -4,10 +4,10 @@
 use std::time::{Duration, SystemTime};
 
 use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX};
-use crate::access::line::truncate;
 use crate::pool::Endpoint;
-use crate::trace::context::{SpanId, TraceId, TraceParent, join_tracestate};
-use crate::trace::{Kind, Span, Tracer, Value};
+use crate::telemetry::access::line::truncate;
+use crate::telemetry::trace::context::{SpanId, TraceId, TraceParent, join_tracestate};
+use crate::telemetry::trace::{Kind, Span, Tracer, Value};
 use balancer_http1::Request;
 
 /// Whether `name` is a trace context header, which [`RequestSpan::write`] replaces.

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 
-use crate::metrics::{LocalSeries, Metrics};
 use crate::pool::Endpoint;
 use crate::report::Reporter;
 use crate::route::Route;
+use crate::telemetry::metrics::{LocalSeries, Metrics};
 
 /// A cache that grows beyond this size is cleared. It is far more than the combinations of endpoint, method and status in
 /// normal use.

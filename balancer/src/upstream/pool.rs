@@ -44,7 +44,7 @@ struct IdleConnection {
 
 /// The connections of one worker.
 pub struct ConnectionPool {
-    kept: RefCell<HashMap<u64, Vec<IdleConnection>, RandomState>>,
+    pooled: RefCell<HashMap<u64, Vec<IdleConnection>, RandomState>>,
     /// Multiplexed HTTP/2 connections.
     shared: h2c::Connections,
     buffers: Rc<BufferPool>,
@@ -59,7 +59,7 @@ impl ConnectionPool {
     /// Creates an empty pool.
     pub fn new(limits: &Limits, buffers: Rc<BufferPool>, batch: Rc<WriteBatch>) -> ConnectionPool {
         ConnectionPool {
-            kept: RefCell::default(),
+            pooled: RefCell::default(),
             shared: h2c::Connections::new(limits.upstream_idle, limits.buffer_bytes_max),
             buffers,
             batch,
@@ -78,17 +78,17 @@ impl ConnectionPool {
         if let Some(permit) = self.shared.take(key) {
             return Some(self.stream(key, permit, true));
         }
-        let mut kept = self.kept.borrow_mut();
-        let list = kept.get_mut(&key)?;
+        let mut pooled = self.pooled.borrow_mut();
+        let list = pooled.get_mut(&key)?;
         // Take the most recently used connection, so that surplus ones expire.
-        while let Some(mut kept) = list.pop() {
-            let idle_for = clock::now().duration_since(kept.since);
+        while let Some(mut pooled) = list.pop() {
+            let idle_for = clock::now().duration_since(pooled.since);
             let is_free = if idle_for < PEEK_AFTER_IDLE { is_idle } else { is_idle_by_peek };
-            if idle_for < self.idle && is_free(&kept.stream) {
+            if idle_for < self.idle && is_free(&pooled.stream) {
                 if may_repeat {
-                    kept.stream.batch_next();
+                    pooled.stream.batch_next();
                 }
-                return Some(self.link(key, Either::Left(kept.stream), true));
+                return Some(self.link(key, Either::Left(pooled.stream), true));
             }
         }
         None
@@ -127,13 +127,16 @@ impl ConnectionPool {
     /// Returns `link` to the pool, or closes it if the pool is full. Its response must be complete, with no bytes after
     /// it.
     pub fn give_back(&self, link: UpstreamConnection) {
-        assert!(link.input.is_empty() && link.output.is_empty(), "a connection was returned to the pool with buffered data");
+        assert!(
+            link.input.is_empty() && link.output.is_empty(),
+            "a connection was returned to the pool with buffered data"
+        );
         if let Some(guard) = link.guard {
             return guard.end();
         }
         let Either::Left(stream) = link.stream else { return };
-        let mut kept = self.kept.borrow_mut();
-        let list = kept.entry(link.key).or_default();
+        let mut pooled = self.pooled.borrow_mut();
+        let list = pooled.entry(link.key).or_default();
         if list.len() < self.idle_max && stream.is_flushed() {
             list.push(IdleConnection { stream, since: clock::now() });
         }
@@ -143,17 +146,17 @@ impl ConnectionPool {
     pub fn sweep(&self, table: &Table) {
         let now = clock::now();
         let keys: HashSet<u64> = table.entries().map(|e| e.endpoint.key).collect();
-        self.kept.borrow_mut().retain(|key, kept| {
+        self.pooled.borrow_mut().retain(|key, pooled| {
             let known = keys.contains(key);
-            kept.retain(|k| known && now.duration_since(k.since) < self.idle && is_idle(&k.stream));
-            !kept.is_empty()
+            pooled.retain(|k| known && now.duration_since(k.since) < self.idle && is_idle(&k.stream));
+            !pooled.is_empty()
         });
         self.shared.sweep(&keys, now);
     }
 
     /// Drops every idle connection.
     pub fn clear(&self) {
-        self.kept.borrow_mut().clear();
+        self.pooled.borrow_mut().clear();
         self.shared.clear();
     }
 

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use failpoints::Bug;
 use http::Method;
 
-use crate::access::reason::Reason;
 use crate::route::Retry;
+use crate::telemetry::access::reason::Reason;
 
 #[cfg(test)]
 mod tests;

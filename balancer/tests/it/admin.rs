@@ -378,8 +378,7 @@ async fn explain_reports_rate_limits_and_queues() {
     let busy = tokio::spawn(client::get(lb.http, "/never"));
     eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
     let full = explained().await;
-    let why =
-        "every endpoint is at its request limit; the request waits up to 1m in a queue of 9";
+    let why = "every endpoint is at its request limit; the request waits up to 1m in a queue of 9";
     assert_eq!((&full["outcome"], full["why"].as_str()), (&"full".into(), Some(&*format!("{why}{rate}"))));
     busy.abort();
 }

@@ -35,7 +35,7 @@ fn jepsen() -> Command {
 }
 
 /// A generous timeout for starting nodes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A running `jepsen` process, which is killed and reaped on drop.
 #[must_use]
@@ -45,7 +45,7 @@ impl Running {
     /// Starts `command` and waits until `shows`, which receives its pid, reports that the nodes are running.
     fn begin(command: &mut Command, shows: impl Fn(u32) -> bool) -> Self {
         let mut run = Self(command.stdout(Stdio::piped()).spawn().expect("the binary runs"));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !shows(run.pid()) {
             assert!(Instant::now() < deadline, "no run began");
             assert_eq!(run.0.try_wait().expect("a child"), None, "the run ended by itself");

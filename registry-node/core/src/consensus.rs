@@ -197,7 +197,7 @@ impl Consensus {
         let settings = Config { enable_elect: recovered.quarantine.is_none(), ..settings(config)? };
         let raft = Raft::new(config.id, Arc::new(settings), network.clone(), log, machine).await;
         let raft = raft.map_err(cannot_start)?;
-        network.leads_with(raft.clone());
+        network.set_raft(raft.clone());
         if let Some(members) = bootstrapped.found_with
             && !raft.is_initialized().await.map_err(cannot_start)?
         {
@@ -338,7 +338,7 @@ impl Consensus {
                 }
                 done => return done,
             }
-            next = EncodedProposal::again(&bytes);
+            next = EncodedProposal::for_retry(&bytes);
         }
     }
 

@@ -147,21 +147,18 @@ impl Metrics {
                 "1 while the node is quarantined and waiting for repair by its peers",
             ),
             watchers: gauge("registry_watchers", "Open watch streams and long polls"),
-            watch_ring_bytes: gauge(
-                "registry_watch_ring_bytes",
-                "Estimated memory use of the event history",
-            ),
+            watch_ring_bytes: gauge("registry_watch_ring_bytes", "Estimated memory use of the event history"),
             watch_wake_ups: add(
                 &exposition,
-                IntCounter::new(
-                    "registry_watch_wakeups_total",
-                    "Times that a change woke a watcher",
-                )
-                .expect("a valid name"),
+                IntCounter::new("registry_watch_wakeups_total", "Times that a change woke a watcher")
+                    .expect("a valid name"),
             ),
             leader_age: add(&exposition, age.expect("valid names")),
             disk_free: gauge("registry_disk_free_bytes", "Bytes free on the disk of the node's directory"),
-            disk_full: gauge("registry_disk_full", "1 while writes are refused because the disk is nearly full"),
+            disk_full: gauge(
+                "registry_disk_full",
+                "1 while writes are refused because the disk is nearly full",
+            ),
             disk_slow: gauge("registry_disk_slow", "1 while the disk is too slow for the election timeouts"),
             exposition,
         }

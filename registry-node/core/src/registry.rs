@@ -24,7 +24,7 @@ use self::quota::ClientQuota;
 pub use self::{
     backup::{Backup, RestoreMode, Restored},
     error::Error,
-    pipeline::{Answered, Done, Pipeline},
+    pipeline::{CallResponse, Done, Pipeline},
     watches::Watcher,
     writes::Caller,
 };

@@ -80,7 +80,9 @@ pub enum Error {
         known: u16,
     },
     /// The payload is truncated or followed by extra bytes.
-    #[error("envelope of kind {kind} has the wrong length: header declares {said} payload bytes, found {have}")]
+    #[error(
+        "envelope of kind {kind} has the wrong length: header declares {said} payload bytes, found {have}"
+    )]
     Length {
         /// The envelope's kind.
         kind: u16,
@@ -254,7 +256,8 @@ mod tests {
         let mut longer = sealed.clone();
         longer.push(0);
         assert!(matches!(open(&longer, Kind::FRAME), Err(Error::Length { .. })));
-        let (_, payload, rest) = open_prefix(&longer, Kind::FRAME).expect("open_prefix allows trailing bytes");
+        let (_, payload, rest) =
+            open_prefix(&longer, Kind::FRAME).expect("open_prefix allows trailing bytes");
         assert_eq!((decode::<Vec<u8>>(payload), rest), (Ok(vec![1u8; 40]), &[0u8][..]));
     }
 

@@ -312,9 +312,9 @@ impl Checker {
         if let Some(gone) = state.gone.get(&key)
             && *gone <= floor
         {
-            state
-                .violations
-                .push(format!("E3: {id} (reg_rev {reg_rev}) was renewed after its removal at revision {gone}"));
+            state.violations.push(format!(
+                "E3: {id} (reg_rev {reg_rev}) was renewed after its removal at revision {gone}"
+            ));
         }
         let last = state.renewed.entry(key).or_default();
         *last = called.max(*last);
@@ -568,7 +568,9 @@ impl State {
             }
             self.counts.expiries += 1;
             if self.kept.contains(&key.0) {
-                self.fail(format!("E6: {key:?} expired at {seen:?} although its client kept sending heartbeats"));
+                self.fail(format!(
+                    "E6: {key:?} expired at {seen:?} although its client kept sending heartbeats"
+                ));
             }
             if let Some(renewed) = self.renewed.get(&key)
                 && seen < *renewed + Duration::from_millis(event.record.spec.ttl_ms.into())

@@ -244,7 +244,8 @@ impl Client {
         let Some(Ok(answer)) = outcome else { return false };
         let revision = answer.header.revision;
         if revision < at_least {
-            checker.violated(format!("S4: a read returned revision {revision}, expected at least {at_least}"));
+            checker
+                .violated(format!("S4: a read returned revision {revision}, expected at least {at_least}"));
         }
         checker.count(|counts| counts.reads += 1);
         let claim = Claim::Records { revision, of: Filter::All, records: answer.value };
@@ -417,8 +418,7 @@ impl Client {
         let opened = node.call(registry.watch(None, &cluster_id, Some(ahead), 0, None)).await;
         self.trace.note(&[15, self.number, node.id], result(&opened));
         if let Some(Ok(_)) = opened {
-            self.checker()
-                .violated(format!("W9: a watch resumed from future revision {ahead}"));
+            self.checker().violated(format!("W9: a watch resumed from future revision {ahead}"));
         }
     }
 

@@ -161,7 +161,10 @@ impl Cluster {
 
     /// Returns the status of every running node, for the checker.
     pub fn observe(&self) -> Vec<Observed> {
-        self.processes().iter().map(|process| Observed { id: process.id, status: process.consensus.status() }).collect()
+        self.processes()
+            .iter()
+            .map(|process| Observed { id: process.id, status: process.consensus.status() })
+            .collect()
     }
 
     /// Creates a node that will join through node `through`.
@@ -288,7 +291,9 @@ impl Cluster {
         };
         self.0.net.close(id);
         if !damaged && !removed {
-            self.0.checker.violated(format!("D3: node {id} refused to start with an undamaged disk: {error:#}"));
+            self.0
+                .checker
+                .violated(format!("D3: node {id} refused to start with an undamaged disk: {error:#}"));
         }
     }
 
@@ -332,8 +337,13 @@ impl Cluster {
 
     /// Crashes the nodes whose power failed during a disk operation, and returns their ids.
     pub fn stop_unpowered_nodes(&self) -> Vec<u64> {
-        let power_failed: Vec<u64> =
-            self.state().nodes.iter().filter(|(_, node)| node.disk.power_failed()).map(|(id, _)| *id).collect();
+        let power_failed: Vec<u64> = self
+            .state()
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.disk.power_failed())
+            .map(|(id, _)| *id)
+            .collect();
         power_failed.iter().for_each(|id| self.crash(*id, true));
         power_failed
     }

@@ -106,7 +106,10 @@ fn main() -> ExitCode {
         let how = RunOptions { fault: Some(fault), ..RunOptions::default() };
         match (1..=FAULT_SEEDS).map(|seed| guarded(seed, how)).find(|report| !report.violations.is_empty()) {
             Some(report) if !can_be_repeated(&report) => {
-                eprintln!("the failure report has no valid command to reproduce it: {}", format_failure(&report));
+                eprintln!(
+                    "the failure report has no valid command to reproduce it: {}",
+                    format_failure(&report)
+                );
                 return ExitCode::FAILURE;
             }
             Some(report) => injected.push(format!("{fault:?} by seed {}", report.seed)),
@@ -127,7 +130,9 @@ fn run_injected_bugs(named: Option<failpoints::Bug>) -> ExitCode {
 
 #[cfg(not(debug_assertions))]
 fn run_injected_bugs(_: Option<failpoints::Bug>) -> ExitCode {
-    eprintln!("bugs cannot be injected into a release build; build with debug assertions, as `cargo planted` does");
+    eprintln!(
+        "bugs cannot be injected into a release build; build with debug assertions, as `cargo planted` does"
+    );
     ExitCode::from(64)
 }
 
@@ -158,7 +163,8 @@ fn options(arguments: &[String]) -> Option<Options> {
 
 fn run_all(options: &Options) -> ExitCode {
     let began = Instant::now();
-    let others = (options.first..options.first + options.seeds).filter(|seed| !REGRESSION_SEEDS.contains(seed));
+    let others =
+        (options.first..options.first + options.seeds).filter(|seed| !REGRESSION_SEEDS.contains(seed));
     let seeds = Mutex::new(REGRESSION_SEEDS.into_iter().chain(others));
     let (reports, failures) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(2, usize::from);

@@ -161,7 +161,13 @@ impl Net {
     }
 
     /// Draws the delays of a message and of its duplicate. `None` means that the copy does not arrive.
-    fn draw_delays(&self, from: u64, to: u64, what: &str, bytes: usize) -> (Option<Duration>, Option<Duration>) {
+    fn draw_delays(
+        &self,
+        from: u64,
+        to: u64,
+        what: &str,
+        bytes: usize,
+    ) -> (Option<Duration>, Option<Duration>) {
         let mut state = self.state();
         let conditions = state.local.get(&(from, to)).copied().unwrap_or(state.conditions);
         let cut = state.cut.contains_key(&(from, to));

@@ -150,7 +150,10 @@ impl World {
         };
         if !self.wait(RECOVERY, founded).await {
             let states = self.states();
-            return self.cluster.checker().violated(format!("C3: the cluster did not become ready: {states}"));
+            return self
+                .cluster
+                .checker()
+                .violated(format!("C3: the cluster did not become ready: {states}"));
         }
         self.start_clients();
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
@@ -544,8 +547,9 @@ impl World {
             self.end_all_faults();
             if !self.wait(RECOVERY, renewed_again()).await && !self.has_failed() {
                 let states = self.states();
-                let what =
-                    format!("C3: no lease was renewed within {RECOVERY:?} after the quorum returned: {states}");
+                let what = format!(
+                    "C3: no lease was renewed within {RECOVERY:?} after the quorum returned: {states}"
+                );
                 self.cluster.checker().violated(what);
             }
             // Wait for any expiry that the outage might still cause.
@@ -662,7 +666,9 @@ impl World {
             succeeded.load(Ordering::Relaxed)
         };
         if !self.wait(RECOVERY, all_served).await {
-            self.report_no_progress(&up, |states| format!("C3: some requests still failed after {RECOVERY:?}: {states}"));
+            self.report_no_progress(&up, |states| {
+                format!("C3: some requests still failed after {RECOVERY:?}: {states}")
+            });
             return;
         }
         let gone = |world: &mut Self| {

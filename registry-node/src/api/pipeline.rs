@@ -12,7 +12,7 @@ use proto::registry::{
     v1::{pipeline_request::Call, pipeline_response::Result as Answer},
 };
 use registry_catalog::{InstanceId, Record};
-use registry_core::registry::{Answered, Caller, Done, Error, Header, Pipeline};
+use registry_core::registry::{CallResponse, Caller, Done, Error, Header, Pipeline};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
@@ -142,13 +142,13 @@ impl Carrier {
         convert::caller(by, why, client, seq, self.by.clone())
     }
 
-    fn tell(&mut self, answered: Vec<Answered>) -> Vec<Result<pb::PipelineResponse, Status>> {
+    fn tell(&mut self, answered: Vec<CallResponse>) -> Vec<Result<pb::PipelineResponse, Status>> {
         self.count(&answered);
         let head = self.calls.header();
         answered.into_iter().map(|answered| Ok(self.message(&head, answered))).collect()
     }
 
-    fn message(&mut self, head: &Header, answered: Answered) -> pb::PipelineResponse {
+    fn message(&mut self, head: &Header, answered: CallResponse) -> pb::PipelineResponse {
         let result = match answered.result {
             Ok(Done::Registered(record)) => Answer::Register(pb::RegisterResponse {
                 header: Some(self.header(head, record.mod_rev)),
@@ -189,8 +189,8 @@ impl Carrier {
     }
 
     /// Counts each; those that were renewed together once.
-    fn count(&self, answered: &[Answered]) {
-        let mut beats: Option<(&Answered, usize)> = None;
+    fn count(&self, answered: &[CallResponse]) {
+        let mut beats: Option<(&CallResponse, usize)> = None;
         for call in answered {
             match (&call.result, &mut beats) {
                 (Ok(Done::Renewed(_)), Some((_, count))) => *count += 1,

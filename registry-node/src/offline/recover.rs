@@ -71,10 +71,7 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
     };
     match was_interrupted(&dir) {
         Ok(true) if !args.yes => {
-            println!(
-                "An earlier recovery of {} was interrupted after it swapped the stores.",
-                dir.display()
-            );
+            println!("An earlier recovery of {} was interrupted after it swapped the stores.", dir.display());
             println!("Nothing was changed. Pass --yes to finish it, which only renames the old store.");
             return ExitCode::from(EX_USAGE);
         }
@@ -193,10 +190,7 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
     let known = report.certain().map(|certain| certain.index);
     match known {
         Some(known) if known >= last.index => {
-            lost.push(format!(
-                "Kept: all entries up to {}, which are known to be committed.",
-                last.index
-            ));
+            lost.push(format!("Kept: all entries up to {}, which are known to be committed.", last.index));
         }
         known => {
             let from = known.map_or(0, |known| known + 1);
@@ -223,10 +217,7 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
         ));
     }
     if report.log.last().is_some_and(|logged| logged.entry_id.index > last.index) {
-        lost.push(format!(
-            "Lost: the log after entry {}, because earlier data is damaged.",
-            last.index
-        ));
+        lost.push(format!("Lost: the log after entry {}, because earlier data is damaged.", last.index));
     }
     for corruption in &report.corruptions {
         lost.push(format!("Damaged: {}: {}", corruption.location, corruption.what));

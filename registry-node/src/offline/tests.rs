@@ -198,7 +198,9 @@ fn corrupt_snapshot_is_reported() {
     damage(dir.path(), Tree::Snapshot, &key);
     let corruptions = corruptions(dir.path());
     assert!(
-        corruptions.iter().any(|corruption| corruption.starts_with("sled/snapshot generation 1: the checksum")),
+        corruptions
+            .iter()
+            .any(|corruption| corruption.starts_with("sled/snapshot generation 1: the checksum")),
         "{corruptions:?}"
     );
     let why = Plan::of(&report(dir.path()), None).expect_err("recovery is impossible");

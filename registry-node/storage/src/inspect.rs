@@ -154,7 +154,12 @@ impl Inspection {
     }
 
     /// Reads a copy of the database. `damage` selects whether to stop at corruption, as a node does, or to skip it.
-    fn read_database(&mut self, dir: &Path, damage: Damage, manifest_state: &ManifestState) -> io::Result<()> {
+    fn read_database(
+        &mut self,
+        dir: &Path,
+        damage: Damage,
+        manifest_state: &ManifestState,
+    ) -> io::Result<()> {
         let copy = tempfile::tempdir()?;
         let copy = copy.path().join(DATABASE);
         copy_all(&dir.join(DATABASE), &copy)?;
@@ -174,8 +179,7 @@ impl Inspection {
         match Manifest::read(&bytes) {
             Ok(manifest) => {
                 if manifest.torn {
-                    let what =
-                        "one of the two slots is unreadable: it was torn by a crash or is damaged";
+                    let what = "one of the two slots is unreadable: it was torn by a crash or is damaged";
                     add(&mut self.notes, MANIFEST_FILE, what);
                 }
                 Ok(ManifestState::Valid(Box::new(manifest.record)))
@@ -219,10 +223,7 @@ impl Inspection {
         let ends = self.take_log(disk, manifest_state.claimed());
         self.take_snapshot(disk);
         if matches!(manifest_state, ManifestState::Missing) && self.format.is_some_and(|format| format > 1) {
-            self.add_corruption(
-                MANIFEST_FILE,
-                "the manifest is missing, so the database cannot be verified",
-            );
+            self.add_corruption(MANIFEST_FILE, "the manifest is missing, so the database cannot be verified");
         }
         self.check_manifest(manifest_state, versioned_vote, &ends);
     }
@@ -267,9 +268,8 @@ impl Inspection {
         if let Some(identity) = &record.identity {
             match &self.identity {
                 None => self.identity = Some(identity.clone()),
-                Some(ours) if ours != identity => {
-                    self.add_corruption(MANIFEST_FILE, "the manifest and the database belong to different nodes")
-                }
+                Some(ours) if ours != identity => self
+                    .add_corruption(MANIFEST_FILE, "the manifest and the database belong to different nodes"),
                 Some(_) => {}
             }
         }
@@ -285,9 +285,7 @@ impl Inspection {
         let holds = |next: u64, crc: u32| next <= begin || ends.get(&next) == Some(&crc);
         if !record.log.iter().any(|claim| holds(claim.next, claim.crc)) {
             let next = record.log.iter().map(|claim| claim.next).max().unwrap_or(0);
-            let what = format!(
-                "the durable frame that ends before index {next} is missing or was modified"
-            );
+            let what = format!("the durable frame that ends before index {next} is missing or was modified");
             self.add_corruption("sled/log", what);
         }
         let reach = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.index + 1);
@@ -393,10 +391,7 @@ impl Inspection {
             return self.add_corruption(location, what);
         }
         if crc_of(&chunks) != pointer.crc {
-            return self.add_corruption(
-                location,
-                "the checksum of the chunks does not match",
-            );
+            return self.add_corruption(location, "the checksum of the chunks does not match");
         }
         self.snapshot = Some(Snapshot { index: pointer.index, meta: pointer.meta, chunks });
     }

@@ -552,9 +552,7 @@ impl<M: Backend> Writer<M> {
         }
         let chunk = |number| {
             let bytes = self.disk.get(Tree::Snapshot, &chunk_key(generation, number))?;
-            bytes
-                .map(Bytes::from)
-                .ok_or_else(|| invalid_data(format!("snapshot chunk {number} is missing")))
+            bytes.map(Bytes::from).ok_or_else(|| invalid_data(format!("snapshot chunk {number} is missing")))
         };
         let to = snapshot_chunks.min(first.saturating_add(CHUNKS_AT_ONCE as u32));
         (first..to).map(chunk).collect::<io::Result<_>>().map(Some)

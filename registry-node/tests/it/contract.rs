@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::server_sent::Events;
 use super::wire::{call, call_as};
 
@@ -222,7 +222,8 @@ impl Stream {
     /// Returns the next message that is not a progress notification, with its revision.
     async fn next(&mut self) -> (u64, Kind) {
         loop {
-            let message = timeout(PATIENCE, self.0.message()).await.expect("timed out").expect("no error");
+            let message =
+                timeout(TEST_TIMEOUT, self.0.message()).await.expect("timed out").expect("no error");
             let message = message.expect("the stream should stay open");
             let revision = message.header.expect("a header").revision;
             match message.kind.expect("a kind") {
@@ -276,7 +277,7 @@ async fn watch_over_grpc(node: &str) {
     let begun = Instant::now();
     let mut progress = 0;
     while progress < 2 {
-        let message = timeout(PATIENCE, watch.0.message()).await.expect("timed out").expect("no error");
+        let message = timeout(TEST_TIMEOUT, watch.0.message()).await.expect("timed out").expect("no error");
         progress += usize::from(matches!(message.and_then(|message| message.kind), Some(Kind::Progress(_))));
     }
     assert!(
@@ -394,7 +395,7 @@ async fn silent_instances_expire(node: &str) {
     }
     while call("GET", &format!("{node}/v1/instances/silent"), "").await.status != 404 {
         assert_eq!(call("POST", &format!("{node}/v1/instances/beating/heartbeat"), "").await.status, 200);
-        assert!(begun.elapsed() < PATIENCE, "the instance did not expire");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the instance did not expire");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(begun.elapsed() >= TTL, "expired after {:?}", begun.elapsed());

@@ -19,7 +19,7 @@ use registry_storage::{Directory, Error, Purged, Recovered, Slot, Snapshot, Stor
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::node::{Cluster, PATIENCE, turn};
+use super::node::{Cluster, TEST_TIMEOUT, turn};
 use super::wire::call;
 
 /// Default number of cases. CI runs more.
@@ -408,7 +408,7 @@ fn check_store(dir: &Path, expected: &Expected) -> Verdict {
 /// Retries while the store is locked. The lock can outlive `close` briefly: sled's threads hold it, and so does a child
 /// process that another test is spawning, until it calls exec.
 fn open_when_unlocked(dir: &Path) -> Result<(TestStore, Recovered), Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match TestStore::open(dir) {
             Err(Error::Io { source, .. }) if is_locked(&source) && Instant::now() < deadline => {
@@ -553,7 +553,7 @@ fn sweep(seeds: std::ops::Range<u64>, bases: Vec<Base>) -> (Vec<Case>, Vec<Fault
     let worker = std::thread::Builder::new().name("corruption".into()).spawn(work).expect("a thread");
     let mut cases = Vec::new();
     while (cases.len() as u64) < count {
-        match receiver.recv_timeout(4 * PATIENCE) {
+        match receiver.recv_timeout(4 * TEST_TIMEOUT) {
             Ok(case) => cases.push(case),
             Err(why) => panic!("CORRUPTION_SEED={}: no verdict: {why}", seeds.start + cases.len() as u64),
         }

@@ -10,7 +10,7 @@ use std::{
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::{call, try_call};
 
 async fn register(node: &str, ids: std::ops::Range<usize>) {
@@ -52,8 +52,11 @@ async fn damaged_node_is_repaired_by_its_peers_and_votes_again() {
         cluster.nodes[victim].wait_ready().await;
         let log = cluster.nodes[victim].log();
         // `jepsen-tests` recognizes a damaged node by the first of these messages.
-        let messages =
-            ["the database is damaged and was set aside", "this node is in quarantine", "has left quarantine"];
+        let messages = [
+            "the database is damaged and was set aside",
+            "this node is in quarantine",
+            "has left quarantine",
+        ];
         for words in messages {
             assert!(log.contains(words), "{words}: {log}");
         }
@@ -87,7 +90,7 @@ async fn damaged_node_does_not_help_elect_a_leader() {
     cluster.nodes[intact].spawn();
 
     let base = cluster.nodes[victim].rest.clone();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let readiness = loop {
         if let Ok(reply) = try_call("GET", &format!("{base}/readyz"), "").await {
             break reply;

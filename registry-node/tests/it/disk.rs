@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, Node, PATIENCE};
+use super::node::{Cluster, Node, TEST_TIMEOUT};
 use super::wire::{call, try_call};
 
 const MIB: u64 = 1 << 20;
@@ -122,7 +122,7 @@ impl Disk {
     }
 
     async fn wait_for_ballast(&self, bytes: u64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !fs::metadata(self.ballast()).is_ok_and(|m| m.blocks() * 512 >= bytes) {
             assert!(Instant::now() < deadline, "no ballast of {bytes} bytes");
             sleep(Duration::from_millis(20)).await;
@@ -201,7 +201,7 @@ async fn register_until_refused(node: &Node, acknowledged: &mut BTreeSet<String>
 
 /// Retries a registration until the disk has free space again.
 async fn register_when_space_is_free(node: &Node, id: usize) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while register(node, id).await != Some(201) {
         assert!(Instant::now() < deadline, "writes are still refused after space was freed: {}", node.log());
         sleep(Duration::from_millis(20)).await;

@@ -10,7 +10,7 @@ use registry_storage::{Snapshot, Store};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::node::{Cluster, Node, PATIENCE};
+use super::node::{Cluster, Node, TEST_TIMEOUT};
 use super::wire::{call, try_call};
 
 /// Marks one instance as draining in the latest snapshot in `dir`, keeping all checksums valid.
@@ -27,7 +27,7 @@ async fn alter(dir: &std::path::Path) {
     drop(store);
     // The storage thread exits shortly after its last handle is dropped.
     let database = std::fs::File::open(dir.join("lock")).expect("the lock file should exist");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while database.try_lock().is_err() {
         assert!(Instant::now() < deadline, "the store is still in use");
         sleep(Duration::from_millis(10)).await;
@@ -48,7 +48,7 @@ async fn with_a_snapshot() -> (Cluster, usize) {
         register(&cluster.nodes[(diverged + 1) % 3], &format!("i{number}")).await;
     }
     let node = cluster.nodes[diverged].rest.clone();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let status = call("GET", &format!("{node}/v1/status"), "").await.json();
         if status["snapshotIndex"].as_str().is_some_and(|index| index != "0") {
@@ -62,7 +62,7 @@ async fn with_a_snapshot() -> (Cluster, usize) {
 
 /// Waits until the node raises an alarm, and returns its text.
 async fn alarm(node: &Node) -> String {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         if let Ok(reply) = try_call("GET", &format!("{}/v1/status", node.rest), "").await
             && let Some(alarm) = reply.json()["alarm"].as_str().filter(|alarm| !alarm.is_empty())

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::{call, call_with_long_timeout, try_call};
 
 fn body(id: &str) -> String {
@@ -70,7 +70,7 @@ async fn node_returns_503_instead_of_an_incomplete_list() {
     cluster.nodes[0].kill();
     cluster.nodes.iter_mut().for_each(super::node::Node::spawn);
     let watched: Vec<String> = (0..3).map(|index| base(index, &cluster)).collect();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let mut served = [false; 3];
     while served != [true; 3] {
         assert!(Instant::now() < deadline, "not all nodes recovered: {served:?}");
@@ -129,7 +129,7 @@ async fn leader_that_receives_no_responses_steps_down() {
     let base = format!("{}/api/v1/services", cluster.nodes[follower].rest);
     assert_eq!(call("POST", &format!("{base}/register"), &body("before")).await.status, 201);
     links.iter().filter(|link| link.from == isolated).for_each(|link| link.mute(true));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let reply = try_call("POST", &format!("{base}/register"), &body("after")).await;
         if reply.as_ref().is_ok_and(|reply| matches!(reply.status, 200 | 201)) {

@@ -9,7 +9,7 @@ use proto::registry::v1::pipeline_response::Result as CallResult;
 use proto::registry::v1::registry_client::RegistryClient;
 use tokio::time::{sleep, timeout};
 
-use super::node::{Cluster, Node, PATIENCE, full_pipe, turn};
+use super::node::{Cluster, Node, TEST_TIMEOUT, full_pipe, turn};
 use super::wire::{call, try_call};
 
 const INSTANCES: usize = 200;
@@ -39,7 +39,7 @@ pub async fn await_brake(nodes: &[Node]) {
         if is_braked(&node.rest).await {
             return;
         }
-        assert!(begun.elapsed() < TTL + PATIENCE, "the brake does not engage");
+        assert!(begun.elapsed() < TTL + TEST_TIMEOUT, "the brake does not engage");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -69,7 +69,7 @@ async fn blocked_stderr_does_not_block_the_node() {
     }
     let begun = Instant::now();
     while listed(&node.rest).await > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the leases did not expire");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the leases did not expire");
         sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(node.stop().await, Some(0));
@@ -161,7 +161,7 @@ async fn quorum_loss_expires_no_lease() {
             Ok(reply) => assert!(reply.status >= 500, "{}", reply.json()),
             Err(_) => {}
         }
-        assert!(resumed.elapsed() < PATIENCE, "no heartbeat is acknowledged");
+        assert!(resumed.elapsed() < TEST_TIMEOUT, "no heartbeat is acknowledged");
         sleep(Duration::from_millis(50)).await;
     }
     let seen = call("GET", &format!("{rest}/v1/instances/a"), "").await;
@@ -199,7 +199,10 @@ async fn many_leases_survive_quorum_loss() {
         if beat(&nodes[leader].grpc, &leases).await > 0 {
             acknowledged = Instant::now();
         }
-        assert!(paused.elapsed() < PATIENCE, "the leader keeps acknowledging heartbeats without a quorum");
+        assert!(
+            paused.elapsed() < TEST_TIMEOUT,
+            "the leader keeps acknowledging heartbeats without a quorum"
+        );
         sleep(Duration::from_millis(200)).await;
     }
     followers.iter().for_each(|follower| nodes[*follower].resume());
@@ -220,7 +223,7 @@ async fn keep_alive(nodes: &[&Node], leases: &[pb::Beat], how_long: Duration) {
         if renewed.is_some_and(|since: Instant| since.elapsed() > how_long) {
             return;
         }
-        assert!(begun.elapsed() < how_long + PATIENCE, "not all heartbeats are acknowledged");
+        assert!(begun.elapsed() < how_long + TEST_TIMEOUT, "not all heartbeats are acknowledged");
         sleep(Duration::from_millis(200)).await;
     }
 }
@@ -294,8 +297,10 @@ async fn answers(node: &str, calls: impl Iterator<Item = Call>) -> Vec<CallResul
         RegistryClient::connect(node.to_owned()).await.expect("the node should accept the connection");
     let mut stream = client.pipeline(requests).await.expect("a stream").into_inner();
     let mut answers = Vec::new();
-    while let Some(answer) =
-        timeout(PATIENCE, stream.message()).await.expect("timed out").expect("the stream should stay open")
+    while let Some(answer) = timeout(TEST_TIMEOUT, stream.message())
+        .await
+        .expect("timed out")
+        .expect("the stream should stay open")
     {
         answers.push(answer.result.expect("a result"));
     }

@@ -26,7 +26,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::call;
 
 type Watch = (Streaming<pb::WatchResponse>, mpsc::Sender<pb::WatchRequest>);
@@ -54,7 +54,7 @@ fn register(id: &str, url: String) -> pb::RegisterRequest {
 
 /// Polls until `done` holds. Panics with the message `what` on timeout.
 async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !done().await {
         assert!(Instant::now() < deadline, "{what}");
         sleep(Duration::from_millis(20)).await;
@@ -100,7 +100,7 @@ async fn watchers_of_one_client(cluster: &Cluster) {
 
 /// The SDK opens more pipelines than one connection allows.
 async fn sdk_opens_another_connection(cluster: &Cluster) {
-    let client = flux::Client::builder([cluster.nodes[0].grpc.clone()]).call_timeout(PATIENCE).build();
+    let client = flux::Client::builder([cluster.nodes[0].grpc.clone()]).call_timeout(TEST_TIMEOUT).build();
     let client = client.expect("an endpoint");
     let mut open = Vec::new();
     for n in 0..5 {
@@ -116,11 +116,11 @@ async fn sdk_opens_another_connection(cluster: &Cluster) {
 async fn streams_of_one_connection(cluster: &Cluster) {
     let client = connect(cluster).await;
     let services = async |mut client: RegistryClient<Channel>| {
-        timeout(PATIENCE, client.list_services(pb::ListServicesRequest::default())).await.map(drop)
+        timeout(TEST_TIMEOUT, client.list_services(pb::ListServicesRequest::default())).await.map(drop)
     };
     let pipeline = async |mut client: RegistryClient<Channel>| {
         let (sender, requests) = mpsc::channel::<pb::PipelineRequest>(1);
-        let opened = timeout(PATIENCE, client.pipeline(ReceiverStream::new(requests))).await;
+        let opened = timeout(TEST_TIMEOUT, client.pipeline(ReceiverStream::new(requests))).await;
         opened
             .expect("the stream should be accepted or rejected without waiting")
             .map(|answers| (answers, sender))
@@ -176,8 +176,10 @@ async fn calls_in_flight(cluster: &Cluster) {
     let requests = tokio_stream::iter(requests.collect::<Vec<_>>());
     let mut answers = connect(cluster).await.pipeline(requests).await.expect("a stream").into_inner();
     let mut count = 0;
-    while let Some(answer) =
-        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open")
+    while let Some(answer) = timeout(TEST_TIMEOUT, answers.message())
+        .await
+        .expect("timed out")
+        .expect("the stream should stay open")
     {
         assert!(matches!(answer.result, Some(CallResult::Register(_))), "{answer:?}");
         count += 1;
@@ -203,8 +205,10 @@ async fn pipeline_is_not_read_beyond_the_in_flight_limit() {
     });
     let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
     let mut answers = client.pipeline(requests).await.expect("a stream").into_inner();
-    let first =
-        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open");
+    let first = timeout(TEST_TIMEOUT, answers.message())
+        .await
+        .expect("timed out")
+        .expect("the stream should stay open");
     assert!(matches!(first.expect("a response").result, Some(CallResult::Error(_))));
     // The 1 MiB window holds 87 calls. The node has also read the answered calls and 8 more.
     let taken = taken.load(Ordering::SeqCst);
@@ -244,7 +248,7 @@ async fn body_timeout(cluster: &Cluster) {
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
         let never = StreamBody::new(tokio_stream::pending::<Result<Frame<Bytes>, std::io::Error>>());
         let answer = http.request(request.body(never).expect("valid"));
-        let answer = timeout(PATIENCE, answer)
+        let answer = timeout(TEST_TIMEOUT, answer)
             .await
             .expect("the node should time the request out")
             .expect("a response");
@@ -266,7 +270,7 @@ async fn node_limits_reject_clients_until_a_slot_is_free() {
 async fn connections_of_a_port(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let address = node.rest.trim_start_matches("http://").to_owned();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let mut held = loop {
         if let Some(held) = fill_connection_slots(&address).await {
             break held;
@@ -296,7 +300,8 @@ async fn connections_of_a_port(cluster: &Cluster) {
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
     // An excess connection that sends nothing is closed too.
     let mut silent = TcpStream::connect(&address).await.expect("the node should accept the connection");
-    let end = timeout(PATIENCE, silent.read(&mut [0])).await.expect("the node should close the connection");
+    let end =
+        timeout(TEST_TIMEOUT, silent.read(&mut [0])).await.expect("the node should close the connection");
     assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     let (counted, log) = (refusals(&node.grpc, "connections").await, node.log());
     assert!(counted >= 3, "{counted}");
@@ -317,7 +322,7 @@ async fn fill_connection_slots(address: &str) -> Option<Vec<TcpStream>> {
     let mut held = Vec::new();
     for _ in 0..4 {
         let (mut one, mut status) = (send_request(address).await, [0; 12]);
-        timeout(PATIENCE, one.read_exact(&mut status)).await.expect("timed out").expect("a response");
+        timeout(TEST_TIMEOUT, one.read_exact(&mut status)).await.expect("timed out").expect("a response");
         if &status != b"HTTP/1.1 200" {
             return None;
         }
@@ -416,7 +421,7 @@ async fn peer_port_limits_connections_and_closes_silent_ones() {
         let mut one = TcpStream::connect(&address).await.expect("the node should accept the connection");
         let refused = timeout(Duration::from_millis(500), one.read(&mut [0])).await;
         for mut one in silent {
-            let end = timeout(PATIENCE, one.read(&mut [0]))
+            let end = timeout(TEST_TIMEOUT, one.read(&mut [0]))
                 .await
                 .expect("the node should close a silent connection");
             assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
@@ -431,7 +436,7 @@ async fn peer_port_limits_connections_and_closes_silent_ones() {
         .await
         .expect("the write should succeed");
     let mut settings = [0; 9];
-    timeout(PATIENCE, valid.read_exact(&mut settings)).await.expect("timed out").expect("settings");
+    timeout(TEST_TIMEOUT, valid.read_exact(&mut settings)).await.expect("timed out").expect("settings");
     assert_eq!(settings[3], 4, "{settings:?}");
     assert_eq!(call("GET", &format!("{}/readyz", cluster.nodes[0].rest), "").await.status, 200);
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::node::{Cluster, Node, PATIENCE};
+use super::node::{Cluster, Node, TEST_TIMEOUT};
 use super::wire::{call, grpc, try_call};
 
 async fn roles(node: &str) -> Vec<(String, String)> {
@@ -33,7 +33,7 @@ async fn node_joins_is_promoted_and_cannot_rejoin_after_a_wipe() {
 
     let fourth = cluster.join(4);
     let node = &cluster.nodes[fourth];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !node.log().contains("joined cluster") {
         assert!(Instant::now() < deadline, "{}", node.log());
         sleep(Duration::from_millis(20)).await;
@@ -113,7 +113,7 @@ async fn failed_join_exits_with_a_restartable_code() {
 
 /// Polls until `done` holds. Panics with the description `what` on timeout.
 async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !done().await {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         sleep(Duration::from_millis(20)).await;
@@ -122,7 +122,7 @@ async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
 
 /// Sends a membership request to each running node until the leader handles it.
 async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         for node in cluster.running() {
             if let Ok(reply) = try_call(method, &format!("{node}/v1/members{path}"), body).await
@@ -144,7 +144,7 @@ async fn grow(cluster: &mut Cluster, through: usize, id: u64) -> usize {
     let member = json!({ "id": id, "name": format!("node-{id}"), "peer": node.peer(), "grpc": node.grpc, "rest": node.rest });
     let (status, answer) = change(cluster, "POST", "", &member.to_string()).await;
     assert_eq!(status, 200, "{answer}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while change(cluster, "POST", &format!("/{id}/promote"), "").await.0 != 200 {
         assert!(Instant::now() < deadline, "{}", cluster.nodes[index].log());
         sleep(Duration::from_millis(50)).await;
@@ -239,7 +239,11 @@ async fn cluster_resizes_under_load_and_removed_nodes_stay_out() {
     cluster.nodes[fourth].wipe();
     cluster.nodes[fourth].spawn();
     assert_eq!(cluster.nodes[fourth].exit_code().await, Some(78), "{}", cluster.nodes[fourth].log());
-    assert!(cluster.nodes[fourth].log().contains("its id cannot be reused"), "{}", cluster.nodes[fourth].log());
+    assert!(
+        cluster.nodes[fourth].log().contains("its id cannot be reused"),
+        "{}",
+        cluster.nodes[fourth].log()
+    );
     cluster.nodes[fourth].kill();
     let again = json!({ "id": 4, "name": "again", "peer": "http://127.0.0.1:1", "grpc": "http://127.0.0.1:1", "rest": "http://127.0.0.1:1" });
     let (status, answer) = change(&cluster, "POST", "", &again.to_string()).await;
@@ -264,7 +268,7 @@ async fn change_that_would_lose_quorum_is_refused() {
     // be used to poll for that.
     until("the leader considers the node unreachable", async || {
         let (status, answer) = change(&cluster, "POST", &format!("/{}/promote", away + 1), "").await;
-        status == 409 && answer["detail"].to_string().contains("does not answer")
+        status == 409 && answer["detail"].to_string().contains("has not responded")
     })
     .await;
     let (status, answer) = change(&cluster, "DELETE", &format!("/{}", other + 1), "").await;
@@ -273,7 +277,7 @@ async fn change_that_would_lose_quorum_is_refused() {
     let unreachable = json!({ "id": 9, "name": "nobody", "peer": "http://127.0.0.1:1", "grpc": "http://127.0.0.1:1", "rest": "http://127.0.0.1:1" });
     assert_eq!(change(&cluster, "POST", "", &unreachable.to_string()).await.0, 200);
     let (status, answer) = change(&cluster, "POST", "/9/promote", "").await;
-    assert!(status == 409 && answer["detail"].to_string().contains("does not answer"), "{answer}");
+    assert!(status == 409 && answer["detail"].to_string().contains("has not responded"), "{answer}");
     assert_eq!(change(&cluster, "DELETE", "/9", "").await.0, 200);
 
     let (status, answer) = change(&cluster, "DELETE", &format!("/{}", away + 1), "").await;

@@ -18,7 +18,7 @@ use super::links::Link;
 use super::wire;
 
 /// Deadline for operations that have no guaranteed time bound. It allows for a heavily loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serializes CPU-heavy tests, which would starve each other on two cores. Other tests mostly wait and run in parallel.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Returns the leader's index once all running nodes agree on a running leader.
     pub async fn leader(&mut self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let mut leaders = Vec::new();
             for node in self.nodes.iter().filter(|node| node.process.is_some()) {
@@ -237,7 +237,7 @@ impl Node {
 
     /// Waits until the node serves linearizable reads. Panics with its log if it does not.
     pub async fn wait_ready(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !self.is_ready().await {
             let exited = self.process.as_mut().and_then(|process| process.try_wait().ok()).flatten();
             assert!(exited.is_none() && Instant::now() < deadline, "{exited:?}: {}", self.log());
@@ -252,7 +252,7 @@ impl Node {
 
     /// Waits until the node is ready and returns `None`, or until it exits and returns its exit code.
     pub async fn ready_or_exit(&mut self) -> Option<Option<i32>> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !self.is_ready().await {
             let process = self.process.as_mut().expect("the node should have been started");
             if let Some(status) = process.try_wait().expect("the process is our child") {
@@ -266,7 +266,7 @@ impl Node {
 
     /// Waits for the process to exit and returns its exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let process = self.process.as_mut().expect("the node should have been started");
         loop {
             if let Some(status) = process.try_wait().expect("the process is our child") {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::call;
 
 fn registry_node(args: &[&str]) -> Output {
@@ -62,7 +62,7 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
     let old_cluster = status["header"]["clusterId"].as_str().expect("an id").to_owned();
     let client = flux::Client::builder([survivor.clone()]).name("watcher").build().expect("a client");
     let mut watch = client.watch(Some("web"));
-    let first = tokio::time::timeout(PATIENCE, watch.next()).await.expect("timed out");
+    let first = tokio::time::timeout(TEST_TIMEOUT, watch.next()).await.expect("timed out");
     assert!(matches!(first, flux::Update::Reset { .. }), "{first:?}");
 
     let dir = cluster.nodes[2].dir();
@@ -111,7 +111,7 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
     let status = call("GET", &format!("{survivor}/v1/status"), "").await.json();
     assert_ne!(status["header"]["clusterId"], json!(old_cluster));
     assert!(put(&survivor, "after").await > highest);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         // The watch resumes automatically, with a snapshot of the new cluster followed by events.
         let left = deadline.saturating_duration_since(Instant::now());
@@ -128,7 +128,7 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
 
     let joined = cluster.join_through(2, 4);
     let node = &cluster.nodes[joined];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !node.log().contains("joined cluster") {
         assert!(Instant::now() < deadline, "{}", node.log());
         sleep(Duration::from_millis(20)).await;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use super::node::{Cluster, PATIENCE, turn};
+use super::node::{Cluster, TEST_TIMEOUT, turn};
 use super::wire::call;
 
 /// One open pipeline.
@@ -37,7 +37,7 @@ impl Pipeline {
     }
 
     async fn answer(&mut self) -> Result<Option<pb::PipelineResponse>, Status> {
-        timeout(PATIENCE, self.answers.message()).await.expect("timed out")
+        timeout(TEST_TIMEOUT, self.answers.message()).await.expect("timed out")
     }
 
     /// Sends one call and waits for its response.
@@ -291,7 +291,7 @@ async fn stopping_node_answers_the_calls_it_accepted() {
     sending.await.expect("the sender should not panic");
     assert_eq!(cluster.nodes[leader].exit_code().await, Some(0));
     let survivor = cluster.nodes[(leader + 1) % 3].rest.clone();
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TEST_TIMEOUT;
     while super::wire::try_call("GET", &format!("{survivor}/readyz"), "").await.is_ok_and(|r| r.status != 200)
     {
         assert!(std::time::Instant::now() < deadline, "no new leader");
@@ -312,7 +312,7 @@ async fn sdk_pipeline_survives_leader_failure() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let endpoints: Vec<String> = cluster.nodes.iter().map(|node| node.grpc.clone()).collect();
-    let client = flux::Client::builder(endpoints).call_timeout(PATIENCE).build().expect("endpoints");
+    let client = flux::Client::builder(endpoints).call_timeout(TEST_TIMEOUT).build().expect("endpoints");
     let pipeline = client.pipeline();
     let (progress, mut completed) = mpsc::channel(64);
     let mut tasks = tokio::task::JoinSet::new();
@@ -338,7 +338,7 @@ async fn sdk_pipeline_survives_leader_failure() {
     }
     drop(progress);
     let mut rounds = 0;
-    while timeout(PATIENCE, completed.recv()).await.expect("the stream should stay open").is_some() {
+    while timeout(TEST_TIMEOUT, completed.recv()).await.expect("the stream should stay open").is_some() {
         rounds += 1;
         if rounds == TASKS * ROUNDS / 4 {
             cluster.nodes[leader].kill();

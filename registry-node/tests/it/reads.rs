@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, Node, PATIENCE};
+use super::node::{Cluster, Node, TEST_TIMEOUT};
 use super::wire::{Reply, call, call_with_long_timeout, try_call};
 
 fn number(value: &Value) -> u64 {
@@ -20,7 +20,7 @@ fn number(value: &Value) -> u64 {
 /// Registers an instance, retrying until it succeeds, and returns the revision.
 async fn write(node: &str, id: usize) -> u64 {
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000 }).to_string();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let reply = try_call("PUT", &format!("{node}/v1/instances/i{id}"), &body).await;
         if let Ok(reply) = &reply
@@ -84,7 +84,7 @@ async fn restarted_node_never_misses_acknowledged_writes() {
         let watch = format!("{}/v1/watch?service=web&wait=1s", cluster.nodes[victim].rest);
         let mut acknowledged = before_start;
         let (mut answered, mut stale_answered, mut watched) = (0, 0, 0);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while answered < 2 || stale_answered < 2 || watched < 2 {
             let log = || cluster.nodes[victim].log();
             assert!(Instant::now() < deadline, "{}", log());
@@ -127,7 +127,7 @@ fn stale(min_revision: u64) -> pb::ListRequest {
 
 /// Waits until both reported ages satisfy `wanted`.
 async fn until_aged(node: &Node, wanted: impl Fn(u64) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let ages = ages(node).await;
         if ages.iter().all(|age| wanted(*age)) {
@@ -165,8 +165,10 @@ async fn future_revision_is_refused(node: &Node, revision: u64) {
     let url = format!("{}/v1/services/web?consistency=stale&min_revision={wanted}", node.rest);
     let mut client =
         RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
-    let (rest, grpc) =
-        tokio::join!(call_with_long_timeout("GET", &url, ""), timeout(PATIENCE, client.list(stale(wanted))));
+    let (rest, grpc) = tokio::join!(
+        call_with_long_timeout("GET", &url, ""),
+        timeout(TEST_TIMEOUT, client.list(stale(wanted)))
+    );
     let grpc = grpc.expect("the node should time the read out").expect_err("the revision does not exist yet");
     let problem = rest.json();
     assert_eq!((rest.status, rest.header("retry-after")), (503, "1"), "{problem}");

@@ -11,7 +11,7 @@ use tokio::time::{interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::leases;
-use super::node::{Cluster, Node, PATIENCE, turn};
+use super::node::{Cluster, Node, TEST_TIMEOUT, turn};
 use super::wire::{call, try_call};
 
 /// The result of one `registryctl` run.
@@ -138,7 +138,7 @@ async fn register_keep_runs_until_interrupted() {
     let stop = CancellationToken::new();
     let args = ["register", "web", "--id", "k", "--host", "h", "--port", "1", "--ttl", "3s", "--keep"];
     let meanwhile = async {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let first = loop {
             let known = call("GET", &url, "").await;
             if known.status == 200 {
@@ -422,7 +422,7 @@ impl Load {
 
     /// Waits for `more` further writes to be acknowledged.
     async fn wait_for_writes(&self, more: usize) {
-        let (deadline, begun) = (Instant::now() + PATIENCE, self.acknowledged.lock().await.len());
+        let (deadline, begun) = (Instant::now() + TEST_TIMEOUT, self.acknowledged.lock().await.len());
         while self.acknowledged.lock().await.len() < begun + more {
             assert!(Instant::now() < deadline, "writes have stalled");
             sleep(Duration::from_millis(20)).await;
@@ -522,7 +522,7 @@ async fn replacing_nodes_under_load_loses_no_writes() {
 
 /// Runs `cluster join`, retrying until the new node responds.
 async fn cluster_join(endpoints: &str, url: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let joined = ctl(endpoints, &["cluster", "join", url]).await;
         if joined.code == 0 {
@@ -535,7 +535,7 @@ async fn cluster_join(endpoints: &str, url: &str) {
 
 /// Waits until a node that is not yet a member serves its status.
 async fn wait_until_responding(url: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while try_call("GET", &format!("{url}/v1/status"), "").await.is_err() {
         assert!(Instant::now() < deadline, "{url} never answers");
         sleep(Duration::from_millis(20)).await;
@@ -559,7 +559,7 @@ async fn voters(endpoints: &str) -> Option<Vec<u64>> {
 
 /// Waits until `cluster status` reports exactly these voters.
 async fn wait_for_voters(endpoints: &str, wanted: &[u64]) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let voters = voters(endpoints).await;
         if voters.as_deref() == Some(wanted) {
@@ -572,7 +572,7 @@ async fn wait_for_voters(endpoints: &str, wanted: &[u64]) {
 
 /// Returns the leader's id, waiting for an election if necessary.
 async fn leader_id(endpoints: &str) -> String {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let members = members(endpoints).await;
         if let Some(leader) = members.iter().flatten().find(|member| member["role"] == "leader") {

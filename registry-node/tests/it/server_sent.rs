@@ -13,7 +13,7 @@ use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::node::{Cluster, PATIENCE};
+use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::{call, call_as};
 
 /// A stream of server-sent events, parsed according to the HTML standard, section 9.2.6.
@@ -42,7 +42,7 @@ impl Events {
         }
         let client = Client::builder(TokioExecutor::new()).build_http();
         let request = client.request(request.body(Empty::<Bytes>::new()).expect("valid"));
-        let answer = timeout(PATIENCE, request).await.expect("timed out").expect("a response");
+        let answer = timeout(TEST_TIMEOUT, request).await.expect("timed out").expect("a response");
         assert_eq!(answer.status(), 200, "{url}");
         assert_eq!(answer.headers()["content-type"], "text/event-stream", "{url}");
         Events { body: answer.into_body(), text: String::new() }
@@ -66,7 +66,7 @@ impl Events {
                 self.text = rest.to_owned();
                 return Some(event);
             }
-            let frame = timeout(PATIENCE, self.body.frame()).await.expect("timed out")?.ok()?;
+            let frame = timeout(TEST_TIMEOUT, self.body.frame()).await.expect("timed out")?.ok()?;
             let data = frame.into_data().expect("no trailers");
             self.text
                 .push_str(std::str::from_utf8(&data).expect("frames should not split a UTF-8 character"));
@@ -124,7 +124,7 @@ async fn server_sent_events_have_the_guarantees_of_a_watch() {
     let mut held = events.next().await.revision();
     let missed = index(&follower, "appliedIndex").await;
     cluster.nodes[behind].pause();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let mut written = 0;
     while index(&through, "purgedIndex").await <= missed + 100 {
         assert!(Instant::now() < deadline, "the leader did not purge its log");
@@ -132,7 +132,7 @@ async fn server_sent_events_have_the_guarantees_of_a_watch() {
         written += 1;
     }
     cluster.nodes[behind].resume();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let reset = loop {
         let event = events.next().await;
         assert!(Instant::now() < deadline, "the follower sent no reset");

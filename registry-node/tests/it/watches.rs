@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, PATIENCE, turn};
+use super::node::{Cluster, TEST_TIMEOUT, turn};
 use super::server_sent::Events;
 use super::wire::call;
 
@@ -48,7 +48,7 @@ async fn open_with(
 }
 
 async fn message(stream: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {
-    let message = timeout(PATIENCE, stream.message()).await.expect("timed out");
+    let message = timeout(TEST_TIMEOUT, stream.message()).await.expect("timed out");
     message.expect("the stream should not fail").expect("the stream should not end")
 }
 
@@ -121,7 +121,7 @@ async fn stopping_node_ends_watches_with_not_ready() {
     message(&mut stream).await;
     cluster.nodes[0].terminate();
     let ended = loop {
-        match timeout(PATIENCE, stream.message()).await.expect("timed out") {
+        match timeout(TEST_TIMEOUT, stream.message()).await.expect("timed out") {
             Ok(response) => assert!(response.is_some(), "the stream ended without an error status"),
             Err(status) => break status,
         }
@@ -184,7 +184,7 @@ async fn watch_from_a_future_revision_waits_and_is_refused() {
         }
     });
     fill(&mut client, "w", 1).await;
-    let waited = timeout(PATIENCE, waits).await.expect("timed out");
+    let waited = timeout(TEST_TIMEOUT, waits).await.expect("timed out");
     let (mut stream, _open) = waited.expect("no panic").expect("a watch");
     assert!(message(&mut stream).await.header.is_some_and(|header| header.revision >= 1));
 }
@@ -205,7 +205,7 @@ async fn follower_resets_its_watches_after_installing_a_snapshot() {
     let mut held = message(&mut stream).await.header.expect("a header").revision;
     let missed = index(&behind.rest, "appliedIndex").await;
     behind.pause();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while index(&leader.rest, "purgedIndex").await <= missed + 5 {
         assert!(Instant::now() < deadline, "the leader did not purge its log");
         fill(&mut writer, "w", 100).await;
@@ -324,7 +324,7 @@ async fn large_catalog_is_sent_in_parts_and_stalled_clients_do_not_starve_others
             Ok(response) => break assert!(matches!(response.expect("a message").kind, Some(Kind::Reset(_)))),
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}"),
         }
-        assert!(begun.elapsed() < PATIENCE, "stalled clients starve a new watch");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "stalled clients starve a new watch");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -347,9 +347,10 @@ async fn first_frame(node: &str) -> (u16, String) {
     let request = Request::get(format!("{node}/v1/watch?service=busy")).header("accept", "text/event-stream");
     let request = request.body(Empty::<Bytes>::new()).expect("valid");
     let client = Client::builder(TokioExecutor::new()).build_http();
-    let answer = timeout(PATIENCE, client.request(request)).await.expect("timed out").expect("a response");
+    let answer =
+        timeout(TEST_TIMEOUT, client.request(request)).await.expect("timed out").expect("a response");
     let status = answer.status().as_u16();
-    let piece = timeout(PATIENCE, answer.into_body().frame()).await.expect("timed out");
+    let piece = timeout(TEST_TIMEOUT, answer.into_body().frame()).await.expect("timed out");
     let piece = piece.and_then(|piece| piece.ok()?.into_data().ok()).unwrap_or_default();
     (status, String::from_utf8_lossy(&piece).into_owned())
 }
@@ -363,7 +364,7 @@ async fn leave_unread(node: &str, accept: &str) -> TcpStream {
     let mut stream = socket.connect(address).await.expect("the node should accept the connection");
     let request = format!("GET /v1/watch?service=busy HTTP/1.1\r\nhost: x\r\naccept: {accept}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("the connection should be open");
-    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
+    timeout(TEST_TIMEOUT, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     stream
 }
 
@@ -390,7 +391,7 @@ async fn stalled_client_is_disconnected_and_gets_a_reset() {
         .expect("the node should accept the connection");
     let request = b"GET /v1/watch?service=busy HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n";
     socket.write_all(request).await.expect("the connection should be open");
-    timeout(PATIENCE, socket.read_exact(&mut [0])).await.expect("timed out").expect("a response");
+    timeout(TEST_TIMEOUT, socket.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     let (mut stream, _open) = open(&mut client, "busy", "", 0).await.expect("a watch");
     let first = message(&mut stream).await.header.expect("a header").revision;
     assert_eq!(watchers(&node.rest).await, 3);
@@ -421,7 +422,7 @@ async fn stalled_client_is_disconnected_and_gets_a_reset() {
     progress.wait_for(|received| *received >= compacted).await.expect("the reader should still be running");
     let begun_waiting = Instant::now();
     while watchers(&node.rest).await > 1 {
-        assert!(begun_waiting.elapsed() < PATIENCE, "the stalled watchers were not disconnected");
+        assert!(begun_waiting.elapsed() < TEST_TIMEOUT, "the stalled watchers were not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
     assert!(!reader.is_finished(), "the reading watcher should stay connected");
@@ -429,14 +430,14 @@ async fn stalled_client_is_disconnected_and_gets_a_reset() {
 
     // Large unary responses time out too.
     for answer in unread_answers {
-        let read = timeout(PATIENCE, answer.collect()).await.expect("timed out");
+        let read = timeout(TEST_TIMEOUT, answer.collect()).await.expect("timed out");
         assert!(read.is_err(), "an unread response was not aborted");
     }
 
     // The client can still read the buffered messages, and then gets an error.
     let mut held = begun.revision;
     loop {
-        match timeout(PATIENCE, unread.message()).await.expect("timed out") {
+        match timeout(TEST_TIMEOUT, unread.message()).await.expect("timed out") {
             Ok(Some(response)) => held = held.max(response.header.expect("a header").revision),
             Ok(None) => panic!("an aborted stream ended without an error"),
             Err(_) => break,
@@ -454,7 +455,8 @@ async fn unread_answer(node: &str, what: &str, kind: &str) -> Incoming {
     let client = client.http2_only(true).http2_initial_stream_window_size(16 << 10).build_http();
     let request = Request::get(format!("{node}/{what}")).header("content-type", kind);
     let request = request.body(Empty::<Bytes>::new()).expect("valid");
-    let answer = timeout(PATIENCE, client.request(request)).await.expect("timed out").expect("a response");
+    let answer =
+        timeout(TEST_TIMEOUT, client.request(request)).await.expect("timed out").expect("a response");
     assert_eq!(answer.status(), 200, "{what}");
     answer.into_body()
 }
@@ -500,8 +502,10 @@ async fn write_large(client: &mut RegistryClient<Channel>, count: u64, ids: u64)
 /// Sends the registrations and waits until all have succeeded.
 async fn write(client: &mut RegistryClient<Channel>, requests: Vec<pb::PipelineRequest>) {
     let mut answers = client.pipeline(tokio_stream::iter(requests)).await.expect("a stream").into_inner();
-    while let Some(answer) =
-        timeout(PATIENCE, answers.message()).await.expect("timed out").expect("the stream should stay open")
+    while let Some(answer) = timeout(TEST_TIMEOUT, answers.message())
+        .await
+        .expect("timed out")
+        .expect("the stream should stay open")
     {
         assert!(matches!(answer.result, Some(pb::pipeline_response::Result::Register(_))), "{answer:?}");
     }
@@ -554,7 +558,7 @@ async fn unreachable_grpc_watcher_is_disconnected() {
     stop.send_replace(true);
     let begun = Instant::now();
     while watchers(&cluster.nodes[0].rest).await > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the watcher was not disconnected");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the watcher was not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -593,13 +597,13 @@ async fn unreachable_sse_watcher_is_disconnected() {
         .expect("the node should accept the connection");
     let request = b"GET /v1/watch HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n";
     stream.write_all(request).await.expect("the connection should be open");
-    timeout(PATIENCE, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
+    timeout(TEST_TIMEOUT, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     assert_eq!(watchers(&node.rest).await, 1);
     // Make the kernel drop all packets for this socket without acknowledging them.
     SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).expect("a filter that returns 0");
     let begun = Instant::now();
     while watchers(&node.rest).await > 0 {
-        assert!(begun.elapsed() < PATIENCE, "the watcher was not disconnected");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the watcher was not disconnected");
         sleep(Duration::from_millis(100)).await;
     }
 }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::node::PATIENCE;
+use super::node::TEST_TIMEOUT;
 
 /// The call timeout of the original registry's clients.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ pub async fn call(method: &str, url: &str, body: &str) -> Reply {
 
 /// Like [`call`], for requests that should hit the node's own timeout, which is only one second below [`CALL_TIMEOUT`].
 pub async fn call_with_long_timeout(method: &str, url: &str, body: &str) -> Reply {
-    let reply = try_call_within(PATIENCE, method, url, body).await;
+    let reply = try_call_within(TEST_TIMEOUT, method, url, body).await;
     reply.unwrap_or_else(|error| panic!("{method} {url}: {error:#}"))
 }
 

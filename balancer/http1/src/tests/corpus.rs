@@ -448,11 +448,7 @@ fn responses() {
             "unsupported Transfer-Encoding",
         ),
         ("GET", "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", "Transfer-Encoding in HTTP/1.0"),
-        (
-            "GET",
-            "HTTP/1.1 200 OK\nContent-Length: 2\n\nhi",
-            "line does not end with CRLF",
-        ),
+        ("GET", "HTTP/1.1 200 OK\nContent-Length: 2\n\nhi", "line does not end with CRLF"),
         ("GET", "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", "invalid header field"),
         ("GET", "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", "invalid header field"),
         ("GET", "HTTP/1.1 99 Low\r\n\r\n", "invalid start line"),

@@ -10,7 +10,7 @@ use crate::control::record::{Change, Event, InstanceStatus, Record};
 use crate::control::state::{Policy, State};
 
 /// Only a hanging probe takes this long.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
     let record = Record {
@@ -34,7 +34,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
 }
 
 fn prober(method: Probe) -> Prober {
-    Prober { timeout: PATIENCE, method, statuses: vec![200, 204] }
+    Prober { timeout: TEST_TIMEOUT, method, statuses: vec![200, 204] }
 }
 
 /// Starts a server that replies to every connection with `bytes`.

@@ -28,7 +28,7 @@ fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthSt
 
 /// Explains a GET with this cookie, at the first round-robin position.
 fn explained(table: &Table, cookie: &str) -> Explanation {
-    let question = Question {
+    let question = ExplainRequest {
         method: "GET".into(),
         path: "/".into(),
         host: "shop.example".into(),

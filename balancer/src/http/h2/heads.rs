@@ -17,7 +17,7 @@ pub enum HeadError {
     TwoHosts,
     /// A connection-specific field, which has no meaning in HTTP/2 but would affect an HTTP/1 endpoint.
     #[error("connection-specific header is not allowed in HTTP/2")]
-    OfAConnection,
+    ConnectionSpecific,
     /// TE has a value other than `trailers`.
     #[error("unsupported TE")]
     Te,
@@ -72,7 +72,7 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
 
 fn check(headers: &HeaderMap) -> Result<(), HeadError> {
     if headers.keys().any(|name| is_connection_specific(Name::of(name.as_str().as_bytes()))) {
-        return Err(HeadError::OfAConnection);
+        return Err(HeadError::ConnectionSpecific);
     }
     match headers.get_all(header::TE).iter().all(|te| te.as_bytes().eq_ignore_ascii_case(b"trailers")) {
         true => Ok(()),

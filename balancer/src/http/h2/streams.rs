@@ -74,13 +74,13 @@ impl Streams {
     }
 
     /// Records that the socket accepted bytes.
-    pub fn took(&self) {
+    pub fn record_write(&self) {
         self.took.set(clock::now());
     }
 
     /// Whether output is pending and the client has read some since `then`. Frames queued behind that output have not
     /// reached the client yet.
-    pub fn is_taking(&self, then: Instant) -> bool {
+    pub fn is_reading_since(&self, then: Instant) -> bool {
         (self.unsent.get() > 0 || self.is_blocked.get()) && self.took.get() > then
     }
 
@@ -96,12 +96,12 @@ impl Streams {
     }
 
     /// Records that bytes were received from the client.
-    pub fn heard(&self) {
+    pub fn record_read(&self) {
         self.heard.set(clock::now());
     }
 
     /// Returns when bytes were last received from the client.
-    pub fn heard_at(&self) -> Instant {
+    pub fn last_read(&self) -> Instant {
         self.heard.get()
     }
 

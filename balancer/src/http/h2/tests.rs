@@ -17,13 +17,13 @@ use super::frames::{ConnectionError, Frames};
 use super::{Peer, heads, serve};
 use crate::config::{DebugHeaders, Limits};
 use crate::http::worker::{Shared, Worker};
-use crate::metrics::Metrics;
 use crate::picker::{Queue, Settings, Strategy};
 use crate::pool::{Address, Endpoint, Entry, HealthStatus, Pool};
 use crate::report;
 use crate::route::{self, Routes};
 use crate::table::Table;
 use crate::telemetry::exposition::Exposition;
+use crate::telemetry::metrics::Metrics;
 use crate::{clock, grpc, header_map};
 
 fn check(request: http::request::Builder, is_over: bool, expected: Expect) {

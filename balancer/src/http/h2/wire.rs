@@ -72,7 +72,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inner<S> {
     fn wrote(&mut self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.streams.blocked(sent.is_pending());
         if let Poll::Ready(Ok(bytes)) = sent {
-            self.streams.took();
+            self.streams.record_write();
             self.frames.sent(bytes, self.streams.take_delivered());
         }
         sent
@@ -110,7 +110,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
         } else {
             ready!(Pin::new(&mut me.stream).poll_read(cx, buf))?;
         }
-        me.streams.heard();
+        me.streams.record_read();
         if let Err(connection_error) = me.frames.received(&buf.filled()[before..], clock::now()) {
             me.streams.set_connection_error(connection_error);
             if let ConnectionError::Broken(_) = connection_error {

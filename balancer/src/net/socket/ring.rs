@@ -53,7 +53,8 @@ impl Ring {
             let send = opcode::Send::new(types::Fd(socket), bytes.as_ptr(), bytes.len() as u32).flags(flags);
             // SAFETY: the bytes are borrowed until this function returns. By then each send has completed, or has never been
             // submitted and is gone with the ring.
-            unsafe { queue.push(&send.build().user_data(nth as u64)) }.expect("the submission queue holds SENDS_MAX entries");
+            unsafe { queue.push(&send.build().user_data(nth as u64)) }
+                .expect("the submission queue holds SENDS_MAX entries");
         }
         let mut left = queue.len();
         drop(queue);

@@ -182,7 +182,7 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
         });
     }
     let identity =
-        Identity::told(answer.cluster_id.clone(), config.id).map_err(|e| refused(e.to_string()))?;
+        Identity::from_peer(answer.cluster_id.clone(), config.id).map_err(|e| refused(e.to_string()))?;
     server.adopt(identity).await?;
     let (Config { id, .. }, at) = (config, &config.advertise);
     info!(

@@ -123,7 +123,7 @@ pub struct Identity {
 
 impl Identity {
     /// Creates an identity from a cluster id sent by a peer. The id is validated so that it fits a manifest slot.
-    pub fn told(cluster_id: String, node_id: u64) -> Result<Self, Invalid> {
+    pub fn from_peer(cluster_id: String, node_id: u64) -> Result<Self, Invalid> {
         check_name("cluster_id", &cluster_id)?;
         Ok(Self { cluster_id, node_id })
     }

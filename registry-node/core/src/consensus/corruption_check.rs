@@ -116,14 +116,14 @@ impl CorruptionCheck {
         }
         if consensus.0.quarantine.is_on() {
             // Retry the transfer: the earlier target may have been slow, or there was none.
-            consensus.hand_over().await;
+            consensus.try_transfer_leadership().await;
         }
         let own = consensus.0.id;
         let members = consensus.members();
         let others = members.iter().filter(|member| member.id != own);
         let asked = others.map(async |Member { id, peer, .. }| {
             let deadline = Instant::now() + ROUND;
-            (*id, consensus.0.peers.catalog_marks(*id, peer, consensus.0.feature_level, deadline).await)
+            (*id, consensus.0.peers.catalog_hashes(*id, peer, consensus.0.feature_level, deadline).await)
         });
         let mut checkpoints = BTreeMap::from([(own, consensus.checkpoints())]);
         // The level that every member supports, or `None` if a member did not respond.

@@ -107,20 +107,20 @@ impl Consensus {
         let mut before = None;
         while !self.stopped() {
             sleep(ABANDONED_AFTER).await;
-            let halfway = self.halfway();
-            if halfway.is_some() && halfway == before {
+            let joint_config_log_id = self.joint_config_log_id();
+            if joint_config_log_id.is_some() && joint_config_log_id == before {
                 // An empty change performs only the second step, which also drops any node that was being removed.
                 match self.change(false, ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => tracing::info!("completed a change of voters that another leader had begun"),
                     Err(error) => tracing::warn!(%error, "failed to complete an abandoned change of voters"),
                 }
             }
-            before = halfway;
+            before = joint_config_log_id;
         }
     }
 
     /// Returns the log id of the joint configuration, if there is one and this node is the leader.
-    pub(super) fn halfway(&self) -> Option<LogId> {
+    pub(super) fn joint_config_log_id(&self) -> Option<LogId> {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = &metrics.membership_config;
@@ -151,7 +151,7 @@ impl Consensus {
             return refused(format!("node {id} is not a member: add it first"));
         };
         if matched.is_none() || !self.answering(&metrics).contains(&id) {
-            return refused(format!("node {id} does not answer: start it first"));
+            return refused(format!("node {id} has not responded yet: check that it is running"));
         }
         let (last, at) = (metrics.last_log_index.unwrap_or(0), matched.map_or(0, |id| id.index));
         if last.saturating_sub(at) > PROMOTION_LAG_MAX {
@@ -234,7 +234,7 @@ impl Consensus {
         match to {
             Some(to) if !others.contains(&to) => refused(format!("node {to} is not one of the other voters")),
             Some(to) if !answering.contains(&to) => {
-                refused(format!("node {to} does not answer: start it first"))
+                refused(format!("node {to} has not responded yet: check that it is running"))
             }
             Some(to) => Ok(to),
             None => {
@@ -275,7 +275,7 @@ impl Consensus {
     }
 
     /// Transfers leadership if this node is the leader and another voter is reachable.
-    pub async fn hand_over(&self) {
+    pub async fn try_transfer_leadership(&self) {
         if matches!(self.leader_state(), LeaderState::Here { .. })
             && let Err(error) = self.transfer(None).await
         {

@@ -28,7 +28,7 @@ pub fn missing(what: &'static str) -> Status {
     Status::invalid_argument(format!("the message has no {what}"))
 }
 
-pub fn garbled(what: &str, error: impl std::fmt::Display) -> Status {
+pub fn malformed_message(what: &str, error: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{what}: {error}"))
 }
 
@@ -58,11 +58,12 @@ pub fn appended(
         Answer::Partial(id) => {
             let mut known = sent.entries.iter().map(|entry| entry.log_id).chain(sent.prev_log_id);
             let taken = known.find(|known| to_log_id(known) == *id);
-            let taken = taken.ok_or_else(|| garbled("the last accepted entry", "it was not sent"))?;
+            let taken =
+                taken.ok_or_else(|| malformed_message("the last accepted entry", "it was not sent"))?;
             Ok(AppendEntriesResponse::PartialSuccess(Some(taken)))
         }
         Answer::Conflict(_) if sent.prev_log_id.is_none() => {
-            Err(garbled("a conflict", "a log cannot differ before its first entry"))
+            Err(malformed_message("a conflict", "a log cannot differ before its first entry"))
         }
         Answer::Conflict(_) => Ok(AppendEntriesResponse::Conflict),
         Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(parse_vote(Some(vote))?)),
@@ -101,8 +102,8 @@ pub fn snapshot(meta: &pb::SnapshotMeta) -> Result<(Vote, SnapshotMeta), Status>
     let last_log_id = log_id("the snapshot's last entry", meta.last_log.as_ref())?;
     check_not_newer_than_vote(&vote, last_log_id)?;
     check_entry_size("the membership", &meta.membership)?;
-    let last_membership =
-        codec::decode_stored_membership(&meta.membership).map_err(|e| garbled("the membership", e))?;
+    let last_membership = codec::decode_stored_membership(&meta.membership)
+        .map_err(|e| malformed_message("the membership", e))?;
     if *last_membership.log_id() > last_log_id {
         return Err(Status::invalid_argument("the snapshot's membership is newer than the snapshot"));
     }
@@ -118,7 +119,10 @@ pub fn installed(answer: &pb::SnapshotAck) -> Result<SnapshotResponse<Types>, St
 }
 
 /// Rejects log ids from a leader that conflict with the last `applied` entry, because applying cannot be undone.
-pub fn agrees(applied: Option<LogId>, told: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
+pub fn check_against_applied(
+    applied: Option<LogId>,
+    told: impl IntoIterator<Item = LogId>,
+) -> Result<(), Status> {
     let Some(applied) = applied else { return Ok(()) };
     let contradicts = |told: &LogId| told.index.cmp(&applied.index) != told.cmp(&applied);
     match told.into_iter().find(contradicts) {
@@ -131,7 +135,8 @@ pub fn agrees(applied: Option<LogId>, told: impl IntoIterator<Item = LogId>) -> 
 
 fn parse_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
     let vote = vote.ok_or_else(|| missing("vote"))?;
-    let leader = vote.leader.as_ref().ok_or_else(|| garbled("the vote", "the leader id is missing"))?;
+    let leader =
+        vote.leader.as_ref().ok_or_else(|| malformed_message("the vote", "the leader id is missing"))?;
     check_range("the vote's term", leader.term)?;
     Ok(Vote { leader_id: from_leader(leader), committed: vote.committed })
 }
@@ -140,15 +145,13 @@ fn leader_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
     let vote = parse_vote(vote)?;
     match vote.committed {
         true => Ok(vote),
-        false => {
-            Err(Status::invalid_argument("the request requires a leader's vote, but has a candidate's"))
-        }
+        false => Err(Status::invalid_argument("the request requires a leader's vote, but has a candidate's")),
     }
 }
 
 fn log_id(what: &'static str, id: Option<&pb::LogId>) -> Result<Option<LogId>, Status> {
     let Some(id) = id else { return Ok(None) };
-    let leader = id.leader.as_ref().ok_or_else(|| garbled(what, "the leader id is missing"))?;
+    let leader = id.leader.as_ref().ok_or_else(|| malformed_message(what, "the leader id is missing"))?;
     check_range(what, id.index)?;
     check_range(what, leader.term)?;
     Ok(Some(LogId { leader_id: from_leader(leader), index: id.index }))
@@ -156,14 +159,14 @@ fn log_id(what: &'static str, id: Option<&pb::LogId>) -> Result<Option<LogId>, S
 
 fn entry(bytes: &Bytes) -> Result<Entry, Status> {
     check_entry_size("a log entry", bytes)?;
-    codec::decode_entry(bytes).map_err(|error| garbled("a log entry", error))
+    codec::decode_entry(bytes).map_err(|error| malformed_message("a log entry", error))
 }
 
 /// Rejects data that is too large for a log frame. Writing it would fail the store permanently.
 fn check_entry_size(what: &str, bytes: &[u8]) -> Result<(), Status> {
     match bytes.len() {
         ..=ENTRY_BYTES_MAX => Ok(()),
-        len => Err(garbled(what, format!("it has {len} bytes; {ENTRY_BYTES_MAX} are allowed"))),
+        len => Err(malformed_message(what, format!("it has {len} bytes; {ENTRY_BYTES_MAX} are allowed"))),
     }
 }
 
@@ -191,7 +194,7 @@ fn check_not_newer_than_vote(vote: &Vote, id: Option<LogId>) -> Result<(), Statu
 fn check_range(what: &str, number: u64) -> Result<(), Status> {
     match number < COUNT_MAX {
         true => Ok(()),
-        false => Err(garbled(what, format!("{number} is out of range"))),
+        false => Err(malformed_message(what, format!("{number} is out of range"))),
     }
 }
 

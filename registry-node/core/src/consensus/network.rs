@@ -62,7 +62,7 @@ impl Network {
     }
 
     /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
-    pub fn leads_with(&self, raft: Raft<Types, StateMachine>) {
+    pub fn set_raft(&self, raft: Raft<Types, StateMachine>) {
         assert!(self.0.raft.set(raft).is_ok(), "consensus starts once");
     }
 

@@ -40,7 +40,10 @@ pub fn accept(
                 }
             };
             let Ok(permit) = permits.clone().try_acquire_owned() else {
-                warn!(max, "too many connections on the peer port: closing the new one (--peer-connections-max)");
+                warn!(
+                    max,
+                    "too many connections on the peer port: closing the new one (--peer-connections-max)"
+                );
                 continue;
             };
             let (ready, stop) = (ready.clone(), stop.clone());

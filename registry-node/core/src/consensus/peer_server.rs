@@ -29,7 +29,7 @@ use super::{
     Consensus, codec,
     codec::Identity,
     error::removed_id_message,
-    message::{self, garbled, missing, to_log_id, to_vote},
+    message::{self, malformed_message, missing, to_log_id, to_vote},
     metadata, peer_port,
     peers::{MESSAGE_BYTES_MAX, to_peer},
     types::{Chunks, EncodedProposal, LogId, Payload, Snapshot, Vote},
@@ -231,7 +231,7 @@ impl Consensus {
     /// request goes on to Raft, which responds with the higher vote.
     fn shares_history(&self, vote: &Vote, told: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
         let applied = *self.0.applied.borrow();
-        message::agrees(applied, told).or_else(|refusal| {
+        message::check_against_applied(applied, told).or_else(|refusal| {
             let deposed = *vote < self.0.raft.server_metrics().borrow_watched().vote;
             if deposed { Ok(()) } else { Err(refusal) }
         })
@@ -349,7 +349,7 @@ impl raft_server::Raft for PeerServer {
             return Err(Status::resource_exhausted(format!("at most {FORWARDED_MAX} proposals in one call")));
         }
         let proposals: Result<Vec<_>, _> = request.commands.into_iter().map(EncodedProposal::of).collect();
-        let proposals = proposals.map_err(|e| garbled("a proposal", e))?;
+        let proposals = proposals.map_err(|e| malformed_message("a proposal", e))?;
         let effects = consensus.propose_all_here(proposals).await;
         use pb::propose_outcome::{Effect, Result as Answer};
         let outcomes = effects.into_iter().map(|effect| match effect {
@@ -390,12 +390,12 @@ impl raft_server::Raft for PeerServer {
         let beat =
             |beat: pb::PeerBeat| Ok((InstanceId::new(beat.id)?, Some(beat.reg_rev).filter(|rev| *rev > 0)));
         let beats: Result<Vec<_>, registry_catalog::Invalid> = request.beats.into_iter().map(beat).collect();
-        let beats = beats.map_err(|e| garbled("a heartbeat", e.why))?;
+        let beats = beats.map_err(|e| malformed_message("a heartbeat", e.why))?;
         let renewed = renew(beats).await.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(pb::PeerHeartbeatResponse { renewed }))
     }
 
-    async fn catalog_marks(
+    async fn catalog_hashes(
         &self,
         request: Request<pb::CatalogMarksRequest>,
     ) -> Result<Response<pb::CatalogMarksResponse>, Status> {
@@ -447,7 +447,7 @@ impl raft_server::Raft for PeerServer {
                 self.0.config.id, request.from
             )));
         }
-        let identity = Identity::told(request.cluster_id, self.0.config.id)
+        let identity = Identity::from_peer(request.cluster_id, self.0.config.id)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         match self.identity() {
             Some(ours) if ours != identity => {
@@ -473,7 +473,7 @@ pub(super) async fn receive(
     if total_bytes > SNAPSHOT_BYTES_MAX {
         return Err(Status::resource_exhausted(format!("a snapshot of {total_bytes} bytes is too large")));
     }
-    let unreadable = |error| garbled("the snapshot", error);
+    let unreadable = |error| malformed_message("the snapshot", error);
     let (mut chunks, mut catalog) = (Chunks::new(), Restoring::default());
     let mut bytes = 0;
     while let Some(chunk) = stream.try_next().await? {

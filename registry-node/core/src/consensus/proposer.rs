@@ -187,7 +187,7 @@ impl EncodedProposal {
     }
 
     /// Decodes a locally encoded proposal for a retry.
-    pub fn again(bytes: &Bytes) -> Self {
+    pub fn for_retry(bytes: &Bytes) -> Self {
         Self::of(bytes.clone()).expect("locally encoded proposals are valid")
     }
 

@@ -261,7 +261,10 @@ mod tests {
         assert!(poll!(&mut late).is_pending());
         gate.add_permits(10);
         let late = late.await;
-        assert!(late.iter().all(|point| matches!(point, Ok(2))), "a read was served by a round that began before it");
+        assert!(
+            late.iter().all(|point| matches!(point, Ok(2))),
+            "a read was served by a round that began before it"
+        );
         assert!(matches!(first.await, Ok(1)));
         assert_eq!(rounds.load(Ordering::SeqCst), 2);
     }

@@ -26,7 +26,7 @@ impl Consensus {
         self.0.raft.runtime_config().elect(false);
         self.0.quarantine.begin(format!("{why}; it waits for a restart, then its peers repair it"));
         // Run both concurrently: a hung disk must not delay the transfer, because this leader rejects every write.
-        let (condemned, ()) = tokio::join!(self.0.store.mark_corrupt(why), self.hand_over());
+        let (condemned, ()) = tokio::join!(self.0.store.mark_corrupt(why), self.try_transfer_leadership());
         condemned
     }
 }

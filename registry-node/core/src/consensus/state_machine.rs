@@ -178,7 +178,10 @@ impl RaftStateMachine<Types> for StateMachine {
         let (catalog, chunks) = match payload {
             Payload::Received(catalog, chunks) => (catalog, chunks),
             Payload::Stored(..) => {
-                let chunks = payload.chunks().await?.ok_or_else(|| invalid("the snapshot was replaced by a newer one"))?;
+                let chunks = payload
+                    .chunks()
+                    .await?
+                    .ok_or_else(|| invalid("the snapshot was replaced by a newer one"))?;
                 (Catalog::from_chunks(&chunks).map_err(invalid)?, chunks)
             }
         };

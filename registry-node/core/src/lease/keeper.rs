@@ -264,11 +264,8 @@ impl Inner {
     /// Locks the lease table for `term` and brings it up to date with the catalog.
     fn up_to_date(&self, term: u64) -> MutexGuard<'_, LeaseTable> {
         let mut table = self.table();
-        let changes = if table.term >= Some(term) {
-            self.watchable.since(table.revision)
-        } else {
-            Changes::Compacted
-        };
+        let changes =
+            if table.term >= Some(term) { self.watchable.since(table.revision) } else { Changes::Compacted };
         match changes {
             Changes::Compacted => self.arm(&mut table, term),
             Changes::Batches(batches) => {
@@ -323,13 +320,7 @@ impl Inner {
     }
 
     /// Runs one tick: compensates for a stall and, if `may_expire` is set, returns the overdue leases.
-    fn tick(
-        &self,
-        term: u64,
-        late: Duration,
-        now: Instant,
-        may_expire: bool,
-    ) -> Vec<(InstanceId, u64)> {
+    fn tick(&self, term: u64, late: Duration, now: Instant, may_expire: bool) -> Vec<(InstanceId, u64)> {
         let mut table = self.up_to_date(term);
         self.compensate(&mut table, late, term);
         let before = table.lessor.brake();

@@ -16,9 +16,8 @@ impl Registry {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let permit = timeout(self.limits.call_timeout, self.blocking_slot.clone().acquire_owned()).await;
-        let permit = permit.map_err(|_| consensus::Error::Overloaded {
-            what: "expensive queries waiting to run".into(),
-        })?;
+        let permit = permit
+            .map_err(|_| consensus::Error::Overloaded { what: "expensive queries waiting to run".into() })?;
         let permit = permit.expect("the semaphore is never closed");
         let work = move || {
             let _permit = permit;

@@ -46,12 +46,12 @@ pub struct Pipeline {
     beats: Vec<Beat>,
     parts: Vec<Part>,
     slow: FuturesUnordered<BoxFuture<'static, Renewed>>,
-    answers: Vec<Answered>,
+    answers: Vec<CallResponse>,
 }
 
 /// The response to one call.
 #[derive(Debug)]
-pub struct Answered {
+pub struct CallResponse {
     /// The client's sequence number for the call.
     pub seq: u64,
     /// The duration of the call.
@@ -192,11 +192,11 @@ impl Pipeline {
 
     /// Queues an error response for a call that cannot start.
     pub fn refuse(&mut self, seq: u64, operation: &'static str, error: Error) {
-        self.answers.push(Answered { seq, took: Duration::ZERO, operation, result: Err(error) });
+        self.answers.push(CallResponse { seq, took: Duration::ZERO, operation, result: Err(error) });
     }
 
     /// Waits for one or more responses, in any order. Never completes if no call is in flight. Cancel-safe.
-    pub async fn next(&mut self) -> Vec<Answered> {
+    pub async fn next(&mut self) -> Vec<CallResponse> {
         loop {
             self.renew();
             if !self.answers.is_empty() {
@@ -224,7 +224,8 @@ impl Pipeline {
         let repeats = caller.repeats;
         let encoded = encode_command(command, caller);
         let bytes = encoded.bytes.clone();
-        let pending = Pending { seq, operation, id, bytes, deadline, repeats, unknown_outcome: None, last_error: None };
+        let pending =
+            Pending { seq, operation, id, bytes, deadline, repeats, unknown_outcome: None, last_error: None };
         let number = self.window.push(pending);
         self.submit(number, encoded, deadline);
     }
@@ -274,7 +275,7 @@ impl Pipeline {
         for number in std::mem::take(&mut self.again) {
             let Some(pending) = self.window.get(number) else { continue };
             pending.last_error = None;
-            let (encoded, deadline) = (EncodedProposal::again(&pending.bytes), pending.deadline);
+            let (encoded, deadline) = (EncodedProposal::for_retry(&pending.bytes), pending.deadline);
             self.submit(number, encoded, deadline);
         }
     }
@@ -327,20 +328,20 @@ impl Pipeline {
             };
             first += part.beats;
             let took = now.saturating_duration_since(part.begun);
-            self.answers.push(Answered { seq: part.seq, took, operation: "heartbeat", result });
+            self.answers.push(CallResponse { seq: part.seq, took, operation: "heartbeat", result });
         }
     }
 }
 
 impl Pending {
-    fn answer(self, outcome: consensus::Outcome, now: Instant, limit: Duration) -> Answered {
+    fn answer(self, outcome: consensus::Outcome, now: Instant, limit: Duration) -> CallResponse {
         let result = match outcome {
             Ok(effect) => done(&self.id, effect),
             // An earlier attempt may have taken effect, regardless of how the retry failed.
             Err(error) => Err(self.unknown_outcome.unwrap_or(error).into()),
         };
         let took = (now + limit).saturating_duration_since(self.deadline);
-        Answered { seq: self.seq, took, operation: self.operation, result }
+        CallResponse { seq: self.seq, took, operation: self.operation, result }
     }
 }
 

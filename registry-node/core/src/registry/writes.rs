@@ -98,7 +98,7 @@ impl Registry {
                 Err(error) => return Err(doubt.unwrap_or(error).into()),
                 Ok(effect) => return Ok(effect),
             }
-            next = EncodedProposal::again(&bytes);
+            next = EncodedProposal::for_retry(&bytes);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// It leads, in `term`, and answers.
 pub struct SingleNode {
@@ -57,7 +57,7 @@ impl SingleNode {
             tracker: &TaskTracker::new(),
         };
         let consensus = Consensus::start(parts).await.expect("it founds a cluster");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let term = loop {
             match consensus.confirmed_term() {
                 Some(term) => break term,

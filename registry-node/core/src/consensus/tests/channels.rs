@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::trio::{PATIENCE, Trio, until};
+use super::trio::{TEST_TIMEOUT, Trio, until};
 
 /// Enough entries to purge the log, which keeps 1,000 behind a snapshot and purges at least 256 at a time.
 const ENTRIES: usize = 1_300;
@@ -24,7 +24,10 @@ async fn entries_heartbeats_and_snapshots_use_separate_channels() {
     until("the leader sends a snapshot", || channels("InstallSnapshot") > 0).await;
     trio.cut(away.id, false);
     let effect = leader.register("after").await.expect("a quorum");
-    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("the follower catches up");
+    away.watchable
+        .reached(effect.revision, Instant::now() + TEST_TIMEOUT)
+        .await
+        .expect("the follower catches up");
 
     // Each channel is opened once and survives the partition.
     let all = trio.channels(leader.id, away.id);

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     super::settings,
-    trio::{PATIENCE, Trio},
+    trio::{TEST_TIMEOUT, Trio},
 };
 use crate::config::Config;
 
@@ -23,7 +23,10 @@ async fn reconnected_follower_does_not_disrupt_leader() {
     sleep_until(Instant::now() + Duration::from_secs(5)).await;
     trio.cut(away.id, false);
     let effect = leader.register("after").await.expect("a quorum");
-    away.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("the follower catches up");
+    away.watchable
+        .reached(effect.revision, Instant::now() + TEST_TIMEOUT)
+        .await
+        .expect("the follower catches up");
     sleep_until(Instant::now() + 3 * leader.consensus.election_max()).await;
     assert_eq!(trio.leader().await.id, leader.id);
     assert!(trio.nodes().all(|node| node.consensus.status().term == term), "the term changed");

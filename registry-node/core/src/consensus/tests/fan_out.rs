@@ -18,8 +18,9 @@ const EVERY: Duration = Duration::from_millis(1_000 + 2);
 async fn await_revision(watcher: &mut Watcher, revision: u64, by: Instant) {
     loop {
         let update = timeout_at(by, watcher.next()).await;
-        let update =
-            update.unwrap_or_else(|_| panic!("timed out waiting for revision {revision}")).expect("the watch is within its limits");
+        let update = update
+            .unwrap_or_else(|_| panic!("timed out waiting for revision {revision}"))
+            .expect("the watch is within its limits");
         if matches!(update, Update::Events { .. }) && update.revision() >= revision {
             return;
         }
@@ -30,8 +31,10 @@ async fn await_revision(watcher: &mut Watcher, revision: u64, by: Instant) {
 async fn changes_reach_all_watchers_within_200_ms() {
     let trio = Trio::start().await;
     let start = trio.leader().await.watchable.revision();
-    let mut watchers: Vec<Watcher> =
-        trio.nodes().map(|node| node.watchable.watcher(None, Some(start)).expect("the watch is within its limits")).collect();
+    let mut watchers: Vec<Watcher> = trio
+        .nodes()
+        .map(|node| node.watchable.watcher(None, Some(start)).expect("the watch is within its limits"))
+        .collect();
     for number in 0..40 {
         // Write through each node, at varying offsets from the Raft heartbeat.
         let through = trio.nodes().nth(number % 3).expect("three nodes");
@@ -53,7 +56,10 @@ async fn idle_watch_receives_progress_every_second() {
     let mut idle: Vec<(Watcher, Instant)> = trio
         .nodes()
         .map(|node| {
-            (node.watchable.watcher(quiet.clone(), Some(start)).expect("the watch is within its limits"), Instant::now())
+            (
+                node.watchable.watcher(quiet.clone(), Some(start)).expect("the watch is within its limits"),
+                Instant::now(),
+            )
         })
         .collect();
     for number in 0..20 {
@@ -61,7 +67,8 @@ async fn idle_watch_receives_progress_every_second() {
         let effect = through.register(&format!("i{number}")).await.expect("a quorum");
         sleep_until(Instant::now() + SOON).await;
         for (watcher, last_update) in &mut idle {
-            let update = timeout_at(*last_update + EVERY, watcher.next()).await.expect("progress every second");
+            let update =
+                timeout_at(*last_update + EVERY, watcher.next()).await.expect("progress every second");
             let update = update.expect("the watch is within its limits");
             assert!(matches!(update, Update::Progress { .. }), "{update:?}");
             assert!(update.revision() >= effect.revision, "{update:?} after {effect:?}");

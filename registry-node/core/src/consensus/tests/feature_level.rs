@@ -13,7 +13,7 @@ use tonic::Code;
 
 use super::{
     super::{EncodedProposal, Error, Reply},
-    trio::{Node, PATIENCE, Trio, registration, until},
+    trio::{Node, TEST_TIMEOUT, Trio, registration, until},
 };
 
 /// The cluster's level, as each node has applied it.
@@ -26,7 +26,7 @@ async fn raise(leader: &Node) {
     let command = Command::SetFeatureLevel { level: 1 };
     let encoded =
         EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None });
-    leader.consensus.propose(encoded, Instant::now() + PATIENCE).await.expect("a quorum");
+    leader.consensus.propose(encoded, Instant::now() + TEST_TIMEOUT).await.expect("a quorum");
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,7 +60,7 @@ async fn node_below_cluster_level_halts() {
     assert!(why.contains("feature level 1, and node 3 supports only 0"), "{why}");
     // A pipelined write is also rejected at once. Retrying here would only delay the client's failover.
     let (reply, mut told) = oneshot::channel();
-    older.submit(registration("late"), Instant::now() + PATIENCE, Reply::One(reply));
+    older.submit(registration("late"), Instant::now() + TEST_TIMEOUT, Reply::One(reply));
     let told = told.try_recv().expect("an answer at once");
     assert!(matches!(&told, Err(Error::NotReady { why }) if why.contains("feature level 1")), "{told:?}");
 

@@ -7,7 +7,7 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{
     super::{Error, Outcome, forwarder::CALLS},
-    trio::{Node, PATIENCE, Trio, registration, until},
+    trio::{Node, TEST_TIMEOUT, Trio, registration, until},
 };
 
 /// Longer than an election, and shorter than the timeout of an unanswered call.
@@ -29,7 +29,7 @@ async fn queued_write_goes_to_next_leader() {
     let before = trio.calls("/Propose");
     let mut sent = Vec::new();
     while sent.len() < CALLS {
-        sent.push(register(follower, &format!("sent-{}", sent.len()), PATIENCE));
+        sent.push(register(follower, &format!("sent-{}", sent.len()), TEST_TIMEOUT));
         until("the write is forwarded", || trio.calls("/Propose") >= before + sent.len()).await;
     }
     let waiting = register(follower, "waiting", SOON).await.expect("no panic");
@@ -37,7 +37,11 @@ async fn queued_write_goes_to_next_leader() {
     for outcome in join_all(sent).await {
         assert!(matches!(outcome, Ok(Err(Error::Unknown { .. }))), "{outcome:?}");
     }
-    assert_eq!(follower.watchable.read(|catalog| catalog.len()), 1, "a write with an unknown outcome was resent");
+    assert_eq!(
+        follower.watchable.read(|catalog| catalog.len()),
+        1,
+        "a write with an unknown outcome was resent"
+    );
 }
 
 /// The followers still forward to the quarantined leader until it has transferred leadership.

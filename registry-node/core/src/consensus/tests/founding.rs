@@ -86,13 +86,15 @@ async fn member_limit_applies_only_to_new_clusters() {
     let origin = Origin::Bootstrap(members.collect());
     for (id, other) in [(1, 2), (2, 1)] {
         let refused =
-            bootstrap_with(&Config { origin: origin.clone(), ..config(id) }, &server(&config(other), None)).await;
+            bootstrap_with(&Config { origin: origin.clone(), ..config(id) }, &server(&config(other), None))
+                .await;
         let why = refused.expect_err("too many members").to_string();
         assert_eq!(why, "--members names 33 nodes; 32 are allowed");
     }
     let config = Config { origin, ..config(1) };
     let server = server(&config, Some(Identity { cluster_id: "ours".into(), node_id: 1 }));
     let found = Recovered { vote: Some(Vec::new()), ..Recovered::default() };
-    let bootstrapped = bootstrap(&config, &found, &server, &over_tcp()).await.expect("the cluster already exists");
+    let bootstrapped =
+        bootstrap(&config, &found, &server, &over_tcp()).await.expect("the cluster already exists");
     assert_eq!(&*bootstrapped.cluster_id, "ours");
 }

@@ -6,7 +6,7 @@ use registry_catalog::Outcome;
 use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::trio::{Node, PATIENCE, Trio};
+use super::trio::{Node, TEST_TIMEOUT, Trio};
 use crate::{consensus::Error, lease::LeaseKeeper, metrics::Metrics};
 
 /// Number of consecutive leaders. Each leads for half a lease.
@@ -36,7 +36,7 @@ async fn leader_changes_do_not_expire_renewed_leases() {
     let ttl = Duration::from_millis(record.spec.ttl_ms.into());
     let lease = (record.spec.id.clone(), Some(record.reg_rev));
     let beat = async || {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let leader = trio.leader().await;
             match keepers[&leader.id].renew_here(slice::from_ref(&lease), deadline).await {
@@ -50,7 +50,7 @@ async fn leader_changes_do_not_expire_renewed_leases() {
     for _ in 0..LEADERS {
         beat().await;
         sleep(ttl / 2).await;
-        trio.leader().await.consensus.hand_over().await;
+        trio.leader().await.consensus.try_transfer_leadership().await;
     }
     let last = trio.leader().await;
     assert!(last.consensus.status().term >= term + LEADERS, "some leadership transfers failed");
@@ -75,7 +75,7 @@ async fn heartbeat_to_hung_leader_goes_to_next_leader() {
     let leader = trio.leader().await.id;
     let keeper = keeper(trio.others(leader).next().expect("a follower"));
     trio.hang(leader);
-    let renewed = keeper.renew(&[], Instant::now() + PATIENCE).await;
+    let renewed = keeper.renew(&[], Instant::now() + TEST_TIMEOUT).await;
     assert!(renewed.is_ok(), "{renewed:?}");
 }
 
@@ -93,7 +93,7 @@ async fn out_of_service_node_rejects_heartbeats_at_once() {
     leader.consensus.remove(removed.id).await.expect("a quorum");
     for (keeper, reason) in keepers.iter().zip([WRONG, "was removed"]) {
         let began = Instant::now();
-        let refused = keeper.renew(&[], began + PATIENCE).await;
+        let refused = keeper.renew(&[], began + TEST_TIMEOUT).await;
         assert!(matches!(&refused, Err(Error::NotReady { why }) if why.contains(reason)), "{refused:?}");
         let took = began.elapsed();
         assert!(took <= AT_ONCE, "{reason}: it took {took:?}");

@@ -28,7 +28,7 @@ use super::{
         peers::Peers,
         types::{Batch, Entry, LeaderId, LogId, Membership, StoredMembership, Types, Vote},
     },
-    trio::{Node, PATIENCE, Trio, registration, registration_at},
+    trio::{Node, TEST_TIMEOUT, Trio, registration, registration_at},
 };
 use crate::config::Config;
 
@@ -75,7 +75,7 @@ impl Victim {
         let effect = trio.node(leader).register("before").await.expect("a quorum");
         let id = trio.others(leader).next().expect("a follower").id;
         let victim = trio.node(id);
-        victim.watchable.reached(effect.revision, Instant::now() + PATIENCE).await.expect("replicated");
+        victim.watchable.reached(effect.revision, Instant::now() + TEST_TIMEOUT).await.expect("replicated");
         trio.cut(id, true);
         let vote = victim.consensus.0.raft.metrics().borrow_watched().vote;
         let last = victim.consensus.0.applied.borrow().expect("something is applied");
@@ -430,7 +430,7 @@ async fn malformed_forwarded_request_is_rejected() {
         let request = pb::ReadIndexRequest { header: header.clone() };
         refused(&victim, "read index", victim.client().read_index(request)).await;
         let request = pb::CatalogMarksRequest { header };
-        refused(&victim, "marks", victim.client().catalog_marks(request)).await;
+        refused(&victim, "marks", victim.client().catalog_hashes(request)).await;
     }
     let cluster_id = victim.node().consensus.cluster_id().to_string();
     for (from, to, cluster_id) in
@@ -476,14 +476,14 @@ async fn malformed_peer_response_is_rejected() {
     };
     let appended = async |append: &AppendEntriesRequest<Types>, result: Option<Answer>| {
         let mut link = link_with_response(&pb::AppendResponse { result }).await;
-        link.append_entries(append.clone(), RPCOption::new(PATIENCE)).await
+        link.append_entries(append.clone(), RPCOption::new(TEST_TIMEOUT)).await
     };
     let voted = async |answer: pb::VoteResponse| {
         let (vote, last_log_id) = (Vote::new(4, 1), Some(last));
         let question = VoteRequest::<Types> { vote, last_log_id, leadership_transfer: false };
         let mut link = link_with_response(&answer).await;
-        let asked_before = link.pre_vote(question.clone(), RPCOption::new(PATIENCE)).await;
-        [asked_before, link.vote(question, RPCOption::new(PATIENCE)).await]
+        let asked_before = link.pre_vote(question.clone(), RPCOption::new(TEST_TIMEOUT)).await;
+        [asked_before, link.vote(question, RPCOption::new(TEST_TIMEOUT)).await]
     };
 
     let newer = Vote::new(5, 2);

@@ -30,9 +30,9 @@ async fn interrupted_voter_change_is_completed() {
     let gone = trio.others(leader.id).next().expect("a follower").id;
     tokio::select! {
         outcome = leader.consensus.remove(gone) => panic!("the change finished before it was interrupted: {outcome:?}"),
-        () = until("the first step is taken", || leader.consensus.halfway().is_some()) => {}
+        () = until("the first step is taken", || leader.consensus.joint_config_log_id().is_some()) => {}
     }
-    until("the second step is taken", || leader.consensus.halfway().is_none()).await;
+    until("the second step is taken", || leader.consensus.joint_config_log_id().is_none()).await;
     let others: BTreeSet<u64> = trio.others(gone).map(|node| node.id).collect();
     assert_eq!(leader.consensus.voters(), others);
     assert_eq!(leader.consensus.members().iter().map(|member| member.id).collect::<BTreeSet<u64>>(), others);

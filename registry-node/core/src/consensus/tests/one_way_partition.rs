@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     super::Error,
-    trio::{PATIENCE, Trio, registration},
+    trio::{TEST_TIMEOUT, Trio, registration},
 };
 
 /// The maximum election timeout. A leader without contact with a quorum stops sending after this time.
@@ -39,7 +39,10 @@ async fn leader_without_responses_stops_sending() {
         assert!(appends.iter().any(|at| *at > deaf), "the leader's appends still arrive");
         let silence = deaf + ELECTION_MAX + LATE..deaf + 3 * ELECTION_MAX;
         let heard: Vec<_> = appends.iter().filter(|at| silence.contains(at)).map(|at| *at - deaf).collect();
-        assert!(heard.is_empty(), "responses lost {after_ms} ms after a write; appends still arrived {heard:?} later");
+        assert!(
+            heard.is_empty(),
+            "responses lost {after_ms} ms after a write; appends still arrived {heard:?} later"
+        );
     }
 }
 
@@ -50,7 +53,7 @@ async fn isolated_leader_rejects_requests_until_reconnected() {
     let leader = trio.leader().await;
     leader.register("before").await.expect("a quorum");
     trio.cut(leader.id, true);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     // Until it detects the partition, the leader accepts writes that it cannot commit.
     for number in 0..8 {
         let consensus = leader.consensus.clone();

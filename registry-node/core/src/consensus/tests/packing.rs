@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     super::{EncodedProposal, Error, Outcome, Reply},
-    trio::{Node, PATIENCE, Trio, registration, registration_at},
+    trio::{Node, TEST_TIMEOUT, Trio, registration, registration_at},
 };
 
 /// Maximum size of a log entry, regardless of the number of queued proposals.
@@ -27,7 +27,7 @@ async fn submit_at_once(node: &Node, count: u64) -> Vec<Outcome> {
 async fn submit_all(node: &Node, proposals: impl Iterator<Item = EncodedProposal>) -> Vec<Outcome> {
     let (replies, mut answers) = mpsc::unbounded_channel();
     for (number, encoded) in (0..).zip(proposals) {
-        node.consensus.submit(encoded, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+        node.consensus.submit(encoded, Instant::now() + TEST_TIMEOUT, Reply::Many(number, replies.clone()));
     }
     drop(replies);
     let mut outcomes = Vec::new();
@@ -60,7 +60,7 @@ async fn a_proposal_that_is_too_large_is_refused() {
     let trio = Trio::start().await;
     for node in trio.nodes() {
         let large = registration_at("large", &"x".repeat(40_000));
-        let refused = node.consensus.propose(large, Instant::now() + PATIENCE).await;
+        let refused = node.consensus.propose(large, Instant::now() + TEST_TIMEOUT).await;
         assert!(matches!(&refused, Err(Error::Refused { why }) if why.contains("bytes")), "{refused:?}");
         node.register("small").await.expect("a quorum");
     }
@@ -80,7 +80,7 @@ async fn at_most_four_entries_are_in_flight() {
     let (replies, mut answers) = mpsc::unbounded_channel();
     for number in 0..PROPOSALS {
         let encoded = registration(&format!("i{number}"));
-        leader.consensus.submit(encoded, Instant::now() + PATIENCE, Reply::Many(number, replies.clone()));
+        leader.consensus.submit(encoded, Instant::now() + TEST_TIMEOUT, Reply::Many(number, replies.clone()));
         // Simulated time advances only when all tasks are idle, so each proposal arrives separately.
         sleep(Duration::from_millis(1)).await;
     }
@@ -116,7 +116,7 @@ async fn forwarded_batch_response_fits_in_one_message() {
     let leader = trio.leader().await.id;
     let follower = trio.others(leader).next().expect("a follower");
     let largest = registration_at("largest", &"x".repeat(24 << 10));
-    follower.consensus.propose(largest, Instant::now() + PATIENCE).await.expect("a quorum");
+    follower.consensus.propose(largest, Instant::now() + TEST_TIMEOUT).await.expect("a quorum");
     let id = InstanceId::new("largest").expect("valid");
     let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
     let change =
@@ -141,7 +141,8 @@ async fn reads_that_wait_share_a_round() {
         };
         let before = rounds();
         let reads =
-            join_all((0..256).map(|_| node.consensus.wait_for_read_index(Instant::now() + PATIENCE))).await;
+            join_all((0..256).map(|_| node.consensus.wait_for_read_index(Instant::now() + TEST_TIMEOUT)))
+                .await;
         assert!(reads.iter().all(Result::is_ok), "{reads:?}");
         let taken = rounds() - before;
         assert!((1..=2).contains(&taken), "256 reads at once took {taken} rounds on node {}", node.id);

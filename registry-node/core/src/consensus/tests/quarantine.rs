@@ -20,7 +20,7 @@ use super::{
         types::{LeaderId, LogId, Vote},
         verify,
     },
-    trio::{PATIENCE, Trio},
+    trio::{TEST_TIMEOUT, Trio},
 };
 
 const WHY: &str = "its catalog is wrong";
@@ -37,7 +37,7 @@ async fn quarantined_leader_steps_down_and_stops_serving() {
     let leader = trio.leader_among(&rest).await;
     let effect = leader.register("after").await.expect("a quorum");
     odd.watchable
-        .reached(effect.revision, Instant::now() + PATIENCE)
+        .reached(effect.revision, Instant::now() + TEST_TIMEOUT)
         .await
         .expect("the quarantined node still replicates entries");
 
@@ -116,7 +116,7 @@ async fn leader_with_hung_disk_steps_down_before_persisting_quarantine() {
     let trio = Trio::start().await;
     let odd = trio.leader().await;
     odd.register("before").await.expect("a quorum");
-    odd.disk_ms.store(1_000 * PATIENCE.as_millis() as u64, Ordering::Relaxed);
+    odd.disk_ms.store(1_000 * TEST_TIMEOUT.as_millis() as u64, Ordering::Relaxed);
     // Make the leader's catalog hash differ from the majority's.
     for node in trio.nodes() {
         node.consensus.0.checkpoints.note(CHECKPOINT_INTERVAL, u64::from(node.id == odd.id));

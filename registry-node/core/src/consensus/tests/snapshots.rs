@@ -25,7 +25,7 @@ use super::{
     },
     SingleNode,
     malformed_messages::{answered, network_to},
-    trio::{PATIENCE, Trio, registration},
+    trio::{TEST_TIMEOUT, Trio, registration},
 };
 use crate::config::Config;
 
@@ -100,7 +100,7 @@ async fn send_to_slow_peer(pace: Duration) -> Result<(), StreamingError<Types>> 
     let chunks = vec![Bytes::from(vec![0; 40_000]); 10];
     let payload = Payload::Received(Catalog::default(), chunks);
     let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: payload };
-    link.full_snapshot(vote, snapshot, pending(), RPCOption::new(PATIENCE)).await.map(drop)
+    link.full_snapshot(vote, snapshot, pending(), RPCOption::new(TEST_TIMEOUT)).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Timeout, in simulated time, for operations without a specified time limit.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 const IDS: [u64; 3] = [1, 2, 3];
 
@@ -249,13 +249,13 @@ impl Node {
 
     /// Registers an instance through this node.
     pub async fn register(&self, name: &str) -> Outcome {
-        self.consensus.propose(registration(name), Instant::now() + PATIENCE).await
+        self.consensus.propose(registration(name), Instant::now() + TEST_TIMEOUT).await
     }
 
     /// Registers an instance, with retries. A leader that was isolated rejects writes until it discovers the new
     /// leader.
     pub async fn register_again(&self, name: &str) -> Effect {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             match self.register(name).await {
                 Ok(effect) => return effect,
@@ -285,7 +285,7 @@ pub fn registration_at(name: &str, url: &str) -> EncodedProposal {
 
 /// Waits until `done` returns true. Panics with `what` on timeout.
 pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -37,7 +37,9 @@ impl TestLeader {
         let command = Command::Register { spec: spec.into(), expected: None };
         let encoded = EncodedProposal::new(Proposal { command, cause: Arc::default(), origin: None });
         let done = self.keeper.0.consensus.propose(encoded, Instant::now() + TIMEOUT).await;
-        let Outcome::Registered(record) = done.expect("the node is the leader").outcome else { panic!("not registered") };
+        let Outcome::Registered(record) = done.expect("the node is the leader").outcome else {
+            panic!("not registered")
+        };
         (instance(id), Some(record.reg_rev))
     }
 

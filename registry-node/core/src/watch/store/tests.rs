@@ -71,7 +71,8 @@ impl ClientState {
 #[tokio::test]
 async fn change_wakes_only_affected_watchers() {
     let watchable = WatchableStore::new(2_000);
-    let follow = |service: &str| watchable.watcher(Some(name(service)), Some(0)).expect("below the watcher limit");
+    let follow =
+        |service: &str| watchable.watcher(Some(name(service)), Some(0)).expect("below the watcher limit");
     let mut quiet: Vec<_> = (0..1_000).map(|n| follow(&format!("quiet-{n}"))).collect();
     let mut waits: Vec<_> = quiet.iter_mut().map(|watcher| Box::pin(watcher.next())).collect();
     for wait in &mut waits {
@@ -102,11 +103,14 @@ async fn change_wakes_only_affected_watchers() {
 async fn watchers_of_a_service_share_updates() {
     let watchable = WatchableStore::new(8);
     put(&watchable, "a", "web");
-    let mut watchers: Vec<_> =
-        (0..3).map(|_| watchable.watcher(Some(name("web")), None).expect("below the watcher limit")).collect();
+    let mut watchers: Vec<_> = (0..3)
+        .map(|_| watchable.watcher(Some(name("web")), None).expect("below the watcher limit"))
+        .collect();
     let mut snapshots = Vec::new();
     for watcher in &mut watchers {
-        let Update::Reset { snapshot, .. } = watcher.next().await.expect("an update") else { panic!("a reset") };
+        let Update::Reset { snapshot, .. } = watcher.next().await.expect("an update") else {
+            panic!("a reset")
+        };
         snapshots.push(snapshot);
     }
     assert!(snapshots.iter().all(|snapshot| Arc::ptr_eq(snapshot, &snapshots[0])));
@@ -181,8 +185,9 @@ async fn snapshot_install_resets_watchers() {
 #[tokio::test]
 async fn concurrent_snapshots_are_limited() {
     let watchable = WatchableStore::new(1_000);
-    let mut watchers: Vec<_> =
-        (0..SNAPSHOTS_AT_ONCE + 1).map(|_| watchable.watcher(None, None).expect("below the watcher limit")).collect();
+    let mut watchers: Vec<_> = (0..SNAPSHOTS_AT_ONCE + 1)
+        .map(|_| watchable.watcher(None, None).expect("below the watcher limit"))
+        .collect();
     let mut last = watchers.pop().expect("one more than fits");
     let mut resets = Vec::new();
     for watcher in &mut watchers {

@@ -209,7 +209,8 @@ impl Watcher {
         let turn = tokio::time::timeout(SNAPSHOT_WAIT, turn).await.map_err(|_| TooManyResets)?;
         let turn = turn.expect("the semaphore is never closed");
         let state = self.subscription.watchable.state();
-        let topic = state.topics.get(&self.subscription.service).expect("a topic exists while it has a watcher");
+        let topic =
+            state.topics.get(&self.subscription.service).expect("a topic exists while it has a watcher");
         // Concurrent watchers wait on this lock and then share the snapshot.
         let mut sent = topic.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(snapshot) = sent.upgrade()

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::access::line::write;
+use crate::telemetry::access::line::write;
 
 /// Maximum length of a forwarded `tracestate`. Vendors must support at least this much (§3.3.1.5).
 const STATE_BYTES_MAX: usize = 512;
