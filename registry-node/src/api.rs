@@ -1,10 +1,10 @@
-//! What clients see: gRPC, REST and the original's API, all on every client port.
+//! The client API. Every client port serves gRPC, REST and the legacy API.
 //!
-//! `convert` is the one place where the domain meets the wire: messages both ways, and one table from an error to
-//! its gRPC status, HTTP status and hints. `grpc`, `rest` and `legacy` only read a request, call one use case and
-//! write the answer; `pipeline` does so for many calls of one stream, and `watch` sends changes. `health` and
-//! `scrape` answer probes and scrapes. `observe` stands around every request, `serve` carries connections, `overload`
-//! tells those that are too many, and `slow_consumer` lets go of clients that read no more.
+//! `convert` translates between domain types and wire messages, and maps each error to its gRPC status, HTTP status and
+//! retry hints. `grpc`, `rest` and `legacy` parse a request, call one `Registry` method and write the response.
+//! `pipeline` does the same for a stream of calls, and `watch` streams changes. `health` and `scrape` serve probes and
+//! metrics. `observe` is the middleware around every request, `serve` runs connections, `overload` rejects excess
+//! connections and streams, and `slow_consumer` disconnects clients that stop reading.
 
 mod convert;
 mod grpc;
@@ -41,10 +41,11 @@ use registry_core::{
 use reply::Problem;
 pub use serve::serve;
 
-/// Records that are encoded at once: that takes some milliseconds, and peers expect a heartbeat every 100.
-const AT_ONCE_MAX: usize = 4_096;
+/// Maximum number of records to encode on a worker thread. This many take a few milliseconds, and peers expect a
+/// heartbeat every 100 ms.
+const INLINE_ENCODE_MAX: usize = 4_096;
 
-/// What every handler has at hand. Cheap to clone, and small: every stream holds one.
+/// State shared by all handlers. It is a single pointer, because every stream holds a clone.
 #[derive(Clone)]
 struct Api(Arc<Parts>);
 
@@ -65,20 +66,20 @@ impl Deref for Api {
 }
 
 impl Api {
-    /// Makes of a list what its client is sent; of a long one beside what must not wait for it.
+    /// Encodes a list response. A long list is encoded on a blocking thread so that it does not delay other tasks.
     async fn encoded<T: Send + 'static>(
         &self,
         list: Answer<Vec<Arc<Record>>>,
         encode: impl FnOnce(Answer<Vec<Arc<Record>>>) -> T + Send + 'static,
     ) -> Result<T, Error> {
         match list.value.len() {
-            0..=AT_ONCE_MAX => Ok(encode(list)),
+            0..=INLINE_ENCODE_MAX => Ok(encode(list)),
             _ => self.registry.run_blocking(move || encode(list)).await,
         }
     }
 }
 
-/// Everything the client ports serve: REST and gRPC, told apart by path.
+/// Builds the router for the client ports. The path distinguishes REST from gRPC.
 pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
     let refusals = overload::Refusals::new(metrics.clone());
     let api = Api(Arc::new(Parts { registry, limits, metrics, heads: watch::Heads::default(), refusals }));
@@ -94,10 +95,10 @@ pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) ->
 }
 
 async fn no_such_path(uri: Uri, headers: HeaderMap) -> Response {
-    let why = format!("{} is not served here", uri.path());
+    let why = format!("no route for {}", uri.path());
     observe::refuse(request::is_grpc(&headers), tonic::Code::Unimplemented, Problem::no_such_path(why))
 }
 
 async fn no_such_method(method: Method, uri: Uri) -> Problem {
-    Problem::no_such_method(format!("{method} is not served on {}", uri.path()))
+    Problem::no_such_method(format!("method {method} is not allowed for {}", uri.path()))
 }

@@ -1,4 +1,4 @@
-//! Flags and environment, read once, checked, and handed down as typed values. Nothing else reads them.
+//! Parses and validates flags and environment variables, and converts them to a `Config`.
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -6,80 +6,81 @@ use clap::{Parser, Subcommand, ValueEnum};
 use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
 use registry_core::config::{Advertise, Config, Limits, Origin, Timers};
 
-/// The most that one of Raft's clocks may be set to: a cluster that notices a dead leader after ten minutes is none, and
-/// what is counted from it, a few times as much, stays far below what a number holds.
+/// Upper bound for the Raft timers. A longer failover time is of no practical use, and the bound keeps the timeouts
+/// that are multiples of these timers from overflowing.
 const TIMER_MS_MAX: u64 = 600_000;
 
-/// A registry node: keeps service records with its peers and answers gRPC and REST on both client ports.
+/// A registry node. Replicates service records with its peers and serves gRPC and REST on both client ports.
 ///
-/// Without a command it runs until SIGTERM. The commands are for the directory of a node that does not run.
+/// Without a command, the node runs until SIGTERM. The commands operate on the data directory of a stopped node.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "registry-node",
     version,
     args_conflicts_with_subcommands = true,
-    after_help = "Exit codes of a node: 0 stopped as told, 2 or 64 wrong flags, 78 it needs you and says for what, 74 its disk fails, \
-                  1 anything else. After the last two start it again."
+    after_help = "Exit codes of a node: 0 clean shutdown; 2 or 64 invalid arguments; 78 operator action required, see the log; \
+                  74 disk I/O error; 1 other error. Restart automatically only after 1 or 74."
 )]
 pub struct Args {
-    /// What to do instead of running
+    /// Offline command to run instead of the node
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// This node's id, unique for ever: a node that lost its directory comes back under a new one
+    /// Node id. Ids cannot be reused: a node that lost its data directory must rejoin with a new id
     #[arg(long, env = "REGISTRY_ID", default_value_t = 1)]
     pub id: u64,
-    /// A name for people [default: node-ID]
+    /// Human-readable node name [default: node-ID]
     #[arg(long, env = "REGISTRY_NAME")]
     pub name: Option<String>,
-    /// Where everything durable is kept
+    /// Data directory
     #[arg(long, env = "REGISTRY_DIR", default_value = "registry-data")]
     pub dir: PathBuf,
-    /// Where REST clients connect (gRPC works here too)
+    /// Listen address for REST clients (also accepts gRPC)
     #[arg(long, env = "REGISTRY_REST", default_value = "127.0.0.1:8081")]
     pub rest: SocketAddr,
-    /// Where gRPC clients connect (REST works here too)
+    /// Listen address for gRPC clients (also accepts REST)
     #[arg(long, env = "REGISTRY_GRPC", default_value = "127.0.0.1:9091")]
     pub grpc: SocketAddr,
-    /// Where the other nodes connect
+    /// Listen address for peers
     #[arg(long, env = "REGISTRY_PEER", default_value = "127.0.0.1:7091")]
     pub peer: SocketAddr,
-    /// The host name or address others reach this node by; needed when listening on 0.0.0.0 or `[::]`
+    /// Host name or IP address to advertise to clients and peers. Required when listening on 0.0.0.0 or `[::]`
     #[arg(long, env = "REGISTRY_ADVERTISE")]
     pub advertise: Option<String>,
-    /// The members the cluster starts with, itself included: ID=HOST:PEER_PORT,... [default: itself alone]
+    /// Initial cluster members, including this node: ID=HOST:PEER_PORT,... [default: this node only]
     #[arg(long, env = "REGISTRY_MEMBERS", value_delimiter = ',', value_parser = parse_member)]
     pub members: Vec<(u64, String)>,
-    /// Join a running cluster instead, as a learner: the peer address of any member
+    /// Join a running cluster as a learner, through the peer address of any member
     #[arg(long, env = "REGISTRY_JOIN", value_name = "HOST:PEER_PORT", conflicts_with = "members")]
     pub join: Option<String>,
-    /// Reach a peer elsewhere than the cluster says: ID=HOST:PORT,...
+    /// Connect to peers at these addresses instead of their advertised ones: ID=HOST:PORT,...
     #[arg(long, env = "REGISTRY_PEER_OVERRIDE", value_delimiter = ',', value_parser = parse_member)]
     pub peer_override: Vec<(u64, String)>,
-    /// How often the leader is heard from, in milliseconds
+    /// Raft heartbeat interval in milliseconds
     #[arg(long, env = "REGISTRY_HEARTBEAT_MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(10..=TIMER_MS_MAX))]
     pub heartbeat_ms: u64,
-    /// Shortest election time-out, in milliseconds
+    /// Minimum election timeout in milliseconds
     #[arg(long, env = "REGISTRY_ELECTION_MIN_MS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(..=TIMER_MS_MAX))]
     pub election_min_ms: u64,
-    /// Longest election time-out, in milliseconds
+    /// Maximum election timeout in milliseconds
     #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(..=TIMER_MS_MAX))]
     pub election_max_ms: u64,
-    /// Take a snapshot every so many log entries, and every 64 MiB of them
+    /// Take a snapshot after this many log entries, or after 64 MiB of entries
     #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_every: u64,
-    /// Log entries kept behind a snapshot, so that a node that lags a little needs no snapshot
+    /// Log entries to keep after a snapshot, so that a slightly lagging node can catch up from the log
     #[arg(long, env = "REGISTRY_LOG_KEEP", default_value_t = 1_000)]
     pub log_keep: u64,
-    /// Shortest lease that may be asked for, in milliseconds; at most 30000, which is given to who asks for none
+    /// Minimum lease TTL in milliseconds. Must not exceed the default TTL of 30000
     #[arg(long, env = "REGISTRY_TTL_MIN_MS", default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=30_000))]
     pub ttl_min_ms: u32,
-    /// Refuse writes while less than this is free on the disk of --dir, in MiB; 0 never refuses
+    /// Reject writes while the disk of --dir has less free space than this, in MiB. 0 disables the check
     #[arg(long, env = "REGISTRY_DISK_FREE_MIN_MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(..=1 << 20))]
     pub disk_free_min_mib: u64,
-    /// Keep a file of so many MiB in --dir that is given back when a node has to start on a full disk; 0 for none
+    /// Size in MiB of a ballast file in --dir, which is released so that the node can start on a full disk. 0 disables
+    /// it
     #[arg(long, env = "REGISTRY_BALLAST_MIB", default_value_t = 16, value_parser = clap::value_parser!(u64).range(..=1 << 10))]
     pub ballast_mib: u64,
-    /// Threads that serve clients and peers; the store has its own [default: half of the cores, at least one]
+    /// Threads that serve clients and peers. Storage uses separate threads [default: half of the CPU cores, at least 1]
     #[arg(long, env = "REGISTRY_WORKER_THREADS", value_parser = clap::value_parser!(u16).range(1..=1_024))]
     pub worker_threads: Option<u16>,
     /// Limits
@@ -87,92 +88,93 @@ pub struct Args {
     pub limits: LimitArgs,
 }
 
-/// What a node takes on, each bound with a name. A client that meets one is told which.
+/// Resource limits. The error that a client receives names the limit that it reached.
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Limits")]
 pub struct LimitArgs {
-    /// Connections on one client port; the limit of open files may allow fewer
+    /// Maximum connections per client port. The open file limit may reduce it
     #[arg(long, env = "REGISTRY_CONNECTIONS_MAX", default_value_t = 8_192, value_parser = at_least(1))]
     pub connections_max: u64,
-    /// Connections on the peers' port; a node needs four to each other node
+    /// Maximum connections on the peer port. A node needs four connections to each peer
     #[arg(long, env = "REGISTRY_PEER_CONNECTIONS_MAX", default_value_t = 256, value_parser = at_least(16))]
     pub peer_connections_max: u64,
-    /// Watches and pipelines on one connection; over HTTP/2 an eighth more calls find room beside them
+    /// Maximum watch and pipeline streams per connection. HTTP/2 allows 12.5% more streams for unary calls
     #[arg(long, env = "REGISTRY_STREAMS_PER_CONNECTION_MAX", default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(1..))]
     pub streams_per_connection_max: u32,
-    /// Until a connection's first bytes, and until its first request's whole head, in milliseconds
+    /// Timeout for a connection's first bytes, and for the headers of its first request, in milliseconds
     #[arg(long, env = "REGISTRY_HEAD_TIMEOUT_MS", default_value_t = 10_000, value_parser = at_least(100))]
     pub head_timeout_ms: u64,
-    /// Until a request's whole body, in milliseconds; streams have no such end
+    /// Timeout for reading a request body, in milliseconds. Does not apply to streams
     #[arg(long, env = "REGISTRY_BODY_TIMEOUT_MS", default_value_t = 10_000, value_parser = at_least(100))]
     pub body_timeout_ms: u64,
-    /// Until a client that reads nothing of a watch is let go, in milliseconds; an idle watch says something once a second
+    /// Disconnect a client that stops reading a watch for this long, in milliseconds. An idle watch sends one message
+    /// per second
     #[arg(long, env = "REGISTRY_STALL_TIMEOUT_MS", default_value_t = 60_000, value_parser = at_least(5_000))]
     pub stall_timeout_ms: u64,
-    /// Watches and polls that follow this node
+    /// Maximum watches and long polls on this node
     #[arg(long, env = "REGISTRY_WATCHERS_MAX", default_value_t = 20_000, value_parser = at_least(1))]
     pub watchers_max: u64,
-    /// Watches and polls from one address
+    /// Maximum watches and long polls per client address
     #[arg(long, env = "REGISTRY_WATCHERS_PER_CLIENT_MAX", default_value_t = 10_000, value_parser = at_least(1))]
     pub watchers_per_client_max: u64,
-    /// Writes of one pipeline that are not answered; beyond it nothing more is read
+    /// Maximum writes in flight per pipeline. At the limit, the node stops reading from the pipeline
     #[arg(long, env = "REGISTRY_CALLS_IN_FLIGHT_MAX", default_value_t = 4_096, value_parser = at_least(1))]
     pub calls_in_flight_max: u64,
-    /// Bytes of one request
+    /// Maximum request size in bytes
     #[arg(long, env = "REGISTRY_MESSAGE_BYTES_MAX", default_value_t = 1 << 20, value_parser = at_least(32 << 10))]
     pub message_bytes_max: u64,
-    /// Bytes of one record: all its texts, and 8 for each
+    /// Maximum record size in bytes, counted as the length of its strings plus 8 bytes per string
     #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = clap::value_parser!(u64).range(1_024..=24 << 10))]
     pub record_bytes_max: u64,
 }
 
 fn at_least(min: u64) -> clap::builder::RangedU64ValueParser {
-    // More than any machine has, and within a usize everywhere.
+    // The upper bound exceeds any practical value and fits in a usize on every platform.
     clap::builder::RangedU64ValueParser::new().range(min..=1 << 31)
 }
 
 impl Args {
-    /// How many threads serve clients and peers. A write is a chain of short steps, and waking another thread takes
-    /// longer than each of them: fewer threads answer sooner.
+    /// Returns the number of threads that serve clients and peers. A write is a chain of steps that are each shorter
+    /// than a thread wake-up, so fewer threads give lower latency.
     pub fn worker_threads(&self) -> usize {
         let half = || std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2));
         self.worker_threads.map_or_else(half, usize::from)
     }
 }
 
-/// What can be done with the directory of a node that does not run.
+/// Commands that operate on the data directory of a stopped node.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
-    /// Say what a stopped node's directory holds, and whether it is sound; changes nothing
+    /// Show and verify the contents of a stopped node's data directory, without modifying it
     Inspect(InspectArgs),
-    /// Begin a new cluster with what one node still has, after a majority was lost for good
+    /// Create a new cluster from one node's data after a permanent loss of quorum
     Recover(RecoverArgs),
 }
 
 /// Flags of `inspect`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(
-    after_help = "Exit codes: 0 everything is sound, 78 something is damaged (and named), 64 nothing to look at, or a node is \
-                  running there, 74 it cannot be read, 2 wrong flags."
+    after_help = "Exit codes: 0 no corruption found; 78 corruption found, see the output; 64 no data found, or a node is \
+                  using the directory; 74 read error; 2 invalid arguments."
 )]
 pub struct InspectArgs {
-    /// The node's --dir
+    /// The node's data directory (--dir)
     pub dir: PathBuf,
-    /// Dump the log instead: a JSON object a line, one for every command
+    /// Print the log instead of the summary, as one line of JSON per command
     #[arg(long, conflicts_with = "catalog")]
     pub log: bool,
-    /// Dump the catalog instead, as it is after the last entry: one JSON object
+    /// Print the catalog after the last log entry instead of the summary, as one JSON object
     #[arg(long)]
     pub catalog: bool,
-    /// How to print the summary
+    /// Output format of the summary
     #[arg(long, short, value_enum, default_value_t = Output::Text)]
     pub output: Output,
 }
 
-/// How to print.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object.
     Json,
@@ -181,75 +183,75 @@ pub enum Output {
 /// Flags of `recover`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(
-    long_about = "Begins a new cluster, of one node, with what the directory of one node of the old cluster still has. For when \
-                  a majority of the nodes is lost for good: nothing else brings the old cluster back. Says first what is \
-                  kept and what may be lost; does it only with --yes. The old directory is kept beside the new one.",
-    after_help = "Exit codes: 0 done, 64 --yes is missing (nothing was changed) or a node is running there, 78 there is nothing to \
-                  begin with (nothing was changed), 74 it was interrupted: start it again, 2 wrong flags."
+    long_about = "Creates a new single-node cluster from the data directory of one node of the old cluster. This is the only way \
+                  to recover after a majority of the nodes is permanently lost. The command prints which data is \
+                  kept and which may be lost, and makes changes only with --yes. The old directory is kept beside the new one.",
+    after_help = "Exit codes: 0 success; 64 --yes is missing (nothing was changed) or a node is using the directory; 78 no data to \
+                  recover from (nothing was changed); 74 interrupted, run the command again; 2 invalid arguments."
 )]
 pub struct RecoverArgs {
-    /// The --dir of the node that is left
+    /// The data directory (--dir) of the surviving node
     pub dir: PathBuf,
-    /// The node's id in the new cluster [default: the one it had]
+    /// The node's id in the new cluster [default: its previous id]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub id: Option<u64>,
-    /// Do it
+    /// Perform the recovery instead of only describing it
     #[arg(long)]
     pub yes: bool,
 }
 
 fn parse_member(text: &str) -> Result<(u64, String), String> {
-    let (id, address) = text.split_once('=').ok_or("say ID=HOST:PORT, as in 2=10.0.0.2:7091")?;
-    let id = id.trim().parse().map_err(|_| format!("{id:?} is no node id: say a number of 1 or more"))?;
+    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT, such as 2=10.0.0.2:7091")?;
+    let id = id.trim().parse().map_err(|_| format!("invalid node id {id:?}: expected a positive integer"))?;
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     match (id, port) {
-        (0, _) => Err("0 is no node id: ids start at 1".into()),
-        (_, None) => Err(format!("{address:?} has no port: say HOST:PORT")),
+        (0, _) => Err("invalid node id 0: ids start at 1".into()),
+        (_, None) => Err(format!("{address:?} has no port: expected HOST:PORT")),
         _ => Ok((id, address.trim().into())),
     }
 }
 
-/// Why the flags cannot be used together.
+/// An invalid flag value or combination of flags.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// `--id 0`.
-    #[error("0 is no node id: ids start at 1")]
+    #[error("invalid node id 0: ids start at 1")]
     Id,
     /// The node is not among `--members`.
     #[error(
         "node {id} is not among --members {members:?}: add {id}=HOST:PEER_PORT, or use --join to join a running cluster"
     )]
     NotAMember {
-        /// This node.
+        /// This node's id.
         id: u64,
-        /// The ids given.
+        /// The ids in `--members`.
         members: Vec<u64>,
     },
-    /// The same id twice.
-    #[error("--members names node {0} twice: name each member once")]
+    /// `--members` contains a duplicate id.
+    #[error("--members lists node {0} twice: list each member once")]
     Duplicate(u64),
-    /// The election range makes no sense with the heartbeat.
+    /// The election timeouts are inconsistent with each other or with the heartbeat interval.
     #[error(
         "--election-min-ms {min} must be at least twice --heartbeat-ms {heartbeat} and below --election-max-ms {max}"
     )]
     Timers {
         /// Heartbeat interval.
         heartbeat: u64,
-        /// Shortest election time-out.
+        /// Minimum election timeout.
         min: u64,
-        /// Longest election time-out.
+        /// Maximum election timeout.
         max: u64,
     },
-    /// A text that no member can have.
+    /// The node name or advertised address is invalid.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// Listening everywhere, and no address to tell others.
-    #[error("{0} is not an address others can connect to: say which is with --advertise HOST")]
+    /// A listen address is a wildcard and `--advertise` is not set.
+    #[error("cannot advertise the wildcard address {0}: set --advertise HOST")]
     Advertise(SocketAddr),
 }
 
 impl Args {
-    /// Checks what the flags say together.
+    /// Validates the flags and builds the configuration.
     pub fn check(self) -> Result<Config, Error> {
         if self.id == 0 {
             return Err(Error::Id);
@@ -279,20 +281,20 @@ impl Args {
     }
 
     fn limits(&self) -> Limits {
-        let said = &self.limits;
+        let args = &self.limits;
         Limits {
             ttl_min: Duration::from_millis(self.ttl_min_ms.into()),
-            record_bytes_max: said.record_bytes_max as usize,
-            message_bytes_max: said.message_bytes_max as usize,
-            watchers_max: said.watchers_max as usize,
-            watchers_per_client_max: said.watchers_per_client_max as usize,
-            calls_in_flight_max: said.calls_in_flight_max as usize,
-            connections_max: said.connections_max as usize,
-            peer_connections_max: said.peer_connections_max as usize,
-            streams_per_connection_max: said.streams_per_connection_max,
-            head_timeout: Duration::from_millis(said.head_timeout_ms),
-            body_timeout: Duration::from_millis(said.body_timeout_ms),
-            stall_timeout: Duration::from_millis(said.stall_timeout_ms),
+            record_bytes_max: args.record_bytes_max as usize,
+            message_bytes_max: args.message_bytes_max as usize,
+            watchers_max: args.watchers_max as usize,
+            watchers_per_client_max: args.watchers_per_client_max as usize,
+            calls_in_flight_max: args.calls_in_flight_max as usize,
+            connections_max: args.connections_max as usize,
+            peer_connections_max: args.peer_connections_max as usize,
+            streams_per_connection_max: args.streams_per_connection_max,
+            head_timeout: Duration::from_millis(args.head_timeout_ms),
+            body_timeout: Duration::from_millis(args.body_timeout_ms),
+            stall_timeout: Duration::from_millis(args.stall_timeout_ms),
             ..Limits::default()
         }
     }
@@ -303,7 +305,7 @@ impl Args {
             Some(host) => match host.trim_matches(['[', ']']).parse() {
                 Ok(ip) => format!("http://{}", SocketAddr::new(ip, port)),
                 Err(_) if host.contains([':', '/']) => {
-                    let why = "is more than a host: it is said without a scheme and a port";
+                    let why = "must be a host without a scheme or port";
                     return Err(Invalid::new("--advertise", why).into());
                 }
                 Err(_) => format!("http://{host}:{port}"),

@@ -1,4 +1,4 @@
-//! The `registry-node` program; everything is in the library.
+//! Entry point of the `registry-node` binary.
 
 use std::process::ExitCode;
 

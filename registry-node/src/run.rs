@@ -1,4 +1,4 @@
-//! The composition root: opens the store, finds the cluster, serves, and stops in order.
+//! Node startup and shutdown: opens the store, joins the cluster, serves clients and stops in order.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -29,29 +29,30 @@ use crate::{
     offline,
 };
 
-/// Exit codes, as `sysexits.h` has them, so that a supervisor can tell "start me again" from "look at me".
+/// Exit codes from `sysexits.h`. They let a supervisor decide between a restart and operator action.
 const EX_USAGE: u8 = 64;
 const EX_IOERR: i32 = 74;
 const EX_CONFIG: u8 = 78;
 
-/// Open files for the store, the peers and the process itself.
+/// File descriptors reserved for the store, peer connections and the process itself.
 const FILES_RESERVED: usize = 256;
 
-/// How often the room on the disk is looked after; a ballast that is needed again is back within it.
+/// Interval between checks of free disk space. A released ballast file is recreated at the next check that allows it.
 const FREE_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long open calls may take to finish once the node stops.
+/// Time allowed for in-flight calls to finish at shutdown.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Runs a node, or the command that is asked for instead. A node runs until SIGTERM or SIGINT; a second signal ends it at once.
+/// Runs a node or an offline command. A node runs until SIGTERM or SIGINT, and a second signal terminates it
+/// immediately.
 pub fn main(args: Args) -> ExitCode {
     match &args.command {
         Some(Command::Inspect(inspect)) => return offline::inspect(inspect),
         Some(Command::Recover(recover)) => return offline::recover(recover),
         None => {}
     }
-    let planted = match failpoints::from_environment() {
-        Ok(planted) => planted,
+    let injected = match failpoints::from_environment() {
+        Ok(injected) => injected,
         Err(error) => {
             eprintln!("registry-node: {error}");
             return ExitCode::from(EX_USAGE);
@@ -67,24 +68,24 @@ pub fn main(args: Args) -> ExitCode {
     };
     log_to_stderr();
     flux_runtime::log_panics();
-    if let Some(bug) = planted {
-        error!(%bug, "A BUG IS PLANTED IN THIS PROCESS: it is for tests alone, and will lose or invent data");
+    if let Some(bug) = injected {
+        error!(%bug, "A BUG IS INJECTED INTO THIS PROCESS: it is for tests only and will lose or corrupt data");
     }
     let mut runtime = runtime::Builder::new_multi_thread();
     let runtime = match runtime.worker_threads(threads).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            error!(%error, "no runtime");
+            error!(%error, "failed to start the async runtime");
             return ExitCode::FAILURE;
         }
     };
-    // On a worker as well: whatever wakes it there wakes no other thread.
+    // Run on a worker thread, so that waking this task does not have to wake another thread.
     let outcome = runtime.block_on(runtime.spawn(run(config))).unwrap_or_else(|panic| Err(panic.into()));
     runtime.shutdown_timeout(GRACE);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // For people, who may have started it by hand; but nobody waits for them, either.
+            // Print a plain line for interactive users, without blocking on stderr.
             let line = format!("registry-node: {error:#}\n");
             let _ = Lines::new(io::stderr()).write_all(line.as_bytes());
             ExitCode::from(exit_code(&error))
@@ -92,8 +93,8 @@ pub fn main(args: Args) -> ExitCode {
     }
 }
 
-/// openraft tells every step at `info`, and every heartbeat that a stopped peer misses at `warn`: neither is for
-/// people. A program that embeds this one may have set up its own log.
+/// Sets up logging, unless an embedding program has already done so. openraft is limited to `error`, because it logs
+/// every step at `info` and every heartbeat that a stopped peer misses at `warn`.
 fn log_to_stderr() {
     let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::ERROR);
     let stderr = Mutex::new(Lines::new(io::stderr()));
@@ -101,14 +102,14 @@ fn log_to_stderr() {
     let _ = tracing_subscriber::registry().with(lines.with_filter(levels)).try_init();
 }
 
-/// What a supervisor should make of it: 78 if starting again can only fail again, 74 if the disk fails.
+/// Maps an error to an exit code: 78 if a restart would fail again, 74 for a disk error, and 1 otherwise.
 fn exit_code(error: &anyhow::Error) -> u8 {
     let start = error.downcast_ref::<StartError>();
     match (error.downcast_ref::<storage::Error>(), start) {
         (Some(storage::Error::Io { .. }), _) | (_, Some(StartError::Bootstrap(BootstrapError::Io(_)))) => {
             EX_IOERR as u8
         }
-        // Who was asked may be away for a moment, or without a leader.
+        // The `--join` peer may be temporarily unreachable or have no leader.
         (_, Some(StartError::Bootstrap(BootstrapError::Join { .. }))) => 1,
         (Some(_), _) | (_, Some(StartError::Bootstrap(_) | StartError::Damaged { .. })) => EX_CONFIG,
         _ => 1,
@@ -126,7 +127,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let metrics = Arc::new(Metrics::new());
     let space = Space::of(&config.dir, config.disk_free_min, config.ballast)
         .map_err(|source| storage::Error::Io { dir: config.dir.clone(), source })?;
-    let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), end_the_process)?;
+    let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), exit_on_storage_error)?;
     let store = store.within(space.clone());
     tracker.spawn(check_free_space(space, stop.clone()));
     let server = peer_server(&config, &store, &recovered)?;
@@ -155,9 +156,9 @@ async fn run(config: Config) -> anyhow::Result<()> {
         Box::pin(async move { keeper.renew_here(&beats, tokio::time::Instant::now() + GRACE).await })
     }));
 
-    let limits = Arc::new(within_descriptors(config.limits.clone()));
+    let limits = Arc::new(apply_file_limit(config.limits.clone()));
     let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
-    // Only now: a client that cannot connect asks another node at once.
+    // Bind the client ports last. Until then clients get a connection error and fail over immediately.
     let (rest, grpc) = (listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?);
     let router = api::router(registry, metrics.clone(), limits.clone());
     info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), "started");
@@ -169,11 +170,11 @@ async fn run(config: Config) -> anyhow::Result<()> {
 
     tokio::select! {
         () = stop.cancelled() => {}
-        () = consensus.failed() => anyhow::bail!("consensus has failed: see the log"),
+        () = consensus.failed() => anyhow::bail!("consensus failed: see the log"),
     }
     info!("stopping");
-    // First the lead moves on, while forwarded calls can still be answered; then clients finish what is open.
-    let _ = tokio::time::timeout(GRACE, consensus.try_transfer_leadership()).await; // a disk that hangs must not hold it up
+    // Transfer leadership while forwarded calls can still be served, then let client calls finish.
+    let _ = tokio::time::timeout(GRACE, consensus.try_transfer_leadership()).await; // a hung disk must not block shutdown
     clients.close();
     let _ = tokio::time::timeout(GRACE, clients.wait()).await; // streams end with their connections
     consensus.stop().await;
@@ -181,27 +182,27 @@ async fn run(config: Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Raises the process's limit of open files as far as it may, and keeps the clients' share of it below what the
-/// store and the peers need.
-fn within_descriptors(limits: Limits) -> Limits {
+/// Raises the open file limit to its maximum, and lowers the client connection limit if necessary to leave descriptors
+/// for the store and the peers.
+fn apply_file_limit(limits: Limits) -> Limits {
     let files = flux_runtime::raise_open_files();
-    // Two client ports, each with those that are told that they are too many.
+    // There are two client ports, and each also needs descriptors for the connections that it is rejecting.
     let each = (files.saturating_sub(FILES_RESERVED) / 2).saturating_sub(api::REJECTIONS_MAX);
     if each < limits.connections_max {
         warn!(
             files,
             connections = each,
-            "the limit of open files bounds the connections of each client port"
+            "the open file limit reduces the maximum connections per client port"
         );
     }
     Limits { connections_max: limits.connections_max.min(each.max(1)), ..limits }
 }
 
-/// Watches over the room on the disk until the node stops.
+/// Checks free disk space periodically until the node stops.
 async fn check_free_space(space: Space, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let space = space.clone();
-        let _ = tokio::task::spawn_blocking(move || space.check_free_space()).await; // a slow disk must hold up nobody else
+        let _ = tokio::task::spawn_blocking(move || space.check_free_space()).await; // a slow disk must not block a worker
         let _ = tokio::time::timeout(FREE_SPACE_CHECK_INTERVAL, stop.cancelled()).await;
     }
 }
@@ -213,16 +214,16 @@ fn peer_server(config: &Config, store: &Store, recovered: &Recovered) -> Result<
     Ok(PeerServer::new(config, store.clone(), identity, initialised))
 }
 
-/// A failed sync cannot be repeated: what the kernel has dropped it reports once. Only a new start can tell what
-/// is on disk.
-fn end_the_process(error: &io::Error) {
-    error!(%error, "the store cannot be written: ending the process");
+/// Exits after a storage error. A failed fsync cannot be retried, because the kernel reports dropped writes only once.
+/// Only a restart can determine what is on disk.
+fn exit_on_storage_error(error: &io::Error) {
+    error!(%error, "failed to write to the store; exiting");
     std::process::exit(EX_IOERR);
 }
 
 async fn stop_on_signal(stop: CancellationToken) {
     let Ok(mut signals) = flux_runtime::shutdown_signals() else {
-        return error!("signals cannot be handled: only kill ends this process");
+        return error!("failed to install signal handlers; graceful shutdown is unavailable");
     };
     signals.next().await;
     stop.cancel();

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-/// A library's crate name, and the only places that may name it.
-const HOMES: [(&str, &[&str]); 6] = [
+/// Each library's crate name and the paths that may use it.
+const ALLOWED_PATHS: [(&str, &[&str]); 6] = [
     ("openraft", &["core/src/consensus"]),
     ("sled", &["storage/"]),
     ("axum", &["src/api"]),
@@ -16,37 +16,37 @@ const HOMES: [(&str, &[&str]); 6] = [
 const SOURCES: [&str; 5] = ["src", "catalog/src", "core/src", "envelope/src", "storage/src"];
 
 #[test]
-fn every_library_stays_in_its_folder() {
-    let mut strays = Vec::new();
+fn libraries_are_used_only_in_allowed_paths() {
+    let mut violations = Vec::new();
     visit_sources(|name, text| {
-        for (library, homes) in HOMES {
-            let at_home = homes.iter().any(|home| name.starts_with(home));
-            if !at_home && text.lines().any(|line| names(line, library)) {
-                strays.push(format!("{name} names {library}, which belongs to {homes:?}"));
+        for (library, homes) in ALLOWED_PATHS {
+            let is_allowed = homes.iter().any(|home| name.starts_with(home));
+            if !is_allowed && text.lines().any(|line| names(line, library)) {
+                violations.push(format!("{name} uses {library}, which is allowed only in {homes:?}"));
             }
         }
     });
-    assert!(strays.is_empty(), "{strays:#?}");
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
 /// `registry-catalog` uses no clock, task, random number or wire type.
 #[test]
-fn the_cores_are_pure() {
+fn catalog_is_pure() {
     let impure = ["tokio", "Instant::now()", "SystemTime", "fastrand", "proto", "HashMap", "HashSet"];
-    let mut strays = Vec::new();
+    let mut violations = Vec::new();
     visit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("catalog/src"), &mut |path, text| {
         // The lessor is not replicated, so it may depend on the order of a hash map.
         let impure = if path.ends_with("lessor.rs") { &impure[..5] } else { &impure[..] };
         let lines = text.lines().filter(|line| impure.iter().any(|word| names(line, word)));
-        strays.extend(lines.map(|line| format!("{path:?}: {line}")));
+        violations.extend(lines.map(|line| format!("{path:?}: {line}")));
     });
-    assert!(strays.is_empty(), "{strays:#?}");
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
-/// The wall clock may jump: it stamps what people read, and nothing else asks it. The kernel stamps files with it;
-/// there only a difference counts.
+/// The wall clock can jump, so it is used only for informational timestamps. File timestamps also come from it, but
+/// only their differences are used.
 #[test]
-fn the_wall_clock_is_for_people() {
+fn wall_clock_is_used_only_for_timestamps() {
     let clocks = ["SystemTime", "UNIX_EPOCH", "chrono", "CLOCK_REALTIME", "wall_ms"];
     let mut readers = Vec::new();
     visit_sources(|name, text| {
@@ -55,9 +55,9 @@ fn the_wall_clock_is_for_people() {
         readers.extend(readings.map(|line| format!("{name}: {}", line.trim())));
     });
     let allowed = [
-        // Provenance: who, why, and when.
+        // The timestamp in a change's provenance.
         "core/src/consensus.rs: let at_ms = crate::sim_context::wall_ms();",
-        // When a backup was taken.
+        // The timestamp of a backup.
         "src/api/convert.rs: taken_at_ms: SystemTime::UNIX_EPOCH.elapsed()",
     ];
     let own = |reader: &String| {
@@ -69,7 +69,7 @@ fn the_wall_clock_is_for_people() {
 
 /// docs/invariants.md lists every invariant, with the paths of existing files that check it.
 #[test]
-fn every_invariant_names_where_it_is_checked() {
+fn every_invariant_lists_its_checks() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(package.join("../docs/invariants.md")).expect("readable");
     let ids = [("S", 9), ("D", 5), ("E", 7), ("W", 12)];
@@ -80,10 +80,10 @@ fn every_invariant_names_where_it_is_checked() {
         let row = row.unwrap_or_else(|| panic!("{id} is not listed"));
         let place = row.split('|').nth(3).unwrap_or_default();
         let paths: Vec<&str> = place.split('`').skip(1).step_by(2).collect();
-        assert!(!paths.is_empty(), "{id} names no place");
+        assert!(!paths.is_empty(), "{id} lists no file");
         for path in paths {
             let there = package.join(path).exists() || package.join("..").join(path).exists();
-            assert!(there, "{id} names {path}, which does not exist");
+            assert!(there, "{id} lists {path}, which does not exist");
         }
     }
 }

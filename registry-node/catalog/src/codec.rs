@@ -1,7 +1,7 @@
-//! What leaves memory: proposals and outcomes, sealed in envelopes. `snapshot` is made of the same parts.
+//! Encoding of proposals and outcomes in envelopes. `snapshot` reuses the same structs.
 //!
-//! The structs here are frozen: version 1 is what they are, for ever. A change to the types above is a `V2` here,
-//! with a conversion from `V1`, a golden test beside the old one, and the next [`FEATURE_LEVEL`].
+//! The version 1 structs are frozen. A change to the catalog types needs a `V2` struct, a conversion from `V1`, a new
+//! golden test beside the old one, and the next [`FEATURE_LEVEL`].
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -16,31 +16,32 @@ use super::{
     },
 };
 
-/// The version written of proposals and outcomes, and the newest one read.
+/// The format version of proposals and outcomes that is written, and the newest that can be read.
 const VERSION: u16 = 1;
 
-/// The newest feature level that this program understands. Whatever older programs cannot read, or would apply in another
-/// way, is the next level, and must not be replicated before [`Catalog::feature_level`](super::Catalog::feature_level) has
-/// reached that: every member understands it then.
+/// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
+/// differently, needs the next level. It must not be replicated until
+/// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
+/// supports it.
 pub const FEATURE_LEVEL: u32 = 0;
 
-/// The proposal as it is replicated.
+/// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     envelope::seal(Kind::COMMAND, VERSION, &ProposalV1::from(proposal))
 }
 
-/// Reads what [`encode_proposal`] wrote.
+/// Decodes the output of [`encode_proposal`].
 pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, envelope::Error> {
     let proposal: ProposalV1<'_> = open(bytes, Kind::COMMAND)?;
     proposal.try_into().map_err(invalid)
 }
 
-/// The outcome as one node tells it to another.
+/// Encodes an outcome for sending to another node.
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
     envelope::seal(Kind::OUTCOME, VERSION, &OutcomeV1::from(outcome))
 }
 
-/// Reads what [`encode_outcome`] wrote.
+/// Decodes the output of [`encode_outcome`].
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, envelope::Error> {
     let outcome: OutcomeV1<'_> = open(bytes, Kind::OUTCOME)?;
     outcome.try_into().map_err(invalid)
@@ -52,13 +53,13 @@ fn open<'a, T: Deserialize<'a>>(bytes: &'a [u8], kind: Kind) -> Result<T, envelo
     envelope::decode(payload)
 }
 
-/// What is wrong with bytes that are whole, and say what cannot be.
+/// Converts a validation error in an otherwise intact payload.
 pub fn invalid(error: Invalid) -> envelope::Error {
     envelope::Error::Payload(error.to_string())
 }
 
 // ---- frozen: version 1 ----
-// Encoding borrows: a command's digest and a record's hash are taken of every command on every node.
+// The structs borrow their data, because every node encodes every command to compute its digest and record hash.
 
 #[derive(Serialize, Deserialize)]
 struct ProposalV1<'a> {
@@ -147,8 +148,8 @@ pub struct RecordV1<'a> {
     tail: RecordTailV1<'a>,
 }
 
-/// What of a record follows its spec: a hash that is through the spec goes on with it. In bytes a struct is no more than
-/// its fields.
+/// The fields of a record after its spec, so that hashing can continue from a `SpecHash`. Nesting a struct does not
+/// change the encoding.
 #[derive(Serialize, Deserialize)]
 pub struct RecordTailV1<'a> {
     reg_rev: u64,
@@ -157,7 +158,7 @@ pub struct RecordTailV1<'a> {
     changed: ProvenanceV1<'a>,
 }
 
-/// [`Status`] is still what it was in version 1, so it is written and read as this. The compiler tells once they differ.
+/// Version 1 encoding of [`Status`], which has not changed since. A change to `Status` causes a compile error here.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Status")]
 enum StatusV1 {
@@ -182,7 +183,7 @@ pub enum OutcomeV1<'a> {
     Refused(#[serde(with = "RefusalV1")] Refusal),
 }
 
-/// The same of [`Refusal`].
+/// Version 1 encoding of [`Refusal`], checked by the compiler in the same way.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Refusal")]
 enum RefusalV1 {

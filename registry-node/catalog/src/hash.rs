@@ -1,7 +1,8 @@
-//! The hashes of what the catalog holds and is told. By them it is noticed that a client has used a number for two
-//! commands, and that a node holds something else than the others.
+//! Hashes of commands, records and outcomes. They detect a sequence number that is reused for another command, and a
+//! node whose state differs from its peers'.
 //!
-//! Each is FNV-1a (64 bit) of bytes in version 1, mixed: the same on every node and on every architecture.
+//! Each hash is 64-bit FNV-1a over the version 1 encoding, followed by a mixing step. The result is the same on every
+//! node and architecture.
 
 use registry_envelope as envelope;
 use serde::Serialize;
@@ -11,35 +12,36 @@ use super::{
     types::{Command, Outcome, Record, Spec},
 };
 
-/// Names the definition of [`Catalog::hash`](super::Catalog::hash): hashes of another one cannot be compared.
+/// Version of the definition of [`Catalog::hash`](super::Catalog::hash). Hashes of different versions are not
+/// comparable.
 pub const HASH_VERSION: u32 = 2;
 
-/// How far the hashes of what holds a spec have come once they are through its bytes. A registration is hashed as a
-/// command, as a record and as an outcome, on every node, and its spec is nearly all of each: one pass serves them.
+/// Intermediate hash states after the bytes of a spec. Every node hashes a registration as a command, a record and an
+/// outcome. The spec is nearly all of each, so one pass over it serves all three.
 #[derive(Clone, Copy, Debug)]
 pub struct SpecHash {
-    /// Of a record, which begins with its spec.
+    /// The state for a record, whose encoding starts with its spec.
     in_record: u64,
-    /// Of [`Command::Register`] and of [`Outcome::Registered`]: both are the first of their kind, and say so first.
+    /// The state for [`Command::Register`] and [`Outcome::Registered`], whose encodings start with variant index 0.
     in_first: u64,
 }
 
-/// How the first variant of anything begins.
+/// The encoded index of an enum's first variant.
 const FIRST: u32 = 0;
 
 impl SpecHash {
-    /// Takes in a spec's bytes of version 1.
+    /// Hashes the version 1 encoding of a spec.
     pub fn of(spec: &Spec) -> SpecHash {
         let (mut in_record, mut in_first) = (FNV_OFFSET, fnv1a(FNV_OFFSET, &FIRST.to_le_bytes()));
         envelope::feed(&SpecV1::from(spec), |bytes| {
-            // Each waits for itself alone, so that the processor works on both at once.
+            // The two computations are independent, so the CPU runs them in parallel.
             (in_record, in_first) = fnv1a_both(in_record, in_first, bytes);
         });
         SpecHash { in_record, in_first }
     }
 }
 
-/// Of a record: its part of the catalog's. `spec` is that of its spec, if it is known.
+/// Returns a record's contribution to the catalog hash. `spec` is the hash of its spec, if already computed.
 pub fn record_hash(record: &Record, spec: Option<SpecHash>) -> u64 {
     match spec {
         Some(spec) => hash_on(spec.in_record, &RecordTailV1::from(record)),
@@ -47,7 +49,7 @@ pub fn record_hash(record: &Record, spec: Option<SpecHash>) -> u64 {
     }
 }
 
-/// Tells one command from another. `spec` is that of what it registers, if it is known.
+/// Returns a digest that identifies a command. `spec` is the hash of its spec, if already computed.
 pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
     match (command, spec) {
         (Command::Register { expected, .. }, Some(spec)) => hash_on(spec.in_first, expected),
@@ -55,7 +57,7 @@ pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
     }
 }
 
-/// Of what became of a command; `spec` is that of what was registered, if it is known.
+/// Hashes an outcome. `spec` is the hash of the registered spec, if already computed.
 pub fn outcome_hash(outcome: &Outcome, spec: Option<SpecHash>) -> u64 {
     match (outcome, spec) {
         (Outcome::Registered(record), Some(spec)) => {
@@ -65,12 +67,12 @@ pub fn outcome_hash(outcome: &Outcome, spec: Option<SpecHash>) -> u64 {
     }
 }
 
-/// Of a client's name.
+/// Hashes a client name.
 pub fn name_hash(name: &str) -> u64 {
     mix(fnv1a(FNV_OFFSET, name.as_bytes()))
 }
 
-/// Tells the items of a sum apart by what they are.
+/// Tags that distinguish the kinds of item in a sum of hashes.
 pub mod tag {
     pub const FEATURE_LEVEL: u64 = 1;
     pub const CLIENT: u64 = 2;
@@ -79,12 +81,12 @@ pub mod tag {
     pub const RETIRED_FLOOR: u64 = 5;
 }
 
-/// Of numbers in their order.
+/// Hashes a sequence of numbers. The result depends on their order.
 pub fn chain(numbers: &[u64]) -> u64 {
     numbers.iter().fold(0, |hash: u64, number| mix(hash.wrapping_add(mix(*number))))
 }
 
-/// FNV-1a goes on from `hash` over a value's bytes; then it is mixed.
+/// Continues FNV-1a from `hash` over the encoding of `value`, and mixes the result.
 fn hash_on<T: Serialize>(mut hash: u64, value: &T) -> u64 {
     envelope::feed(value, |bytes| hash = fnv1a(hash, bytes));
     mix(hash)
@@ -97,11 +99,11 @@ fn fnv1a(hash: u64, bytes: &[u8]) -> u64 {
     fnv1a_both(hash, hash, bytes).0
 }
 
-/// FNV-1a of the same bytes from two beginnings.
+/// Runs FNV-1a over the same bytes from two initial states.
 fn fnv1a_both(mut one: u64, mut other: u64, bytes: &[u8]) -> (u64, u64) {
     let (bytes, zeros) = match bytes {
-        // Numbers come as four or eight bytes, mostly small: a zero byte multiplies and nothing else, so that all of
-        // them at the end are one multiplication.
+        // Integers arrive as four or eight bytes and are usually small. A zero byte only multiplies the state, so
+        // trailing zeros collapse into one multiplication.
         &[_, 0, 0, 0] | &[_, 0, 0, 0, 0, 0, 0, 0] => (&bytes[..1], bytes.len() - 1),
         _ => (bytes, 0),
     };
@@ -116,7 +118,7 @@ fn fnv1a_both(mut one: u64, mut other: u64, bytes: &[u8]) -> (u64, u64) {
     }
 }
 
-/// The finaliser of SplitMix64: every bit of the input moves every bit of the result.
+/// The SplitMix64 finaliser. Every input bit affects every output bit.
 pub fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -133,9 +135,9 @@ mod tests {
     use crate::{InstanceId, Provenance, ServiceName};
 
     proptest! {
-        /// One pass over the spec gives what three passes over everything give.
+        /// The single-pass hashes equal plain FNV-1a over each complete encoding.
         #[test]
-        fn hashes_are_those_of_the_bytes(
+        fn hashes_match_plain_fnv1a(
             text in "[ -~]{0,300}",
             weight in any::<u32>(),
             (reg_rev, mod_rev, at_ms) in any::<(u64, u64, u64)>(),

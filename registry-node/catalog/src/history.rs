@@ -1,7 +1,7 @@
-//! The recent past, for watchers to resume from: a bounded ring of what changed, by revision.
+//! A bounded buffer of recent events, ordered by revision, from which watchers resume.
 //!
-//! One ring per node, shared by all watchers; a watcher is only a cursor into it. What is pushed out of it can no
-//! longer be replayed: a cursor from before that starts over with the present records.
+//! Each node has one buffer, and a watcher is a cursor into it. Evicted events cannot be replayed, so a watcher that is
+//! further behind restarts from a snapshot.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -12,35 +12,34 @@ use failpoints::Bug;
 
 use crate::{Event, EventKind, InstanceId, Record};
 
-/// Memory of the events kept. With records of 300 bytes that is the last 50 000 changes or more.
+/// Memory limit of the history. With 300-byte records it holds at least the last 50 000 changes.
 pub const BYTES_MAX: usize = 64 << 20;
 
-/// Batches kept: bounds what the estimate of bytes does not see.
+/// Maximum number of batches. It bounds the overhead that the size estimate misses.
 pub const BATCHES_MAX: usize = 1 << 17;
 
-/// Everything that one revision changed; never empty.
+/// The events of one revision. A batch is never empty.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// When.
+    /// The revision of all events in the batch.
     pub revision: u64,
-    /// What, in order. More than one for an expiry of several or a move between services.
+    /// The events, in order. There are several if several leases expire or an instance moves to another service.
     pub events: Vec<Event>,
 }
 
 impl Batch {
-    /// An estimate of the memory it pins.
+    /// Estimates the memory that the batch keeps alive.
     pub fn bytes(&self) -> usize {
-        /// A record's fixed part, its provenance, the containers around them, and what the allocator adds to each
-        /// of a dozen strings.
+        /// A record's fixed fields, provenance and containers, plus allocator overhead for a dozen strings.
         const OVERHEAD: usize = 704;
-        /// Of a pair of metadata: its place in the slice, and what the allocator adds to two strings.
+        /// A metadata pair's slice entry, plus allocator overhead for two strings.
         const PAIR: usize = 64;
-        /// The same of a tag.
+        /// A tag's vector entry, plus allocator overhead.
         const TAG: usize = 32;
         let record = |Record { spec, .. }: &Record| {
             OVERHEAD + PAIR * spec.metadata.len() + TAG * spec.tags.len() + spec.bytes()
         };
-        // What was before is often pinned by an earlier event as well, but that one is forgotten first.
+        // Count the previous record too. An earlier event often shares it, but that event is evicted first.
         let event = |event: &Event| {
             let previous = event.previous.as_deref().map_or(0, record);
             record(&event.record) + previous + event.cause.by.len() + event.cause.why.len()
@@ -49,24 +48,24 @@ impl Batch {
     }
 }
 
-/// What follows a revision.
+/// The result of reading the history after a revision.
 #[derive(Debug)]
 pub enum Slice<'a> {
-    /// All of it, in order; empty if nothing does.
+    /// All later batches, in order. May be empty.
     Batches(std::collections::vec_deque::Iter<'a, Arc<Batch>>),
-    /// Part of it is gone: only what follows `compact_revision` is left.
+    /// Some of the requested batches were evicted. Only those after `compact_revision` remain.
     Compacted {
-        /// The last revision that is gone.
+        /// The newest evicted revision.
         compact_revision: u64,
     },
 }
 
-/// The ring.
+/// The event history of a node.
 #[derive(Debug)]
 pub struct History {
-    /// By revision, strictly rising; all greater than `compact_revision`.
+    /// In strictly increasing revision order, all after `compact_revision`.
     batches: VecDeque<Arc<Batch>>,
-    /// Of each, by [`Batch::bytes`].
+    /// The [`Batch::bytes`] of each batch.
     sizes: VecDeque<usize>,
     bytes: usize,
     compact_revision: u64,
@@ -82,21 +81,21 @@ impl Default for History {
 }
 
 impl History {
-    /// An empty past before revision 0, with the bounds above.
+    /// Creates an empty history at revision 0 with the default limits.
     pub fn new() -> History {
         History::with_bounds(BYTES_MAX, BATCHES_MAX)
     }
 
-    /// An empty past that keeps at most so many bytes and batches. The newest batch is kept whatever its size.
+    /// Creates an empty history with the given limits. The newest batch is always kept, regardless of its size.
     pub fn with_bounds(bytes_max: usize, batches_max: usize) -> History {
         let (batches, sizes) = (VecDeque::new(), VecDeque::new());
         History { batches, sizes, bytes: 0, compact_revision: 0, last_revision: 0, bytes_max, batches_max }
     }
 
-    /// Appends a batch and forgets the oldest beyond the bounds.
+    /// Appends a batch and evicts the oldest batches until the limits are met.
     ///
     /// # Panics
-    /// If its revision does not exceed the last one: revisions are given out by the catalog, in order.
+    /// Panics if the batch's revision is not greater than the last one. The catalog assigns revisions in order.
     pub fn push(&mut self, batch: Arc<Batch>) {
         let (revision, last) = (batch.revision, self.last_revision);
         assert!(revision > last, "revision {revision} pushed after {last}");
@@ -107,11 +106,11 @@ impl History {
         self.batches.push_back(batch);
         while (self.bytes > self.bytes_max || self.batches.len() > self.batches_max) && self.batches.len() > 1
         {
-            self.forget_oldest();
+            self.evict_oldest();
         }
     }
 
-    /// What follows `after_revision`. Nothing, if that is in the future.
+    /// Returns the batches after `after_revision`. The result is empty for a future revision.
     pub fn since(&self, after_revision: u64) -> Slice<'_> {
         let early = u64::from(failpoints::is(Bug::CompactionOffByOne));
         if after_revision.saturating_add(early) < self.compact_revision {
@@ -121,32 +120,32 @@ impl History {
         Slice::Batches(self.batches.range(start..))
     }
 
-    /// Revisions up to here can no longer be replayed.
+    /// Returns the newest revision that can no longer be replayed.
     pub fn compact_revision(&self) -> u64 {
         self.compact_revision
     }
 
-    /// The newest revision known, whether or not it can be replayed.
+    /// Returns the newest known revision, whether or not it can be replayed.
     pub fn last_revision(&self) -> u64 {
         self.last_revision
     }
 
-    /// How many bytes are kept, by [`Batch::bytes`].
+    /// Returns the total [`Batch::bytes`] of the retained batches.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many batches are kept.
+    /// Returns the number of retained batches.
     pub fn len(&self) -> usize {
         self.batches.len()
     }
 
-    /// Whether nothing can be replayed.
+    /// Returns whether no batch is retained.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// Starts over at `revision`, with nothing to replay: a snapshot took the place of what was known.
+    /// Clears the history and restarts it at `revision`, after a snapshot has replaced the catalog.
     pub fn reset(&mut self, revision: u64) {
         self.batches.clear();
         self.sizes.clear();
@@ -155,7 +154,7 @@ impl History {
         self.last_revision = revision;
     }
 
-    fn forget_oldest(&mut self) {
+    fn evict_oldest(&mut self) {
         if let (Some(batch), Some(bytes)) = (self.batches.pop_front(), self.sizes.pop_front()) {
             self.bytes -= bytes;
             self.compact_revision = batch.revision;
@@ -163,7 +162,7 @@ impl History {
     }
 }
 
-/// The records as they were before `batches`, which are all changes since then, given the `records` after them.
+/// Undoes `batches` on `records` and returns the earlier records. `batches` must contain every change since that state.
 pub fn rewind<'a>(
     records: impl IntoIterator<Item = &'a Arc<Record>>,
     batches: &[Arc<Batch>],

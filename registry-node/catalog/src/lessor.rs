@@ -1,16 +1,15 @@
-//! Who holds a lease, until when, and whose ran out: the leader's memory, as a pure state machine.
+//! The leader's lease deadlines, as a pure state machine.
 //!
-//! Deadlines are monotonic time and never leave this struct: a new leader arms every lease afresh, with grace, so
-//! a deadline is only ever pushed later and a leader change removes nobody who kept beating. The struct decides
-//! nothing about the catalog: an expiry is an intent that the caller proposes, and until it proposes, a late
-//! heartbeat still saves the instance.
+//! Deadlines use monotonic time and are not replicated. A new leader restarts every lease with a grace period, so a
+//! leader change only extends deadlines and never removes an instance that keeps sending heartbeats. The lessor does
+//! not modify the catalog. The caller proposes each expiry, and until then a late heartbeat still renews the lease.
 //!
-//! A renewal is one look-up: it moves the deadline and leaves the lease where it is filed; when that place comes
-//! due, the lease is filed again under its real deadline.
+//! A renewal is one lookup. It updates the deadline but not the lease's position in the schedule. When that position
+//! comes due, the lease is rescheduled at its current deadline.
 //!
-//! # Why not a wheel of ticks
-//! A revoked lease would stay in its bucket until the bucket comes due, and an instance that registers and
-//! deregisters in a loop with a lease of an hour would fill memory. An ordered set forgets at once.
+//! # Why not a timer wheel
+//! A revoked lease would stay in its bucket until the bucket came due, so an instance that registers and deregisters in
+//! a loop with a one-hour TTL would fill memory. An ordered set removes the entry immediately.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -21,53 +20,54 @@ use failpoints::Bug;
 
 use crate::InstanceId;
 
-/// The brake engages when more than this share of all instances, in percent, ran out within one TTL ...
+/// The brake (mass-expiry protection) engages when more than this percentage of all leases expire within one TTL.
 pub const BRAKE_PERCENT: usize = 15;
 
-/// ... and more than this many: in a small system half of the instances may well die together.
+/// The brake also requires more than this many expiries, because half of a small system can really fail at once.
 pub const BRAKE_INSTANCES: usize = 50;
 
-/// To the brake a longer TTL is as long as this. It holds back everybody's expiry, and instances that ask for an hour and are
-/// never heard again would keep the dead of all others listed for as long. It still sees a broken network by leases of an
-/// hour: heartbeats come every third of it, so that a quarter of them runs out within this.
+/// Upper bound on the TTL that the brake uses. The brake delays every expiry, so abandoned one-hour leases would
+/// otherwise keep all dead instances listed for an hour. It still detects a network failure among one-hour leases:
+/// heartbeats are sent every third of the TTL, so a quarter of those leases expire within this time.
 const BRAKE_TTL_MAX: Duration = Duration::from_secs(300);
 
-/// Expiries per second while the brake is released slowly. A registry of 300 000 forgets everything in 5 minutes,
-/// time enough for a person to see what goes on.
+/// Expiries per second after the brake's pause. Expiring 300 000 instances takes 5 minutes, which gives an operator
+/// time to react.
 pub const BRAKE_RATE_PER_S: u128 = 1_000;
 
-/// What became of a heartbeat.
+/// The result of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// The lease runs for its TTL from now.
+    /// The lease is valid for at least its TTL from now.
     Renewed,
-    /// There is no such lease, or it is another incarnation's.
+    /// The lease does not exist or belongs to another incarnation.
     Lost,
-    /// Its expiry is proposed: only the outcome can tell. The caller waits for it and asks again.
+    /// The lease's expiry has been proposed. The caller must wait for the outcome and retry.
     Expiring,
 }
 
-/// Whether expiries are held back: so many at once are likelier a broken network than so many deaths.
+/// The state of mass-expiry protection. Many simultaneous expiries are more likely a network failure than dead
+/// instances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BrakeState {
-    /// Expiries run freely.
+    /// Leases expire without delay.
     #[default]
     Released,
-    /// None until then.
+    /// No lease expires until the pause ends.
     Paused {
         /// The end of the pause.
         until: Instant,
-        /// The TTL the pause was taken from.
+        /// The TTL that determined the length of the pause.
         ttl: Duration,
     },
-    /// At most 1 000 a second.
+    /// At most 1 000 leases expire per second.
     Slow {
-        /// How far the rate is used up: what has passed since then may be spent.
+        /// The time from which the expiry allowance accumulates.
         since: Instant,
         /// The TTL over which expiries are counted.
         ttl: Duration,
     },
-    /// An operator let everything go that is overdue.
+    /// An operator has forced all overdue leases to expire.
     Overridden,
 }
 
@@ -75,11 +75,11 @@ pub enum BrakeState {
 #[derive(Debug, Default)]
 pub struct Lessor {
     leases: HashMap<InstanceId, Lease>,
-    /// Armed leases by when to look at them, which is never after their deadlines.
-    filed: BTreeSet<(Instant, InstanceId)>,
+    /// Active leases, ordered by the time of their next check, which is never after their deadline.
+    scheduled: BTreeSet<(Instant, InstanceId)>,
     /// Leases past their deadlines whose expiry is not proposed yet.
     overdue: BTreeSet<(Instant, InstanceId)>,
-    /// How many were taken out, and when: the brake's memory of the last TTL.
+    /// Times and counts of the expiries within the last TTL, for the brake.
     taken: VecDeque<(Instant, usize)>,
     brake: BrakeState,
 }
@@ -92,7 +92,7 @@ struct Lease {
     state: LeaseState,
 }
 
-/// Where a lease stands; the instant is its key there.
+/// The set that holds a lease. The instant is the lease's key in that set.
 #[derive(Clone, Copy, Debug)]
 enum LeaseState {
     Scheduled(Instant),
@@ -101,13 +101,13 @@ enum LeaseState {
 }
 
 impl Lessor {
-    /// No leases.
+    /// Creates a lessor without leases.
     pub fn new() -> Lessor {
         Lessor::default()
     }
 
-    /// Grants a lease of `ttl` from `now` to the incarnation `reg_rev`, in place of any earlier one's. A grant for
-    /// an incarnation older than the present one changes nothing; one for the same only extends it.
+    /// Grants incarnation `reg_rev` a lease of `ttl` from `now`, replacing the lease of an earlier incarnation. A grant
+    /// for an older incarnation is ignored, and one for the current incarnation can only extend the lease.
     pub fn grant(&mut self, id: InstanceId, reg_rev: u64, ttl: Duration, now: Instant) {
         let mut deadline = now + ttl;
         if let Some(lease) = self.leases.get(&id) {
@@ -122,15 +122,15 @@ impl Lessor {
         self.arm(id, reg_rev, ttl, deadline);
     }
 
-    /// Ends the lease of this incarnation; another's is left alone.
+    /// Revokes the lease if it belongs to incarnation `reg_rev`.
     pub fn revoke(&mut self, id: &InstanceId, reg_rev: u64) {
         if self.leases.get(id).is_some_and(|lease| lease.reg_rev == reg_rev) {
             self.remove(id);
         }
     }
 
-    /// Renews the lease of `reg_rev`, or of whichever incarnation holds it when that is none. A deadline is never
-    /// brought forward: grace that a new leader gave stays.
+    /// Renews the lease of incarnation `reg_rev`, or of any incarnation if it is `None`. A deadline never moves
+    /// earlier, so a new leader's grace period is preserved.
     pub fn renew(&mut self, id: &InstanceId, reg_rev: Option<u64>, now: Instant) -> Renewal {
         let Some(lease) = self.leases.get_mut(id) else { return Renewal::Lost };
         if reg_rev.is_some_and(|reg_rev| reg_rev != lease.reg_rev) {
@@ -142,15 +142,16 @@ impl Lessor {
             LeaseState::Overdue(key) => {
                 lease.deadline = now + lease.ttl;
                 lease.state = LeaseState::Scheduled(lease.deadline);
-                self.filed.insert((lease.deadline, id.clone()));
+                self.scheduled.insert((lease.deadline, id.clone()));
                 self.overdue.remove(&(key, id.clone()));
             }
         }
         Renewal::Renewed
     }
 
-    /// Forgets everything and arms each (id, reg_rev, ttl) at its TTL, a third of it (a heartbeat on its way) and
-    /// `grace` from `now`: what a new leader does once it has applied the first entry of its term.
+    /// Replaces all leases with `instances`, given as (id, reg_rev, ttl). Each deadline is `now` plus the TTL, a third
+    /// of the TTL for a heartbeat in transit, and `grace`. A new leader calls this after applying the first entry of
+    /// its term.
     pub fn arm_all(
         &mut self,
         instances: impl IntoIterator<Item = (InstanceId, u64, Duration)>,
@@ -163,11 +164,12 @@ impl Lessor {
             let deadline = now + late;
             (id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) })
         }));
-        // At once: one by one would take a large registry's new leader half a second.
-        self.filed = self.leases.iter().map(|(id, lease)| (lease.deadline, id.clone())).collect();
+        // Build the set in bulk. Inserting one by one takes half a second for a large registry.
+        self.scheduled = self.leases.iter().map(|(id, lease)| (lease.deadline, id.clone())).collect();
     }
 
-    /// The same once more within a term: what is expiring stays so, because its expiry may still apply.
+    /// Repeats [`Lessor::arm_all`] within a term. Expiring leases stay expiring, because their expiry may still be
+    /// applied.
     pub fn rearm_all(
         &mut self,
         instances: impl IntoIterator<Item = (InstanceId, u64, Duration)>,
@@ -181,23 +183,23 @@ impl Lessor {
         self.arm_all(instances, now, grace);
         for (id, reg_rev) in expiring {
             if let Some(lease) = self.leases.get_mut(&id).filter(|lease| lease.reg_rev == reg_rev) {
-                self.filed.remove(&(lease.deadline, id));
+                self.scheduled.remove(&(lease.deadline, id));
                 lease.state = LeaseState::Expiring;
             }
         }
     }
 
-    /// Takes up to `limit` overdue leases to propose their expiry, longest overdue first, unless the brake holds
-    /// them. From here on they cannot be renewed: the caller answers for each with a revoke or a grant (the
-    /// outcome was applied) or with [`Lessor::expiry_failed`].
+    /// Takes up to `limit` overdue leases, oldest first, for the caller to propose their expiry. The brake may reduce
+    /// the number. These leases cannot be renewed until the caller resolves each with a revoke or grant (the outcome
+    /// was applied) or with [`Lessor::expiry_failed`].
     pub fn take_overdue(&mut self, now: Instant, limit: usize) -> Vec<(InstanceId, u64)> {
         self.collect_overdue(now);
-        let allowed = self.ask_brake(now).min(limit);
+        let allowed = self.brake_allowance(now).min(limit);
         let mut victims = Vec::with_capacity(allowed.min(self.overdue.len()));
         while victims.len() < allowed
             && let Some((_, id)) = self.overdue.pop_first()
         {
-            let lease = self.leases.get_mut(&id).expect("overdue names only leases");
+            let lease = self.leases.get_mut(&id).expect("every overdue id has a lease");
             lease.state = LeaseState::Expiring;
             victims.push((id, lease.reg_rev));
         }
@@ -205,21 +207,20 @@ impl Lessor {
         victims
     }
 
-    /// Arms those of `victims` again, for a full TTL from `now`, that are still the same incarnation and still
-    /// expiring. Only for expiries that are certain never to apply: a renewal after it is a promise.
+    /// Restarts, with a full TTL from `now`, the `victims` that are still the same incarnation and still expiring. Call
+    /// it only if the expiry can never be applied, because later renewals are reported as successful.
     pub fn expiry_failed(&mut self, victims: &[(InstanceId, u64)], now: Instant) {
         for (id, reg_rev) in victims {
             let Some(lease) = self.leases.get_mut(id) else { continue };
             if lease.reg_rev == *reg_rev && matches!(lease.state, LeaseState::Expiring) {
                 lease.deadline = now + lease.ttl;
                 lease.state = LeaseState::Scheduled(lease.deadline);
-                self.filed.insert((lease.deadline, id.clone()));
+                self.scheduled.insert((lease.deadline, id.clone()));
             }
         }
     }
 
-    /// Pushes every deadline, and the end of the brake's pause: time during which heartbeats could not be heard
-    /// does not count.
+    /// Extends every deadline and the brake's pause, to discount time in which heartbeats could not be received.
     pub fn postpone_all(&mut self, by: Duration) {
         if let BrakeState::Paused { until, .. } = &mut self.brake {
             *until += by;
@@ -228,92 +229,91 @@ impl Lessor {
             lease.deadline += by;
             if let LeaseState::Overdue(key) = lease.state {
                 self.overdue.remove(&(key, id.clone()));
-                self.filed.insert((lease.deadline, id.clone()));
+                self.scheduled.insert((lease.deadline, id.clone()));
                 lease.state = LeaseState::Scheduled(lease.deadline);
             }
         }
     }
 
-    /// Lets go of everything that is overdue, at once: an operator knows that they are really gone. The brake is
-    /// as new afterwards.
+    /// Lets all overdue leases expire immediately, at an operator's request. The brake is reset afterwards.
     pub fn override_brake(&mut self) {
         self.brake = BrakeState::Overridden;
     }
 
-    /// When [`Lessor::take_overdue`] could next have something: a time at or before that.
+    /// Returns a lower bound for the time at which [`Lessor::take_overdue`] can next return a lease.
     pub fn next_due(&self) -> Option<Instant> {
-        let filed = self.filed.first().map(|(key, _)| *key);
+        let scheduled = self.scheduled.first().map(|(key, _)| *key);
         let overdue = self.overdue.first().map(|(key, _)| *key);
         match (self.brake, overdue) {
-            (_, None) => filed,
-            // Nothing moves before the pause ends, but what comes due has to be looked at then as well.
+            (_, None) => scheduled,
+            // No lease expires during the pause. Leases that come due meanwhile are checked when it ends.
             (BrakeState::Paused { until, .. }, Some(_)) => Some(until),
             (_, Some(overdue)) => Some(overdue),
         }
     }
 
-    /// How many leases there are, expiring ones included.
+    /// Returns the number of leases, including expiring ones.
     pub fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no leases.
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
     }
 
-    /// How many are overdue and held back.
+    /// Returns the number of overdue leases whose expiry has not been proposed.
     pub fn overdue(&self) -> usize {
         self.overdue.len()
     }
 
-    /// Whether expiries are held back.
+    /// Returns the state of the brake.
     pub fn brake(&self) -> BrakeState {
         self.brake
     }
 
-    /// Forgets every lease and releases the brake: leadership is gone.
+    /// Removes all leases and releases the brake, after a loss of leadership.
     pub fn clear(&mut self) {
         *self = Lessor::new();
     }
 
     fn arm(&mut self, id: InstanceId, reg_rev: u64, ttl: Duration, deadline: Instant) {
-        self.filed.insert((deadline, id.clone()));
+        self.scheduled.insert((deadline, id.clone()));
         self.leases.insert(id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) });
     }
 
     fn remove(&mut self, id: &InstanceId) {
         let Some(lease) = self.leases.remove(id) else { return };
         match lease.state {
-            LeaseState::Scheduled(key) => self.filed.remove(&(key, id.clone())),
+            LeaseState::Scheduled(key) => self.scheduled.remove(&(key, id.clone())),
             LeaseState::Overdue(key) => self.overdue.remove(&(key, id.clone())),
             LeaseState::Expiring => true,
         };
     }
 
-    /// Looks at every lease whose place came due: overdue, or filed again under its real deadline.
+    /// Checks each lease that is due, and marks it overdue or reschedules it at its current deadline.
     fn collect_overdue(&mut self, now: Instant) {
-        while self.filed.first().is_some_and(|(key, _)| *key <= now)
-            && let Some((_, id)) = self.filed.pop_first()
+        while self.scheduled.first().is_some_and(|(key, _)| *key <= now)
+            && let Some((_, id)) = self.scheduled.pop_first()
         {
-            let lease = self.leases.get_mut(&id).expect("filed names only leases");
+            let lease = self.leases.get_mut(&id).expect("every scheduled id has a lease");
             if lease.deadline <= now {
                 lease.state = LeaseState::Overdue(lease.deadline);
                 self.overdue.insert((lease.deadline, id));
             } else {
                 lease.state = LeaseState::Scheduled(lease.deadline);
-                self.filed.insert((lease.deadline, id));
+                self.scheduled.insert((lease.deadline, id));
             }
         }
     }
 
-    /// Moves the brake on to `now` and says how many may go.
-    fn ask_brake(&mut self, now: Instant) -> usize {
+    /// Advances the brake to `now` and returns how many leases may expire.
+    fn brake_allowance(&mut self, now: Instant) -> usize {
         let brake = self.brake;
         match brake {
             BrakeState::Overridden => usize::MAX,
             BrakeState::Released => match self.shortest_overdue_ttl() {
-                Some(ttl) if self.is_mass(now, ttl) => {
+                Some(ttl) if self.is_mass_expiry(now, ttl) => {
                     self.brake = BrakeState::Paused { until: now + ttl, ttl };
                     0
                 }
@@ -322,14 +322,14 @@ impl Lessor {
             BrakeState::Paused { until, .. } if now < until => 0,
             BrakeState::Paused { until, ttl } => {
                 self.brake = BrakeState::Slow { since: until, ttl };
-                self.ask_brake(now)
+                self.brake_allowance(now)
             }
-            BrakeState::Slow { ttl, .. } if !self.is_mass(now, ttl) => {
+            BrakeState::Slow { ttl, .. } if !self.is_mass_expiry(now, ttl) => {
                 self.brake = BrakeState::Released;
                 usize::MAX
             }
             BrakeState::Slow { since, .. } => {
-                // Never more than a second's worth, however long nobody asked.
+                // Cap the allowance at one second's worth, regardless of the time since the last call.
                 let passed_ms = now.saturating_duration_since(since).as_millis().min(1_000);
                 (passed_ms * BRAKE_RATE_PER_S / 1_000) as usize
             }
@@ -351,8 +351,8 @@ impl Lessor {
         self.taken.push_back((now, count));
     }
 
-    /// Whether more ran out within `ttl` before `now` than the brake lets pass.
-    fn is_mass(&mut self, now: Instant, ttl: Duration) -> bool {
+    /// Returns whether the expiries within the last `ttl` exceed the brake's thresholds.
+    fn is_mass_expiry(&mut self, now: Instant, ttl: Duration) -> bool {
         while self.taken.front().is_some_and(|(at, _)| *at + ttl < now) {
             self.taken.pop_front();
         }
@@ -361,7 +361,7 @@ impl Lessor {
         out > BRAKE_INSTANCES && out * 100 > BRAKE_PERCENT * (self.leases.len() + taken)
     }
 
-    /// The shortest, so that one instance with an hour's lease does not hold everybody else's expiry for an hour.
+    /// Returns the shortest TTL among overdue leases, so that one long lease does not delay all other expiries.
     fn shortest_overdue_ttl(&self) -> Option<Duration> {
         self.overdue.iter().map(|(_, id)| self.leases[id].ttl.min(BRAKE_TTL_MAX)).min()
     }

@@ -1,12 +1,12 @@
-//! The catalog: who is registered, as a pure state machine.
+//! The catalog of registered instances, as a pure state machine.
 //!
-//! Every node applies the same proposals in the same order and must arrive at the same bytes: no clock, no
-//! randomness, no I/O, no order of a hash map. Revisions are the catalog's own time: one per command that changed
-//! something, and each comes with at least one event, so watchers can tell that they miss none.
+//! Every node applies the same proposals in the same order and must reach an identical state, so the catalog uses no
+//! clock, randomness, I/O or hash map order. Each command that changes a record increments the revision and produces at
+//! least one event, which lets watchers detect gaps.
 //!
-//! `types` is the vocabulary (`metadata` is a part of it), `codec` makes frozen bytes of it, and `hash` tells by them what
-//! is the same. On these stand `sessions`, which makes retries apply once, and `retired`, which keeps the ids of removed
-//! nodes from coming back. `snapshot` is the whole catalog outside memory.
+//! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
+//! `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
+//! catalog.
 //!
 //! [`history`] (recent events) and [`lessor`] (lease deadlines) are pure too, but are not replicated.
 
@@ -48,11 +48,12 @@ pub struct Catalog {
     revision: u64,
     feature_level: u32,
     records: BTreeMap<InstanceId, HashedRecord>,
-    /// Each service that has an instance; the same instances as in `records`.
+    /// Index of `records` by service. It contains only services that have an instance.
     services: BTreeMap<ServiceName, ServiceInstances>,
     sessions: Sessions,
     retired: Retired,
-    /// Wrapping sum of [`hash::record_hash`] over `records`: order does not matter, removal subtracts.
+    /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
+    /// it.
     records_hash: u64,
 }
 
@@ -67,13 +68,13 @@ struct HashedRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ServiceInstances {
     ids: BTreeSet<InstanceId>,
-    /// How many of them are up. Kept up with each change: whoever asks would have to look at every record.
+    /// The number of instances that are up, maintained incrementally to avoid scanning the records.
     up: usize,
 }
 
 impl Catalog {
-    /// Applies a proposal from an entry of `entry_term`. Whatever it asks, the answer is the same on every node
-    /// whose catalog is the same.
+    /// Applies a proposal from a log entry of term `entry_term`. The result depends only on the arguments and the
+    /// catalog.
     pub fn apply(&mut self, entry_term: u64, proposal: &Proposal) -> Applied {
         let Proposal { command, cause, origin } = proposal;
         let spec = match command {
@@ -93,27 +94,27 @@ impl Catalog {
         Applied { revision: self.revision, outcome, events }
     }
 
-    /// How many commands changed something.
+    /// Returns the current revision, which each command that changes a record increments.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Goes on from `revision`, if that is higher: what begins again must not give out a revision a second time.
+    /// Raises the revision to at least `revision`, so that a recovered cluster does not reuse revisions.
     pub fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
     }
 
-    /// What every member is known to understand.
+    /// Returns the feature level that every member is known to support.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
 
-    /// The record of `id`.
+    /// Returns the record of `id`.
     pub fn get(&self, id: &InstanceId) -> Option<&Arc<Record>> {
         self.records.get(id).map(|kept| &kept.record)
     }
 
-    /// All records, or those of one service, by id.
+    /// Returns all records, or those of one service, sorted by id.
     pub fn list(&self, service: Option<&ServiceName>) -> Vec<Arc<Record>> {
         match service {
             None => self.records().cloned().collect(),
@@ -121,7 +122,7 @@ impl Catalog {
         }
     }
 
-    /// Every service that has an instance, by name.
+    /// Returns every service that has an instance, sorted by name.
     pub fn services(&self) -> Vec<ServiceSummary> {
         let summaries = self.services.iter().map(|(name, members)| ServiceSummary {
             name: name.clone(),
@@ -131,37 +132,38 @@ impl Catalog {
         summaries.collect()
     }
 
-    /// All records, by id.
+    /// Iterates over all records in id order.
     pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.records.values().map(|kept| &kept.record)
     }
 
-    /// How many instances are registered.
+    /// Returns the number of registered instances.
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether none is.
+    /// Returns whether no instance is registered.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// Notes that a node was removed from the cluster now: its id is never a member's again. Takes no revision.
+    /// Records that a node was removed, so that its id cannot be reused. The revision does not change.
     pub fn retire_node(&mut self, id: u64) {
         self.retired.note(id, self.revision);
     }
 
-    /// The revision at which the node of this id was removed, if it was one. An id that is too old to be
-    /// remembered by itself counts as removed with the oldest that is.
+    /// Returns the revision at which node `id` was removed, if it was. Ids too old to be stored individually report the
+    /// revision of the last one evicted.
     pub fn retired_node(&self, id: u64) -> Option<u64> {
         self.retired.revision_of(id)
     }
 
-    /// A hash of everything: revision, feature level, records, what makes retries apply once, removed nodes. The
-    /// same on every node that applied the same entries, on every architecture; kept up with each change, so that
-    /// asking costs nothing. Each part is a wrapping sum over its items, whose order does not matter, of
-    /// `mix(fnv1a(..))` of their frozen bytes; `mix` is the finaliser of SplitMix64 (Steele, Lea, Flood 2014).
-    /// It finds accidents, not attackers. [`HASH_VERSION`] names this definition.
+    /// Returns a hash of the revision, feature level, records, client sessions and removed nodes.
+    ///
+    /// It is the same on every node and architecture after the same entries, and is maintained incrementally. Each part
+    /// is an order-independent wrapping sum of `mix(fnv1a(..))` over the frozen encodings of its items, where `mix` is
+    /// the SplitMix64 finaliser (Steele, Lea, Flood 2014). It detects accidental corruption and is not cryptographic.
+    /// [`HASH_VERSION`] identifies this definition.
     pub fn hash(&self) -> u64 {
         let parts = [
             hash::mix(self.revision),
@@ -173,7 +175,7 @@ impl Catalog {
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }
 
-    /// Does what is asked; `hash` is that of the spec in the command, if it has one.
+    /// Executes a command. `hash` is the hash of the command's spec, if it has one.
     fn execute(
         &mut self,
         entry_term: u64,
@@ -277,7 +279,7 @@ impl Catalog {
         (Outcome::Expired { ids }, events)
     }
 
-    /// The record of `id` if it is the incarnation `reg_rev`, or any when that is none.
+    /// Returns the record of `id` if it is incarnation `reg_rev`. `None` matches any incarnation.
     fn incarnation(&self, id: &InstanceId, reg_rev: Option<u64>) -> Result<Arc<Record>, Refusal> {
         let record = self.get(id).ok_or(Refusal::NotFound)?;
         if reg_rev.is_some_and(|reg_rev| reg_rev != record.reg_rev) {
@@ -292,10 +294,10 @@ impl Catalog {
 
     fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
         let ids = self.services.get(service).into_iter().flat_map(|members| &members.ids);
-        ids.map(|id| self.get(id).expect("`services` names only ids of `records`"))
+        ids.map(|id| self.get(id).expect("every id in `services` is in `records`"))
     }
 
-    /// Puts a record in, in place of one of the same id, which is returned. `spec` is the hash of its spec, if it is known.
+    /// Inserts a record and returns the one it replaces. `spec` is the hash of its spec, if already computed.
     fn put(&mut self, record: Arc<Record>, spec: Option<SpecHash>) -> Option<Arc<Record>> {
         let hash = hash::record_hash(&record, spec);
         let replaced =
@@ -322,16 +324,16 @@ impl Catalog {
         Some(record)
     }
 
-    /// Its service has one member more.
+    /// Adds a record to the service index.
     fn join(&mut self, record: &Record) {
         let members = self.services.entry(record.service().clone()).or_default();
         members.ids.insert(record.spec.id.clone());
         members.up += usize::from(record.spec.status == Status::Up);
     }
 
-    /// Its service has one member less.
+    /// Removes a record from the service index.
     fn leave(&mut self, record: &Record) {
-        let members = self.services.get_mut(record.service()).expect("it has this member");
+        let members = self.services.get_mut(record.service()).expect("the record is indexed");
         members.ids.remove(&record.spec.id);
         members.up -= usize::from(record.spec.status == Status::Up);
         if members.ids.is_empty() {

@@ -1,5 +1,5 @@
-//! The free pairs of an instance, in one sorted slice: most have none or a few, and there are a hundred thousand
-//! instances with several incarnations each in memory. A map would take half a kilobyte for one pair.
+//! Instance metadata, stored as a sorted slice. Most instances have few pairs or none, and memory can hold several
+//! incarnations of 100 000 instances. A map would use about 500 bytes for one pair.
 
 use std::fmt;
 
@@ -9,34 +9,34 @@ use serde::{
     de::{MapAccess, Visitor},
 };
 
-/// Pairs by key, each key once. Serialized as a map.
+/// Key-value pairs with unique keys, sorted by key. Serialized as a map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata(Box<[(CompactString, CompactString)]>);
 
 impl Metadata {
-    /// The pairs, by key.
+    /// Iterates over the pairs in key order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// How many there are.
+    /// Returns the number of pairs.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no pairs.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// Of several pairs of one key the last one counts.
+/// If a key is repeated, the last value wins.
 impl<K: Into<CompactString>, V: Into<CompactString>> FromIterator<(K, V)> for Metadata {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
         let pairs = pairs.into_iter().map(|(key, value)| (key.into(), value.into()));
         let mut pairs: Vec<(CompactString, CompactString)> = pairs.collect();
         if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
-            // The sort is stable and the first of a run is kept: reversed, that is the last.
+            // The sort is stable and `dedup_by` keeps the first duplicate, so reversing keeps the last value.
             pairs.reverse();
             pairs.sort_by(|(a, _), (b, _)| a.cmp(b));
             pairs.dedup_by(|(a, _), (b, _)| a == b);
@@ -63,7 +63,7 @@ impl<'de> Deserialize<'de> for Metadata {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Metadata, A::Error> {
-                // What is said of the length is not believed: the pairs themselves are read.
+                // The length hint is untrusted input, so cap the preallocation.
                 let mut pairs = Vec::with_capacity(map.size_hint().unwrap_or(0).min(64));
                 while let Some(pair) = map.next_entry::<CompactString, CompactString>()? {
                     pairs.push(pair);
@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_the_map_of_the_same_pairs(pairs in prop::collection::vec(("[a-c]{0,2}", "[x-z]{0,2}"), 0..8)) {
+        fn metadata_matches_a_btree_map(pairs in prop::collection::vec(("[a-c]{0,2}", "[x-z]{0,2}"), 0..8)) {
             let metadata: Metadata = pairs.iter().cloned().collect();
             let map: BTreeMap<String, String> = pairs.into_iter().collect();
             prop_assert_eq!(metadata.len(), map.len());

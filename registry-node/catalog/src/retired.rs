@@ -1,26 +1,26 @@
-//! The ids of nodes that were removed from the cluster. A removed node may have voted for what its successor under
-//! the same id would not know of, so that two leaders could be elected: its id is spent.
+//! The ids of nodes that were removed from the cluster. An id cannot be reused, because a new node would lack its
+//! predecessor's vote and could help elect two leaders in one term.
 
 use std::collections::BTreeMap;
 
 use super::hash::{chain, tag};
 
-/// Removed nodes remembered one by one. Beyond it the lowest id is given up, and with it every lower one: whoever
-/// replaced a thousand nodes counts upwards.
+/// Maximum number of removed ids stored individually. Beyond it, the lowest id is evicted, and it and all lower ids
+/// count as removed. This assumes that a cluster with so many replacements assigns increasing ids.
 pub const RETIRED_MAX: usize = 1_024;
 
 /// Removed nodes, each with the catalog's revision at its removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Retired {
     nodes: BTreeMap<u64, u64>,
-    /// Every id up to this one is spent; 0 if none is by this rule. The revision is that of the id itself.
+    /// The id up to which all ids count as removed (0 for none), and the revision at which that id was removed.
     floor: (u64, u64),
-    /// Wrapping sum over the nodes, kept up with them.
+    /// Wrapping sum of the hashes of `nodes`, maintained incrementally.
     nodes_hash: u64,
 }
 
 impl Retired {
-    /// Notes a removal at `revision`. The first one of an id counts.
+    /// Records a removal at `revision`. A repeated removal of the same id is ignored.
     pub fn note(&mut self, id: u64, revision: u64) {
         if self.revision_of(id).is_some() {
             return;
@@ -35,23 +35,23 @@ impl Retired {
         }
     }
 
-    /// When a node was removed; none if it was not.
+    /// Returns the revision at which a node was removed, if it was.
     pub fn revision_of(&self, id: u64) -> Option<u64> {
         let (floor, revision) = self.floor;
         if id <= floor { Some(revision) } else { self.nodes.get(&id).copied() }
     }
 
-    /// Everything: the floor if there is one, and the nodes by id.
+    /// Returns the floor, if any, and the removed nodes in id order.
     pub fn parts(&self) -> (Option<(u64, u64)>, impl Iterator<Item = (u64, u64)>) {
         (Some(self.floor).filter(|(id, _)| *id > 0), self.nodes.iter().map(|(id, revision)| (*id, *revision)))
     }
 
-    /// Puts back a floor that [`Retired::parts`] gave.
+    /// Restores a floor returned by [`Retired::parts`].
     pub fn set_floor(&mut self, floor: (u64, u64)) {
         self.floor = floor;
     }
 
-    /// Its part of the catalog's hash.
+    /// Returns this part of the catalog hash.
     pub fn hash(&self) -> u64 {
         let (id, revision) = self.floor;
         self.nodes_hash.wrapping_add(chain(&[tag::RETIRED_FLOOR, id, revision]))

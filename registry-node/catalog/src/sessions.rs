@@ -1,8 +1,8 @@
-//! Makes a retried command apply once: what became of the last commands of each client that numbers them.
+//! Deduplicates retries by storing the latest outcomes of each client that sends sequence numbers.
 //!
-//! A client whose answer was lost asks again with the same number and gets the first answer. Bounded in both
-//! directions: an outcome of a client that is remembered, and was forgotten, is refused rather than applied a second
-//! time; a client that is forgotten itself is a new one. See [`CLIENTS_MAX`].
+//! A retry with the same sequence number returns the original outcome. Both the clients and the outcomes per client are
+//! bounded. A retry whose outcome was evicted is rejected. A client that was evicted is treated as new: see
+//! [`CLIENTS_MAX`].
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -13,50 +13,52 @@ use super::{
     types::{Origin, Outcome, Refusal},
 };
 
-/// Clients remembered; the one that was idle longest goes first. At thousands of writes a second by as many clients, 1 024
-/// others may have written before a retry comes, which is then applied again. So a conditional write may be refused to
-/// the one whose first attempt had succeeded: it has to read who holds the id. A deregistration takes out no successor if
-/// it names the registration, as that of flux's `Registration` does.
+/// Maximum number of client sessions. The least recently used is evicted first.
+///
+/// With thousands of clients writing per second, a session can be evicted before a retry arrives, and the retry is then
+/// applied again. A conditional write can thus fail although its first attempt succeeded, and the client must read the
+/// record to find out. A repeated deregistration cannot remove a later incarnation if it includes `reg_rev`, as flux's
+/// `Registration` does.
 pub const CLIENTS_MAX: usize = 1_024;
 
-/// Outcomes remembered per client, which is also how many of its writes may be under way at once.
+/// Maximum outcomes stored per client, and therefore the maximum number of its writes in flight.
 pub const OUTCOMES_MAX: usize = 32;
 
 /// The sessions of all clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sessions {
     clients: BTreeMap<CompactString, Session>,
-    /// (last use, client), one per client: the first is evicted first. Ties go by name, so that every node evicts
-    /// the same.
+    /// Eviction order: one (last use, client) entry per client. Ties are broken by name, so every node evicts the same
+    /// client.
     by_use: BTreeSet<(u64, CompactString)>,
-    /// Wrapping sum over clients and outcomes, kept up with them.
+    /// Wrapping sum of the hashes of clients and outcomes, maintained incrementally.
     hash: u64,
 }
 
-/// What is remembered of one client.
+/// The deduplication state of one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Session {
-    /// The catalog's revision when it last wrote.
+    /// The catalog revision at the client's last write.
     pub used: u64,
-    /// Numbers up to this one are forgotten; 0 if none is.
+    /// The highest evicted sequence number, or 0 if none was evicted.
     pub forgotten: u64,
-    /// By number; all greater than `forgotten`.
+    /// Outcomes by sequence number, all greater than `forgotten`.
     pub outcomes: BTreeMap<u64, Done>,
 }
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// Of the command, to notice a number that is used twice.
+    /// The command's digest, which detects a reused sequence number.
     pub digest: u64,
-    /// What became of it.
+    /// The command's outcome.
     pub outcome: Outcome,
-    /// Of both.
+    /// The hash of the digest and the outcome.
     hash: u64,
 }
 
 impl Done {
-    /// A command of this digest had this outcome; it concerned a spec of this hash, if it is known.
+    /// Creates an entry. `spec` is the hash of the command's spec, if already computed.
     pub fn new(digest: u64, outcome: Outcome, spec: Option<SpecHash>) -> Done {
         let hash = chain(&[digest, hash::outcome_hash(&outcome, spec)]);
         Done { digest, outcome, hash }
@@ -64,7 +66,7 @@ impl Done {
 }
 
 impl Sessions {
-    /// What a command of this origin and digest must answer without being applied; none if it is to be applied.
+    /// Returns the outcome for a repeated or stale command, or `None` if the command must be applied.
     pub fn recall(&self, origin: &Origin, digest: u64) -> Option<Outcome> {
         let session = self.clients.get(origin.client.as_str())?;
         if let Some(done) = session.outcomes.get(&origin.seq) {
@@ -74,12 +76,13 @@ impl Sessions {
         (origin.seq <= session.forgotten).then_some(Outcome::Refused(Refusal::StaleSequence))
     }
 
-    /// Notes what became of a command that [`Sessions::recall`] did not know, at the catalog's `revision`.
+    /// Stores the outcome of a command that [`Sessions::recall`] did not find. `revision` is the current catalog
+    /// revision.
     pub fn remember(&mut self, origin: &Origin, revision: u64, done: Done) {
         let Origin { client, seq } = origin;
         let name = name_hash(client);
         let session = self.clients.entry(client.clone()).or_default();
-        // A new one has no place in the order yet, and no part in the hash.
+        // A new session is not yet in the eviction order or the hash.
         if self.by_use.remove(&(session.used, client.clone())) {
             self.hash = self.hash.wrapping_sub(session.head_hash(name));
         }
@@ -99,12 +102,12 @@ impl Sessions {
         }
     }
 
-    /// Every client, by name.
+    /// Iterates over the sessions in client name order.
     pub fn iter(&self) -> impl Iterator<Item = (&CompactString, &Session)> {
         self.clients.iter()
     }
 
-    /// Puts back a client without its outcomes, unless it is there already.
+    /// Restores a session without its outcomes, unless it already exists.
     pub fn insert(&mut self, client: CompactString, used: u64, forgotten: u64) {
         if let Entry::Vacant(new) = self.clients.entry(client) {
             let session = Session { used, forgotten, outcomes: BTreeMap::new() };
@@ -114,7 +117,7 @@ impl Sessions {
         }
     }
 
-    /// Puts back an outcome, unless it is there already or its client is not.
+    /// Restores an outcome, unless it already exists or its session is missing.
     pub fn insert_outcome(&mut self, client: &str, seq: u64, done: Done) {
         let Some(session) = self.clients.get_mut(client) else { return };
         if let Entry::Vacant(new) = session.outcomes.entry(seq) {
@@ -123,7 +126,7 @@ impl Sessions {
         }
     }
 
-    /// Its part of the catalog's hash.
+    /// Returns this part of the catalog hash.
     pub fn hash(&self) -> u64 {
         self.hash
     }
@@ -141,7 +144,7 @@ impl Sessions {
 }
 
 impl Session {
-    /// Of what it is without its outcomes.
+    /// Hashes the session without its outcomes.
     fn head_hash(&self, name: u64) -> u64 {
         chain(&[tag::CLIENT, name, self.used, self.forgotten])
     }

@@ -1,4 +1,5 @@
-//! The whole catalog outside memory: items in sealed chunks. The first is a header, which says what all must come to.
+//! Catalog snapshots, encoded as items in checksummed chunks. The first item is a header with the expected counts and
+//! hash.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -13,55 +14,54 @@ use super::{
     types::{Outcome, Record},
 };
 
-/// The version written, and the newest one read. Version 2 adds removed nodes, and its header's hash covers everything;
-/// in version 1 it covers revision and records.
+/// The snapshot version that is written, and the newest that can be read. Version 2 adds removed nodes, and its hash
+/// covers the whole catalog. The hash of version 1 covers only the revision and records.
 const VERSION: u16 = 2;
 
-/// A chunk is closed when it reaches this size, its envelope included, unless a single item is larger: 16 of them
-/// make a leaf of the store that stays in one file.
+/// Maximum chunk size including the envelope, unless a single item is larger. A store leaf of 16 such chunks fits in
+/// one file.
 const CHUNK_BYTES: usize = 7 << 10;
 
-/// Why chunks are not a snapshot of a catalog.
+/// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// A chunk cannot be read.
-    #[error("chunk {chunk} of the snapshot")]
+    /// A chunk cannot be decoded.
+    #[error("failed to decode chunk {chunk} of the snapshot")]
     Chunk {
-        /// Which, from 0.
+        /// The zero-based index of the chunk.
         chunk: usize,
-        /// Why.
+        /// The decoding error.
         source: envelope::Error,
     },
-    /// The first chunk does not begin with the header, or a later one has another.
-    #[error("snapshot has {found} headers where one at its start belongs")]
+    /// The header is missing from the start of the first chunk, or is repeated.
+    #[error("snapshot has {found} headers, expected one at the start")]
     Header {
-        /// How many there are at the place in question.
+        /// The number of headers read so far.
         found: usize,
     },
-    /// There is not as much as was written.
-    #[error("snapshot says {said} {what}, {found} are there")]
+    /// An item count differs from the header.
+    #[error("snapshot has {found} {what}, expected {said}")]
     Count {
-        /// Of what.
+        /// The kind of item.
         what: &'static str,
-        /// By the header.
+        /// The count in the header.
         said: u64,
-        /// By counting.
+        /// The actual count.
         found: u64,
     },
-    /// All is there, and it is not what was written.
-    #[error("snapshot says hash {said:#018x}, its records give {found:#018x}")]
+    /// The counts match, but the hash differs from the header.
+    #[error("snapshot hash is {found:#018x}, expected {said:#018x}")]
     Hash {
-        /// By the header.
+        /// The hash in the header.
         said: u64,
-        /// By hashing.
+        /// The computed hash.
         found: u64,
     },
 }
 
 impl Catalog {
-    /// The whole catalog as sealed chunks of at most 7 KiB each (a larger item stands alone): first the header,
-    /// then records by id, then what makes retries apply once, then removed nodes. Equal catalogs give equal
-    /// chunks.
+    /// Encodes the catalog as chunks of at most 7 KiB. A larger item gets its own chunk. The order is header, records
+    /// by id, client sessions, removed nodes. Equal catalogs produce equal chunks.
     pub fn to_chunks(&self) -> Vec<Vec<u8>> {
         let mut chunks = Chunks::default();
         chunks.push(&ItemV1::Header(HeaderV1::of(self)));
@@ -86,8 +86,8 @@ impl Catalog {
         chunks.finish()
     }
 
-    /// Rebuilds the catalog from the chunks of [`Catalog::to_chunks`], in their order. Nothing is believed that
-    /// the header does not confirm: counts and hash. Reads every version that was ever written.
+    /// Rebuilds a catalog from the chunks of [`Catalog::to_chunks`], in order, and verifies its counts and hash against
+    /// the header. Accepts every snapshot version.
     pub fn from_chunks<B: AsRef<[u8]>>(chunks: impl IntoIterator<Item = B>) -> Result<Catalog, RestoreError> {
         let mut restoring = Restoring::default();
         for chunk in chunks {
@@ -97,18 +97,18 @@ impl Catalog {
     }
 }
 
-/// A catalog that is rebuilt chunk by chunk, for whoever has other things to do in between.
+/// Rebuilds a catalog incrementally, so that the caller can do other work between chunks.
 #[derive(Default)]
 pub struct Restoring {
     catalog: Catalog,
-    /// What it must come to, and the version; none before the first chunk.
+    /// The snapshot version and header. `None` before the first chunk.
     header: Option<(u16, HeaderV1)>,
-    /// How many there were so far.
+    /// The number of chunks added.
     chunks: usize,
 }
 
 impl Restoring {
-    /// Takes the next chunk. After an error the rest is of no use.
+    /// Adds the next chunk. After an error, the restore must be abandoned.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         let Self { catalog, header, chunks } = self;
         let chunk = *chunks;
@@ -141,18 +141,18 @@ impl Restoring {
         Ok(())
     }
 
-    /// The catalog, once all chunks are there.
+    /// Verifies and returns the catalog after the last chunk has been added.
     pub fn finish(self) -> Result<Catalog, RestoreError> {
         let (version, header) = self.header.ok_or(RestoreError::Header { found: 0 })?;
         header.confirm(version, self.catalog)
     }
 }
 
-/// Items, packed.
+/// Packs items into chunks.
 #[derive(Default)]
 struct Chunks {
     sealed: Vec<Vec<u8>>,
-    /// Payload of the chunk under way: the items' own encodings, one after the other.
+    /// The payload of the current chunk: a sequence of length-prefixed items.
     open: Vec<u8>,
 }
 
@@ -184,7 +184,7 @@ const LENGTH_BYTES: usize = 4;
 fn open_chunk(bytes: &[u8]) -> Result<(u16, Vec<ItemV1<'_>>), envelope::Error> {
     let (version, mut rest) = envelope::open(bytes, Kind::RECORDS)?;
     envelope::require_version(Kind::RECORDS, version, VERSION)?;
-    let cut = || envelope::Error::Payload("an item is cut off".to_owned());
+    let cut = || envelope::Error::Payload("an item is truncated".to_owned());
     let mut items = Vec::new();
     while !rest.is_empty() {
         let (length, after) = rest.split_first_chunk::<LENGTH_BYTES>().ok_or_else(cut)?;
@@ -195,7 +195,7 @@ fn open_chunk(bytes: &[u8]) -> Result<(u16, Vec<ItemV1<'_>>), envelope::Error> {
     Ok((version, items))
 }
 
-// ---- frozen: version 1, but for what says otherwise ----
+// ---- frozen: version 1, except where noted ----
 
 #[derive(Serialize, Deserialize)]
 enum ItemV1<'a> {
@@ -216,7 +216,7 @@ enum ItemV1<'a> {
         #[serde(borrow)]
         outcome: OutcomeV1<'a>,
     },
-    /// Since version 2: every node id up to this one is spent.
+    /// Since version 2. Every node id up to this one is retired.
     RetiredFloor {
         id: u64,
         revision: u64,
@@ -251,8 +251,8 @@ impl HeaderV1 {
         }
     }
 
-    /// The catalog that came of the items behind this header, if it is what was written. In version 1 the hash covers
-    /// revision and records.
+    /// Returns `catalog` if its counts and hash match this header. In version 1 the hash covers only the revision and
+    /// records.
     fn confirm(self, version: u16, catalog: Catalog) -> Result<Catalog, RestoreError> {
         let found = HeaderV1::of(&catalog);
         check_count("records", self.records, found.records)?;

@@ -4,10 +4,10 @@ use registry_envelope::{self as envelope, Kind};
 
 use super::*;
 
-/// Runs a script of one command a line and compares what each answered.
+/// Runs a script with one command per line and compares the results with `expected`.
 ///
 /// `register SERVICE/ID [if REV]`, `deregister ID [rev]`, `status ID STATUS [rev]`, `expire TERM ID@REV...`; a line
-/// may end in `#CLIENT.SEQ`. Entries are of term 7.
+/// may end in `#CLIENT.SEQ`. All entries have term 7.
 fn check(script: &str, expected: Expect) {
     let mut catalog = Catalog::default();
     let mut out = String::new();
@@ -103,7 +103,7 @@ fn every_change_is_one_revision_with_its_events() {
 }
 
 #[test]
-fn a_predecessor_cannot_touch_its_successor() {
+fn old_incarnation_cannot_change_the_new_record() {
     check(
         "
         register web/a
@@ -125,7 +125,7 @@ fn a_predecessor_cannot_touch_its_successor() {
 }
 
 #[test]
-fn an_expiry_is_of_its_term_and_one_revision() {
+fn expiry_checks_its_term_and_uses_one_revision() {
     check(
         "
         register web/a
@@ -143,7 +143,7 @@ fn an_expiry_is_of_its_term_and_one_revision() {
 }
 
 #[test]
-fn preconditions_are_on_the_last_change() {
+fn precondition_compares_mod_rev() {
     check(
         "
         register web/a if 0
@@ -167,7 +167,7 @@ fn preconditions_are_on_the_last_change() {
 }
 
 #[test]
-fn a_repeated_command_answers_as_the_first_time_and_changes_nothing() {
+fn retry_returns_the_original_outcome() {
     check(
         "
         register web/a #c.1
@@ -189,7 +189,7 @@ fn a_repeated_command_answers_as_the_first_time_and_changes_nothing() {
 }
 
 #[test]
-fn what_was_forgotten_is_refused_and_clients_are_bounded() {
+fn stale_sequence_is_rejected_and_sessions_are_bounded() {
     let mut catalog = Catalog::default();
     let register =
         |seq: u64| Proposal { origin: Some(Origin { client: "c".into(), seq }), ..parse("register web/a") };
@@ -201,7 +201,7 @@ fn what_was_forgotten_is_refused_and_clients_are_bounded() {
     }
     assert_eq!(catalog.sessions.iter().count(), sessions::CLIENTS_MAX);
     let revision = catalog.revision();
-    assert_eq!(catalog.apply(7, &register(2)).revision, revision + 1, "the idle client was forgotten");
+    assert_eq!(catalog.apply(7, &register(2)).revision, revision + 1, "the idle client was evicted");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn feature_level_only_rises_and_takes_no_revision() {
 }
 
 #[test]
-fn wrong_specs_are_refused_by_field() {
+fn validation_names_the_invalid_field() {
     let limits = SpecLimits::default();
     let check = |change: &dyn Fn(&mut Spec), expected: &str| {
         let mut spec = spec("web", "a");
@@ -230,8 +230,8 @@ fn wrong_specs_are_refused_by_field() {
     check(&|spec| spec.url = "HTTPS://[::1]:8443/a?b#c".into(), "valid");
     check(&|spec| spec.url = "".into(), "url is empty");
     check(&|spec| spec.url = "web:80".into(), "url has no scheme; http:// or https:// is expected");
-    check(&|spec| spec.url = "ftp://web".into(), "url is neither http nor https");
-    check(&|spec| spec.url = "http:///path".into(), "url names no host");
+    check(&|spec| spec.url = "ftp://web".into(), "url must use http or https");
+    check(&|spec| spec.url = "http:///path".into(), "url has no host");
     check(&|spec| spec.url = "http://a\r\nX: y".into(), "url contains white space or a control character");
     check(&|spec| spec.host = "a b".into(), "host contains white space or a control character");
     check(
@@ -306,7 +306,7 @@ fn bytes_of_version_1_are_frozen() {
     let golden = include_str!("golden_v1.txt");
     let (messages, chunk) = golden.rsplit_once("\n\n").expect("the snapshot comes last");
     assert_eq!(frozen.trim_end(), messages);
-    // Nothing writes such a chunk any more; it is read for ever.
+    // Version 1 chunks are no longer written, but must remain readable.
     assert_eq!(Catalog::from_chunks([unhex(chunk)]).expect("version 1 is read"), catalog);
 
     catalog.retire_node(4);
@@ -328,7 +328,7 @@ fn the_hash_is_frozen() {
     expect!["22811381f1960122"].assert_eq(&format!("{:016x}", catalog.hash()));
 }
 
-/// The hash of everything, by going through everything.
+/// Computes the catalog hash with a full scan.
 fn hash_from_scratch(catalog: &Catalog) -> u64 {
     let mut sum = hash::mix(catalog.revision());
     let mut add = |part: u64| sum = sum.wrapping_add(part);
@@ -349,9 +349,9 @@ fn hash_from_scratch(catalog: &Catalog) -> u64 {
     hash::mix(sum)
 }
 
-/// Forgotten outcomes, forgotten clients and given-up node ids leave the hash as they came.
+/// The incremental hash stays correct when outcomes, clients and node ids are evicted.
 #[test]
-fn the_hash_keeps_up_beyond_every_bound() {
+fn hash_stays_correct_after_evictions() {
     let mut catalog = Catalog::default();
     for number in 0..(sessions::CLIENTS_MAX + 40) {
         catalog.apply(7, &parse(&format!("register web/{} #client-{number}.1", number % 7)));
@@ -361,11 +361,11 @@ fn the_hash_keeps_up_beyond_every_bound() {
     }
     (1..=retired::RETIRED_MAX as u64 + 5).for_each(|id| catalog.retire_node(2 * id));
     assert_eq!(catalog.hash(), hash_from_scratch(&catalog));
-    let back = Catalog::from_chunks(catalog.to_chunks()).expect("our own bytes");
+    let back = Catalog::from_chunks(catalog.to_chunks()).expect("the snapshot decodes");
     assert_eq!((back.hash(), &back), (catalog.hash(), &catalog));
 }
 
-/// Two catalogs that differ in any one thing differ in their hash.
+/// A difference in any single part of the catalog changes the hash.
 #[test]
 fn the_hash_covers_everything() {
     let base = || {
@@ -397,31 +397,31 @@ fn the_hash_covers_everything() {
 }
 
 #[test]
-fn a_removed_nodes_id_is_spent_for_ever() {
+fn removed_node_id_stays_retired() {
     let mut catalog = Catalog::default();
     catalog.apply(7, &parse("register web/a"));
     catalog.retire_node(4);
     catalog.apply(7, &parse("register web/b"));
     catalog.retire_node(4);
     assert_eq!([3, 4, 5].map(|id| catalog.retired_node(id)), [None, Some(1), None]);
-    // Too many to remember each: then the low ones are spent together, never free again.
+    // Beyond the limit, the lowest ids are retired as a range and still cannot be reused.
     (1..=retired::RETIRED_MAX as u64).for_each(|id| catalog.retire_node(10 * id));
     assert_eq!([3, 4, 5, 10].map(|id| catalog.retired_node(id)), [Some(1), Some(1), None, Some(2)]);
-    let mut back = Catalog::from_chunks(catalog.to_chunks()).expect("our own bytes");
+    let mut back = Catalog::from_chunks(catalog.to_chunks()).expect("the snapshot decodes");
     assert_eq!([3, 4, 5, 10].map(|id| back.retired_node(id)), [Some(1), Some(1), None, Some(2)]);
     back.retire_node(20_000);
     assert_eq!([9, 10, 11].map(|id| back.retired_node(id)), [Some(2), Some(2), None], "the floor has risen");
 }
 
 #[test]
-fn a_snapshot_is_believed_only_whole() {
+fn incomplete_snapshot_is_rejected() {
     let mut catalog = Catalog::default();
     for number in 0..2_000 {
         catalog.apply(7, &parse(&format!("register web/{number} #client-{}.{number}", number % 20)));
     }
     let chunks = catalog.to_chunks();
     assert!(chunks.len() > 5 && chunks.iter().all(|chunk| chunk.len() <= 7 << 10));
-    assert_eq!(Catalog::from_chunks(&chunks).expect("it is whole"), catalog);
+    assert_eq!(Catalog::from_chunks(&chunks).expect("the snapshot is complete"), catalog);
 
     let missing =
         |index: usize| chunks.iter().enumerate().filter(move |(at, _)| *at != index).map(|(_, chunk)| chunk);
@@ -464,7 +464,7 @@ fn proposal() -> impl Strategy<Value = Proposal> {
     })
 }
 
-/// What the catalog means, said again without indices: (id) → (service, status, reg_rev, mod_rev).
+/// A reference model of the catalog without indexes: id → (service, status, reg_rev, mod_rev).
 #[derive(Default)]
 struct Naive {
     revision: u64,
@@ -473,7 +473,7 @@ struct Naive {
 }
 
 impl Naive {
-    /// Whether the command changes something.
+    /// Applies a command and returns whether it changed anything.
     fn apply(&mut self, command: &Command) -> bool {
         let next = self.revision + 1;
         let holds = |naive: &Naive, id: &InstanceId, reg_rev: &Option<u64>| {
@@ -518,7 +518,7 @@ impl Naive {
     }
 }
 
-/// What it says, but for what the clock of some node said.
+/// Formats a value for comparison, without its timestamps.
 fn timeless(said: impl std::fmt::Debug) -> String {
     let said = format!("{said:?}");
     let mut parts = said.split("at_ms: ");
@@ -526,7 +526,7 @@ fn timeless(said: impl std::fmt::Debug) -> String {
     parts.fold(first, |text, part| text + part.trim_start_matches(|c: char| c.is_ascii_digit()))
 }
 
-/// What a watcher of everything holds.
+/// Applies events to the view of a watcher of all services.
 fn follow(view: &mut BTreeMap<InstanceId, Arc<Record>>, events: &[Event]) {
     for event in events {
         match event.kind {
@@ -538,13 +538,13 @@ fn follow(view: &mut BTreeMap<InstanceId, Arc<Record>>, events: &[Event]) {
 
 proptest! {
     #[test]
-    fn agrees_with_the_naive_model_and_with_its_twin(proposals in prop::collection::vec(proposal(), 1..60)) {
+    fn matches_the_model_and_a_replica(proposals in prop::collection::vec(proposal(), 1..60)) {
         let (mut catalog, mut twin, mut naive) = (Catalog::default(), Catalog::default(), Naive::default());
         let mut view = BTreeMap::new();
         for proposal in &proposals {
             let before = catalog.revision();
             let applied = catalog.apply(7, proposal);
-            prop_assert_eq!(&applied, &twin.apply(7, &decode_proposal(&encode_proposal(proposal)).expect("our own bytes")));
+            prop_assert_eq!(&applied, &twin.apply(7, &decode_proposal(&encode_proposal(proposal)).expect("the proposal decodes")));
             let key = proposal.origin.as_ref().map(|origin| (origin.client.to_string(), origin.seq));
             let changed = match key.as_ref().and_then(|key| naive.answered.get(key)) {
                 Some((command, outcome)) => {
@@ -577,13 +577,12 @@ proptest! {
             prop_assert_eq!(flat.values().filter(|record| record.0 == name.as_str()).count(), instances);
             prop_assert_eq!(members.iter().filter(|record| record.spec.status == Status::Up).count(), up);
         }
-        prop_assert_eq!(&Catalog::from_chunks(catalog.to_chunks()).expect("our own bytes"), &catalog);
+        prop_assert_eq!(&Catalog::from_chunks(catalog.to_chunks()).expect("the snapshot decodes"), &catalog);
     }
 
-    /// Nodes stamp what they take with clocks that may show anything, run backwards, or jump: no answer, no revision
-    /// and no record is another for that.
+    /// Node clocks can be wrong, run backwards or jump. Timestamps must not affect outcomes, revisions or records.
     #[test]
-    fn what_the_clocks_show_decides_nothing(stamped in prop::collection::vec((proposal(), any::<u64>()), 1..60)) {
+    fn timestamps_do_not_affect_outcomes(stamped in prop::collection::vec((proposal(), any::<u64>()), 1..60)) {
         let (mut catalog, mut other) = (Catalog::default(), Catalog::default());
         for (proposal, at_ms) in stamped {
             let cause = Provenance { at_ms, ..Provenance::clone(&proposal.cause) }.into();
@@ -595,11 +594,11 @@ proptest! {
     }
 
     #[test]
-    fn nothing_read_panics(bytes: Vec<u8>, flip in any::<prop::sample::Index>(), bit in 0u8..8) {
+    fn decoding_never_panics(bytes: Vec<u8>, flip in any::<prop::sample::Index>(), bit in 0u8..8) {
         let _ = decode_proposal(&envelope::seal_bytes(Kind::COMMAND, 1, &bytes));
         let _ = decode_outcome(&envelope::seal_bytes(Kind::OUTCOME, 1, &bytes));
         let _ = Catalog::from_chunks([envelope::seal_bytes(Kind::RECORDS, 2, &bytes)]);
-        let (_, payload) = envelope::open(&encode_proposal(&sample()), Kind::COMMAND).map(|(v, p)| (v, p.to_vec())).expect("ours");
+        let (_, payload) = envelope::open(&encode_proposal(&sample()), Kind::COMMAND).map(|(v, p)| (v, p.to_vec())).expect("the envelope is valid");
         let mut damaged = payload;
         let at = flip.index(damaged.len());
         damaged[at] ^= 1 << bit;
@@ -607,7 +606,7 @@ proptest! {
     }
 
     #[test]
-    fn outcomes_survive_the_wire(proposals in prop::collection::vec(proposal(), 1..20)) {
+    fn outcomes_round_trip(proposals in prop::collection::vec(proposal(), 1..20)) {
         let mut catalog = Catalog::default();
         for proposal in &proposals {
             let outcome = catalog.apply(7, proposal).outcome;

@@ -1,6 +1,6 @@
-//! The catalog's vocabulary: what is registered, what may be commanded, what came of it.
+//! The catalog's data model: records, commands, outcomes and events.
 //!
-//! Names are valid by construction. What is stored or sent goes through `codec`, whose structs are frozen.
+//! Names are validated on construction. Values are stored and sent through the frozen structs in `codec`.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,11 +8,12 @@ use compact_str::CompactString;
 
 use super::metadata::Metadata;
 
-/// Longest instance id or service name, in bytes: they are keys of maps, log fields and path segments.
+/// Maximum length of an instance id or service name, in bytes. Names are used as map keys, log fields and path
+/// segments.
 pub const NAME_BYTES_MAX: usize = 256;
-/// The greatest weight. With the least, 1, it spans three orders of magnitude.
+/// Maximum weight. The minimum is 1.
 pub const WEIGHT_MAX: u32 = 1_000;
-/// The weight of an instance that names none.
+/// Default weight of an instance.
 pub const WEIGHT_DEFAULT: u32 = 100;
 
 /// The configurable bounds that [`Spec::validate`] enforces.
@@ -39,288 +40,288 @@ impl Default for SpecLimits {
     }
 }
 
-/// Why a value is not acceptable.
+/// A validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} {why}")]
 pub struct Invalid {
-    /// The field, by its name in the API.
+    /// The name of the field in the API.
     pub field: &'static str,
-    /// What is wrong with it, to follow the field's name: "is empty".
+    /// The problem, worded to follow the field name, such as "is empty".
     pub why: String,
 }
 
 impl Invalid {
-    /// `field` is wrong because `why`.
+    /// Creates an error for `field`.
     pub fn new(field: &'static str, why: impl Into<String>) -> Invalid {
         Invalid { field, why: why.into() }
     }
 }
 
-/// Names one instance in the whole catalog: 1..=256 bytes without control characters. Up to 24 of them lie in place:
-/// maps compare them without a look elsewhere.
+/// An instance id, unique in the catalog: 1..=256 bytes without control characters. Ids of up to 24 bytes are stored
+/// inline, so maps compare them without following a pointer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstanceId(CompactString);
 
 impl InstanceId {
-    /// Checks `id`.
+    /// Validates `id`.
     pub fn new(id: impl AsRef<str>) -> Result<InstanceId, Invalid> {
         checked_name("id", id.as_ref()).map(InstanceId)
     }
 
-    /// The id itself.
+    /// Returns the id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// Names a service: 1..=256 bytes without control characters.
+/// A service name: 1..=256 bytes without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceName(CompactString);
 
 impl ServiceName {
-    /// Checks `name`.
+    /// Validates `name`.
     pub fn new(name: impl AsRef<str>) -> Result<ServiceName, Invalid> {
         checked_name("service", name.as_ref()).map(ServiceName)
     }
 
-    /// The name itself.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// Whether an instance wants traffic.
+/// Whether an instance accepts traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// Takes requests.
+    /// The instance accepts requests.
     #[default]
     Up,
-    /// Finishes what is in flight, takes nothing new.
+    /// The instance finishes requests in flight and accepts no new ones.
     Draining,
-    /// Registered, takes nothing, by an operator's wish.
+    /// An operator has taken the instance out of service. It stays registered.
     Maintenance,
 }
 
-/// Who changed something, why and when: for people, never for decisions.
+/// The actor, reason and time of a change. It is informational and never affects an outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Provenance {
-    /// Who: a program, a person, an address.
+    /// The actor: a program, a person or an address.
     pub by: CompactString,
-    /// Why, in their words; may be empty.
+    /// The reason that the actor gave. May be empty.
     pub why: CompactString,
-    /// Unix time in milliseconds, by the clock of the node that took the request.
+    /// Unix time in milliseconds, from the clock of the node that received the request.
     pub at_ms: u64,
 }
 
-/// What a registration says about an instance. Checked by [`Spec::validate`] at the API, once.
+/// The client-supplied description of an instance. The API layer checks it once with [`Spec::validate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// Unique in the whole catalog.
+    /// The instance id, unique in the catalog.
     pub id: InstanceId,
-    /// What it is an instance of.
+    /// The service that the instance belongs to.
     pub service: ServiceName,
-    /// May be empty.
+    /// The host name or address. May be empty.
     pub host: CompactString,
-    /// 0 if unknown.
+    /// The port, or 0 if unknown.
     pub port: u16,
-    /// `http://` or `https://`, an authority, perhaps a path.
+    /// The base URL: `http://` or `https://`, an authority and an optional path.
     pub url: CompactString,
-    /// Path of the health probe; empty means the balancer's default.
+    /// The health check path. If empty, the balancer uses its default.
     pub health_path: CompactString,
-    /// How long the registration lives without a heartbeat.
+    /// The lease TTL in milliseconds.
     pub ttl_ms: u32,
     /// Share of traffic relative to the others, 1..=1000.
     pub weight: u32,
-    /// Where it runs; may be empty.
+    /// The zone in which the instance runs. May be empty.
     pub zone: CompactString,
-    /// What it runs; may be empty.
+    /// The version of the instance's software. May be empty.
     pub version: CompactString,
-    /// Free words.
+    /// Free-form tags.
     pub tags: Vec<String>,
-    /// Free pairs.
+    /// Free-form key-value pairs.
     pub metadata: Metadata,
-    /// Whether it wants traffic.
+    /// Whether the instance accepts traffic.
     pub status: Status,
 }
 
 /// A registered instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// What was registered; its status is the current one. Shared with the command that registered it.
+    /// The registered spec with the current status. It is shared with the command that registered it.
     pub spec: Arc<Spec>,
     /// The revision that registered this incarnation: the fencing token of heartbeats and deregistrations.
     pub reg_rev: u64,
     /// The revision that last changed the record; never less than `reg_rev`.
     pub mod_rev: u64,
-    /// Who changed it last.
+    /// The provenance of the last change.
     pub changed: Arc<Provenance>,
 }
 
 /// A service and how many instances it has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceSummary {
-    /// Its name.
+    /// The service name.
     pub name: ServiceName,
-    /// Registered.
+    /// The number of registered instances.
     pub instances: usize,
-    /// Of these, up.
+    /// The number of instances that are up.
     pub up: usize,
 }
 
-/// What can be asked of the catalog.
+/// A change to the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Puts an instance in, as a new incarnation.
+    /// Registers an instance as a new incarnation.
     Register {
-        /// What to put.
+        /// The instance to register.
         spec: Arc<Spec>,
-        /// Only if the id's `mod_rev` is this; 0: only if it is not registered.
+        /// If set, the record's `mod_rev` must equal this value. 0 requires that the id is not registered.
         expected: Option<u64>,
     },
-    /// Takes an instance out.
+    /// Removes an instance.
     Deregister {
-        /// Which.
+        /// The instance id.
         id: InstanceId,
-        /// Only this incarnation.
+        /// If set, only this incarnation is removed.
         reg_rev: Option<u64>,
     },
-    /// Changes the status and nothing else.
+    /// Changes only the status of an instance.
     SetStatus {
-        /// Which.
+        /// The instance id.
         id: InstanceId,
-        /// To what.
+        /// The new status.
         status: Status,
-        /// Only this incarnation.
+        /// If set, only this incarnation is changed.
         reg_rev: Option<u64>,
     },
-    /// Takes out instances whose leases ran out on the leader of `term`.
+    /// Removes instances whose leases expired on the leader of `term`.
     Expire {
-        /// The term of the leader that decided it.
+        /// The term of the leader that proposed the expiry.
         term: u64,
-        /// Ids with the incarnation that went silent.
+        /// The id and `reg_rev` of each expired instance.
         victims: Vec<(InstanceId, u64)>,
     },
-    /// Raises what every member is known to understand.
+    /// Raises the feature level that every member is known to support.
     SetFeatureLevel {
         /// The new level; a lower one changes nothing.
         level: u32,
     },
 }
 
-/// Makes a retried command apply once.
+/// Identifies a command so that a retry is applied only once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// Who numbers its commands.
+    /// The client id.
     pub client: CompactString,
-    /// The number: unique per client, rising.
+    /// The sequence number, which is unique and increasing per client.
     pub seq: u64,
 }
 
-/// What is replicated. An entry of the log holds one or more.
+/// The unit of replication. A log entry contains one or more proposals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// What to do.
+    /// The command to apply.
     pub command: Command,
-    /// Who asked.
+    /// The provenance of the command.
     pub cause: Arc<Provenance>,
-    /// Set by clients that want retries to apply once.
+    /// Set if the client requests deduplication of retries.
     pub origin: Option<Origin>,
 }
 
-/// What became of a command.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The record as it now stands.
+    /// The instance was registered with this record.
     Registered(Arc<Record>),
-    /// Whether something was taken out.
+    /// The instance is no longer registered.
     Deregistered {
-        /// False if nothing had that id.
+        /// False if the id was not registered.
         found: bool,
     },
-    /// The record as it now stands.
+    /// The record after the status change.
     StatusSet(Arc<Record>),
-    /// Those victims that were taken out.
+    /// An expiry was applied.
     Expired {
-        /// In the order of the command.
+        /// The ids that were removed, in the order of the command.
         ids: Vec<InstanceId>,
     },
-    /// The level as it now stands.
+    /// The feature level after the command.
     FeatureLevel(u32),
-    /// Nothing changed.
+    /// The command was rejected and changed nothing.
     Refused(Refusal),
 }
 
-/// Why a command changed nothing.
+/// The reason why a command was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// `expected` does not match.
     Precondition {
-        /// The record's `mod_rev`; none if the id is not registered.
+        /// The record's `mod_rev`, or `None` if the id is not registered.
         current: Option<u64>,
     },
-    /// Nothing has that id.
+    /// The id is not registered.
     NotFound,
     /// Another incarnation holds the id.
     Superseded {
-        /// Its `reg_rev`.
+        /// The `reg_rev` of the current incarnation.
         current: u64,
     },
-    /// An expiry decided in an earlier term.
+    /// The expiry was proposed in an earlier term.
     StaleTerm,
-    /// The client's number is older than the outcomes still remembered: whether it once took effect is unknown.
+    /// The sequence number is older than the stored outcomes, so it is unknown whether the command was applied.
     StaleSequence,
-    /// The client has used the number for another command.
+    /// The client has already used the sequence number for another command.
     SequenceReused,
 }
 
-/// How the catalog changed.
+/// A change to one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When, in the catalog's own time. Several events may share it.
+    /// The revision of the change. Several events may share a revision.
     pub revision: u64,
-    /// What.
+    /// The kind of change.
     pub kind: EventKind,
-    /// After a put the record, for a removal the record as it was.
+    /// The new record for a put, or the removed record otherwise.
     pub record: Arc<Record>,
-    /// For a put the record that it took the place of, so that changes can be undone.
+    /// The record that a put replaced, which allows the change to be undone.
     pub previous: Option<Arc<Record>>,
-    /// Who.
+    /// The provenance of the change.
     pub cause: Arc<Provenance>,
 }
 
-/// What an event says.
+/// The kind of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
-    /// Registered or changed.
+    /// The instance was registered or changed.
     Put,
-    /// Deregistered, or moved to another service.
+    /// The instance was deregistered or moved to another service.
     Delete,
-    /// Its lease ran out.
+    /// The instance's lease expired.
     Expire,
 }
 
-/// What a proposal did, and the catalog's revision after it.
+/// The outcome of a proposal and the catalog's revision after it.
 #[derive(Debug, Clone)]
 pub struct Effect {
     /// The catalog's revision after the proposal.
     pub revision: u64,
-    /// What it did.
+    /// The outcome of the proposal.
     pub outcome: Outcome,
 }
 
-/// What applying one proposal gave.
+/// The full result of applying one proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The catalog's revision after it.
+    /// The catalog's revision after the proposal.
     pub revision: u64,
-    /// For whoever proposed it.
+    /// The outcome to return to the proposer.
     pub outcome: Outcome,
-    /// For whoever watches: empty, or all of `revision`.
+    /// The events for watchers: none, or all events of `revision`.
     pub events: Vec<Event>,
 }
 
 impl Spec {
-    /// An instance with defaults: no host, weight 100, the lease of a client that names none (30 s).
+    /// Creates a spec with the defaults: no host, weight 100 and a TTL of 30 s.
     pub fn new(id: InstanceId, service: ServiceName, url: impl Into<CompactString>) -> Spec {
         Spec {
             id,
@@ -339,7 +340,7 @@ impl Spec {
         }
     }
 
-    /// Checks everything that the types do not: the first wrong field, by its name in the API.
+    /// Checks the constraints that the types do not enforce, and reports the first invalid field by its API name.
     pub fn validate(&self, limits: &SpecLimits) -> Result<(), Invalid> {
         check_host(&self.host)?;
         check_url("url", &self.url)?;
@@ -360,7 +361,7 @@ impl Spec {
         Ok(())
     }
 
-    /// Bytes of all strings, with 8 for each one's length.
+    /// Returns the record size: the bytes of all strings, plus 8 for each string other than the id and service.
     pub fn bytes(&self) -> usize {
         let fixed = [&self.host, &self.url, &self.health_path, &self.zone, &self.version];
         let tags = self.tags.iter().map(String::len);
@@ -371,14 +372,14 @@ impl Spec {
 }
 
 impl Record {
-    /// What it is an instance of.
+    /// Returns the service that the instance belongs to.
     pub fn service(&self) -> &ServiceName {
         &self.spec.service
     }
 }
 
 impl Event {
-    /// The service it concerns: a move concerns two, with an event each.
+    /// Returns the affected service. A move between services produces one event for each.
     pub fn service(&self) -> &ServiceName {
         &self.record.spec.service
     }
@@ -422,13 +423,13 @@ pub fn check_name(field: &'static str, name: &str) -> Result<(), Invalid> {
     check_label(field, name)
 }
 
-/// Checks a name for people, which may be empty: at most 256 bytes without control characters.
+/// Checks a display name, which may be empty: at most 256 bytes without control characters.
 pub fn check_label(field: &'static str, label: &str) -> Result<(), Invalid> {
     check_length(field, label)?;
     check_printable(field, label)
 }
 
-/// Checks where a node is reached: a URL of at most 256 bytes.
+/// Checks a node address: a URL of at most 256 bytes.
 pub fn check_address(field: &'static str, url: &str) -> Result<(), Invalid> {
     check_length(field, url)?;
     check_url(field, url)
@@ -451,8 +452,8 @@ fn check_length(field: &'static str, text: &str) -> Result<(), Invalid> {
     }
 }
 
-/// A light look, not a parser: whoever connects parses. It keeps out what could never be connected to and what
-/// would smuggle bytes into a request line.
+/// Checks a URL without fully parsing it. It rejects URLs that no client could connect to, and URLs that could inject
+/// bytes into a request line.
 fn check_url(field: &'static str, url: &str) -> Result<(), Invalid> {
     if url.is_empty() {
         return Err(Invalid::new(field, "is empty"));
@@ -462,11 +463,11 @@ fn check_url(field: &'static str, url: &str) -> Result<(), Invalid> {
         return Err(Invalid::new(field, "has no scheme; http:// or https:// is expected"));
     };
     if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
-        return Err(Invalid::new(field, "is neither http nor https"));
+        return Err(Invalid::new(field, "must use http or https"));
     }
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     if authority.is_empty() || authority.starts_with(':') {
-        return Err(Invalid::new(field, "names no host"));
+        return Err(Invalid::new(field, "has no host"));
     }
     Ok(())
 }

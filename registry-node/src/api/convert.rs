@@ -1,4 +1,4 @@
-//! Between the domain and the wire: messages both ways, and the one table of errors.
+//! Conversions between domain types and wire messages, and the mapping of errors to status codes.
 
 use std::time::{Duration, SystemTime};
 use std::{collections::HashMap, sync::Arc};
@@ -24,25 +24,25 @@ use registry_core::{
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// Changes of one history: a screen or two, and at most what stays below a message's limit as a rule.
+/// Default and maximum number of changes in a history response. The maximum normally fits the message size limit.
 const HISTORY_DEFAULT: usize = 100;
 const HISTORY_MAX: usize = 1_000;
 
-/// How long a client had better wait before it repeats a call that could not be served: an election's length.
+/// Retry delay suggested to clients, about the duration of an election.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// An error's place on the wire.
+/// The wire representation of an error.
 #[derive(Clone, Copy, Debug)]
 pub struct Wire {
-    /// For gRPC.
+    /// The gRPC status code.
     pub grpc: Code,
-    /// For REST.
+    /// The HTTP status code.
     pub http: StatusCode,
-    /// One phrase for all errors of the code.
+    /// The problem title, which is the same for all errors with this code.
     pub title: &'static str,
 }
 
-/// The table: what each error is in either protocol. UNAVAILABLE and 503 promise that nothing happened.
+/// Maps an error to its gRPC and HTTP status. UNAVAILABLE and 503 guarantee that the call had no effect.
 pub fn wire(error: &Error) -> Wire {
     let (grpc, http, title) = match error {
         Error::Consensus(consensus::Error::NotReady { .. }) => {
@@ -58,9 +58,9 @@ pub fn wire(error: &Error) -> Wire {
         Error::Precondition { .. } => (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed"),
         Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
         Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
-        Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "no longer remembered"),
+        Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "revision compacted"),
         Error::Consensus(consensus::Error::Refused { .. }) => {
-            (Code::FailedPrecondition, StatusCode::CONFLICT, "refused as things are")
+            (Code::FailedPrecondition, StatusCode::CONFLICT, "refused in the current state")
         }
         Error::Invalid { .. } => (Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request"),
         Error::Consensus(consensus::Error::Overloaded { .. }) => {
@@ -74,7 +74,7 @@ pub fn wire(error: &Error) -> Wire {
     Wire { grpc, http, title }
 }
 
-/// The error as a gRPC status, with `google.rpc.ErrorInfo` that says what a client may do and where the leader is.
+/// Converts an error to a gRPC status. Its `google.rpc.ErrorInfo` contains retry hints and the leader's addresses.
 pub fn status(error: &Error, leader: Option<&Member>) -> tonic::Status {
     let mut metadata = HashMap::from([
         ("retryable".to_owned(), error.is_retryable().to_string()),
@@ -94,7 +94,7 @@ pub fn status(error: &Error, leader: Option<&Member>) -> tonic::Status {
     tonic::Status::with_error_details(wire(error).grpc, error.to_string(), details)
 }
 
-/// The error of one call among many, which does not end their stream.
+/// Converts the error of one pipelined call. Such an error does not end the stream.
 pub fn call_error(error: &Error) -> pb::CallError {
     pb::CallError {
         code: error.code().to_owned(),
@@ -106,7 +106,7 @@ pub fn call_error(error: &Error) -> pb::CallError {
 
 // ---- requests ----
 
-/// The spec of a request, checked; what the registry sets is ignored.
+/// Converts and validates the instance in a request, ignoring fields that the registry sets.
 pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Error> {
     let instance = instance.ok_or_else(|| invalid("instance", "is missing"))?;
     let status = instance_status(instance.status)?;
@@ -114,7 +114,7 @@ pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Err
         id: InstanceId::new(instance.id)?,
         service: ServiceName::new(instance.service)?,
         host: instance.host.into(),
-        port: u16::try_from(instance.port).map_err(|_| invalid("port", "is over 65535"))?,
+        port: u16::try_from(instance.port).map_err(|_| invalid("port", "must not exceed 65535"))?,
         url: instance.url.into(),
         health_path: instance.health_path.into(),
         ttl_ms: or_default(instance.ttl_ms, limits.ttl_default.as_millis() as u32),
@@ -129,18 +129,18 @@ pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Err
     Ok(spec)
 }
 
-/// A status named in a request; unnamed it is up.
+/// Converts an instance status. The default is `Up`.
 pub fn instance_status(status: i32) -> Result<Status, Error> {
     use pb::instance::Status as Wire;
     match Wire::try_from(status) {
         Ok(Wire::Unspecified | Wire::Up) => Ok(Status::Up),
         Ok(Wire::Draining) => Ok(Status::Draining),
         Ok(Wire::Maintenance) => Ok(Status::Maintenance),
-        Err(_) => Err(invalid("status", "is none of UP, DRAINING, MAINTENANCE")),
+        Err(_) => Err(invalid("status", "must be UP, DRAINING or MAINTENANCE")),
     }
 }
 
-/// An empty name asks for all services.
+/// Converts a service filter. An empty name selects all services.
 pub fn service_filter(service: String) -> Result<Option<ServiceName>, Error> {
     match service.is_empty() {
         true => Ok(None),
@@ -148,26 +148,27 @@ pub fn service_filter(service: String) -> Result<Option<ServiceName>, Error> {
     }
 }
 
-/// How fresh a read must be; unnamed it is linearizable.
+/// Converts a read consistency level. The default is linearizable.
 pub fn consistency(consistency: i32) -> Result<Consistency, Error> {
     match pb::Consistency::try_from(consistency) {
         Ok(pb::Consistency::Unspecified | pb::Consistency::Linearizable) => Ok(Consistency::Linearizable),
         Ok(pb::Consistency::Stale) => Ok(Consistency::Stale),
-        Err(_) => Err(invalid("consistency", "is neither LINEARIZABLE nor STALE")),
+        Err(_) => Err(invalid("consistency", "must be LINEARIZABLE or STALE")),
     }
 }
 
-/// One heartbeat.
+/// Converts one heartbeat.
 pub fn beat(beat: pb::Beat) -> Result<Beat, Error> {
     Ok((InstanceId::new(beat.id)?, reg_rev(beat.reg_rev)))
 }
 
-/// Where the wire says 0 for "whichever".
+/// Converts a `reg_rev`, where 0 matches any registration.
 pub fn reg_rev(reg_rev: u64) -> Option<u64> {
     (reg_rev != 0).then_some(reg_rev)
 }
 
-/// Who asks. A request that names nobody is `default_by`; one that names a client and a number may be repeated.
+/// Builds the caller of a write. An empty `by` defaults to `default_by`. A request with `client` and `seq` is safe to
+/// retry.
 pub fn caller(
     by: String,
     why: String,
@@ -181,14 +182,14 @@ pub fn caller(
         }
     }
     if !client.is_empty() && seq == 0 {
-        return Err(invalid("seq", "is 0: a client that names itself numbers its requests from 1"));
+        return Err(invalid("seq", "is 0; sequence numbers start at 1 when client is set"));
     }
     let by = if by.is_empty() { default_by } else { by };
     let origin = (!client.is_empty()).then(|| Origin { client: client.into(), seq });
     Ok(Caller { by, why, repeats: origin.is_some(), origin })
 }
 
-/// Records of a backup, each with who made it; nobody says so of one that was written by hand.
+/// Converts the records of a backup with their provenance, which is empty if a record has none.
 pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Spec, Provenance)>, Error> {
     let record = |mut instance: pb::Instance| {
         let pb::Provenance { by, why, at_ms } = instance.changed.take().unwrap_or_default();
@@ -208,24 +209,24 @@ pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Sp
     instances.into_iter().map(record).collect()
 }
 
-/// What becomes of what is there; unsaid there must be nothing.
+/// Converts a restore mode. The default requires an empty catalog.
 pub fn restore_mode(mode: i32) -> Result<RestoreMode, Error> {
     use pb::restore_request::Mode;
     match Mode::try_from(mode) {
         Ok(Mode::Unspecified) => Ok(RestoreMode::IntoEmpty),
         Ok(Mode::Keep) => Ok(RestoreMode::Keep),
         Ok(Mode::Replace) => Ok(RestoreMode::Replace),
-        Err(_) => Err(invalid("mode", "is neither KEEP nor REPLACE")),
+        Err(_) => Err(invalid("mode", "must be KEEP or REPLACE")),
     }
 }
 
-/// What became of restored records.
+/// Builds the response to a restore.
 pub fn restore(answer: &Answer<Restored>) -> pb::RestoreResponse {
     let Restored { restored, kept } = answer.value;
     pb::RestoreResponse { header: Some(header(&answer.header)), restored, kept }
 }
 
-/// The bytes of a backup file, in pieces; work is done only as they are taken.
+/// Streams a backup file in chunks, encoding each chunk on demand.
 pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'static {
     let Answer { header, value: Backup { catalog, index } } = answer;
     let head = pb::BackupHead {
@@ -251,7 +252,7 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
     stream::once(future::ready(Bytes::from(first))).chain(rest)
 }
 
-/// A member that is to join.
+/// Converts and validates a member that is to be added as a learner.
 pub fn new_member(member: Option<pb::Member>) -> Result<Member, Error> {
     let member = member.ok_or_else(|| invalid("member", "is missing"))?;
     if member.id == 0 {
@@ -263,7 +264,7 @@ pub fn new_member(member: Option<pb::Member>) -> Result<Member, Error> {
     Ok(Member::new(id, address, Role::Learner))
 }
 
-/// The request says something that cannot be.
+/// Builds the error for an invalid request field.
 pub fn invalid(field: &str, why: impl Into<String>) -> Error {
     Error::Invalid { field: field.to_owned(), why: why.into() }
 }
@@ -272,9 +273,9 @@ fn or_default(value: u32, default: u32) -> u32 {
     if value == 0 { default } else { value }
 }
 
-// ---- answers ----
+// ---- responses ----
 
-/// The header of an answer.
+/// Converts a response header.
 pub fn header(header: &Header) -> pb::ResponseHeader {
     pb::ResponseHeader {
         cluster_id: header.cluster_id.to_string(),
@@ -287,7 +288,7 @@ pub fn header(header: &Header) -> pb::ResponseHeader {
     }
 }
 
-/// A record.
+/// Converts a record.
 pub fn instance(record: &Record) -> pb::Instance {
     let spec = &record.spec;
     pb::Instance {
@@ -310,12 +311,12 @@ pub fn instance(record: &Record) -> pb::Instance {
     }
 }
 
-/// Records.
+/// Converts a list of records.
 pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
     records.iter().map(|record| instance(record)).collect()
 }
 
-/// A member, in an answer.
+/// Converts a cluster member.
 pub fn member(from: &Member) -> pb::Member {
     pb::Member {
         id: from.id,
@@ -327,7 +328,7 @@ pub fn member(from: &Member) -> pb::Member {
     }
 }
 
-/// All members.
+/// Builds a member list response.
 pub fn members(answer: Answer<Vec<Member>>) -> pb::MembersResponse {
     pb::MembersResponse {
         header: Some(header(&answer.header)),
@@ -335,12 +336,12 @@ pub fn members(answer: Answer<Vec<Member>>) -> pb::MembersResponse {
     }
 }
 
-/// Records as the answer to a list.
+/// Builds an instance list response.
 pub fn list(answer: Answer<Vec<Arc<Record>>>) -> pb::ListResponse {
     pb::ListResponse { header: Some(header(&answer.header)), instances: instances(&answer.value) }
 }
 
-/// What became of an instance.
+/// Builds an instance history response.
 pub fn history(answer: Answer<InstanceHistory>) -> pb::HistoryResponse {
     let InstanceHistory { record, events, more, .. } = &answer.value;
     let change = |from: &Event| {
@@ -355,16 +356,16 @@ pub fn history(answer: Answer<InstanceHistory>) -> pb::HistoryResponse {
     }
 }
 
-/// How many changes of a history are answered; unsaid a hundred.
+/// Validates the `limit` of a history request. 0 selects the default of 100.
 pub fn history_limit(limit: u32) -> Result<usize, Error> {
     match limit {
         0 => Ok(HISTORY_DEFAULT),
         limit if limit as usize <= HISTORY_MAX => Ok(limit as usize),
-        limit => Err(invalid("limit", format!("is {limit}; at most {HISTORY_MAX} are answered"))),
+        limit => Err(invalid("limit", format!("is {limit}; the maximum is {HISTORY_MAX}"))),
     }
 }
 
-/// Services, counted.
+/// Builds a service list response with instance counts.
 pub fn services(answer: Answer<Vec<ServiceSummary>>) -> pb::ListServicesResponse {
     let summary = |service: ServiceSummary| pb::ServiceSummary {
         name: service.name.into(),
@@ -375,18 +376,18 @@ pub fn services(answer: Answer<Vec<ServiceSummary>>) -> pb::ListServicesResponse
     pb::ListServicesResponse { header: Some(header(&answer.header)), services }
 }
 
-/// One result a heartbeat.
+/// Builds a heartbeat response with one result per heartbeat.
 pub fn heartbeat(answer: Answer<Vec<bool>>) -> pb::HeartbeatResponse {
     pb::HeartbeatResponse { header: Some(header(&answer.header)), results: beat_results(answer.value) }
 }
 
-/// Whether leases were renewed.
+/// Converts renewal flags to heartbeat results.
 pub fn beat_results(renewed: Vec<bool>) -> Vec<i32> {
     let result = |renewed| if renewed { pb::BeatResult::Renewed } else { pb::BeatResult::LeaseLost };
     renewed.into_iter().map(|renewed| result(renewed).into()).collect()
 }
 
-/// What a node says of itself.
+/// Builds a node status response.
 pub fn node_status(head: &Header, status: NodeStatus) -> pb::StatusResponse {
     pb::StatusResponse {
         header: Some(header(head)),
@@ -409,9 +410,9 @@ pub fn node_status(head: &Header, status: NodeStatus) -> pb::StatusResponse {
     }
 }
 
-/// An update as messages of a stream: a snapshot in parts, or whole revisions. Each message's header says which
-/// revision its receiver holds after it, and each is made when it is taken: of a snapshot, which all who are sent it
-/// share, no more than a part exists for one of them.
+/// Converts an update to stream messages: the parts of a snapshot, or complete revisions. Each header carries the
+/// revision that the update brings the client to. Messages are built on demand, so each watcher holds at most one
+/// converted part of a shared snapshot.
 pub fn watch_messages(
     head: &Header,
     update: Update,
@@ -439,12 +440,12 @@ fn watch_message(update: &Update, nth: usize) -> pb::watch_response::Kind {
     }
 }
 
-/// How many leases were let go.
+/// Builds the response that reports how many leases were force-expired.
 pub fn released(answer: Answer<usize>) -> pb::ReleaseLeasesResponse {
     pb::ReleaseLeasesResponse { header: Some(header(&answer.header)), released: answer.value as u64 }
 }
 
-/// An event.
+/// Converts an event.
 pub fn event(event: &Event) -> pb::Event {
     use pb::event::Kind;
     let kind = match event.kind {

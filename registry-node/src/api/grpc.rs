@@ -1,4 +1,4 @@
-//! The registry's own API over gRPC.
+//! The v1 gRPC API.
 
 use std::pin::Pin;
 
@@ -24,8 +24,8 @@ use super::{
 
 type Reply<T> = Result<Response<T>, Status>;
 
-/// Every gRPC service, the original's included, each under its own path. What is one message has to come; a stream takes
-/// its time.
+/// Routes for all gRPC services, including the legacy one. The body timeout applies to every call except `Watch` and
+/// `Pipeline`.
 pub fn routes(api: &Api) -> Router<Api> {
     let bytes_max = api.limits.message_bytes_max;
     let registry = RegistryServer::new(api.clone()).max_decoding_message_size(bytes_max);
@@ -141,9 +141,9 @@ impl Registry for Api {
 
     type WatchStream = stream::Empty<Result<pb::WatchResponse, Status>>;
 
-    /// Never comes here: its own route sends what is encoded already.
+    /// Unreachable: `watch::serve` handles this method and sends pre-encoded messages.
     async fn watch(&self, _: Request<Streaming<pb::WatchRequest>>) -> Reply<Self::WatchStream> {
-        Err(Status::unimplemented("watches have a route of their own"))
+        Err(Status::unimplemented("Watch is served by a separate route"))
     }
 }
 
@@ -221,7 +221,7 @@ impl Admin for Api {
     }
 }
 
-/// The caller of a request that names nobody.
+/// Returns the actor to record for a request that has no `by` field.
 fn caller_of<T>(request: &Request<T>) -> String {
     default_by("grpc", Connection::of(request.extensions()).map(|via| via.peer.ip()))
 }

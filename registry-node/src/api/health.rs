@@ -1,4 +1,4 @@
-//! Probes and scrapes: is the process alive, does it serve, what does it count.
+//! Liveness, readiness and metrics endpoints.
 
 use axum::{
     Json, Router,
@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{Api, request::Params, scrape, slow_consumer};
 
-/// What probes and scrapers ask, the original's `/actuator` included. There is nothing to shut down over HTTP.
+/// Routes for probes and metrics, including the legacy `/actuator` paths. There is no shutdown endpoint.
 pub fn routes() -> Router<Api> {
     Router::new()
         .route("/livez", get(live))
@@ -23,13 +23,13 @@ pub fn routes() -> Router<Api> {
         .route("/actuator/prometheus", get(metrics))
 }
 
-/// Whether `path` is one of those. They are answered even on a connection that is one too many: a node that has many
-/// clients must not look dead to whoever would restart it for that.
+/// Returns whether `path` is a probe or metrics path. These are served even over the connection limit, so that a
+/// supervisor does not restart a node that is only busy.
 pub fn is_probe_path(path: &str) -> bool {
     matches!(path, "/livez" | "/healthz" | "/readyz" | "/metrics") || path.starts_with("/actuator/")
 }
 
-/// Alive means that requests are answered; a node without a leader is alive, and restarting it helps nobody.
+/// Liveness probe. It succeeds even without a leader, because a restart would not help.
 async fn live() -> &'static str {
     "ok\n"
 }
@@ -39,7 +39,7 @@ struct ReadyQuery {
     verbose: Option<String>,
 }
 
-/// Ready means that a linearizable read just succeeded here.
+/// Readiness probe. It succeeds if a linearizable read succeeds on this node.
 async fn ready(State(api): State<Api>, Params(query): Params<ReadyQuery>) -> Response {
     let ready = api.registry.ready().await;
     let status = if ready.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -63,7 +63,7 @@ fn checks(api: &Api, not_ready: Option<&String>) -> String {
     let space = match (&status.disk_full, status.disk_free) {
         (Some(full), _) => full.clone(),
         (None, Some(free)) => format!("{} MiB free", free >> 20),
-        (None, None) => "no bound".to_owned(),
+        (None, None) => "no minimum configured".to_owned(),
     };
     let pace = status.disk_slow.clone().unwrap_or_else(|| "fast enough for elections".to_owned());
     line(true, "process", format!("node {}", head.node_id))
@@ -82,7 +82,7 @@ async fn actuator_info() -> Json<serde_json::Value> {
     Json(json!({ "app": { "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION") } }))
 }
 
-/// Has a line for each instance: who asks must not leave it unread either.
+/// Serves the metrics. The response has one line per instance, so the slow-consumer timeout applies.
 async fn metrics(State(api): State<Api>) -> Response {
     match scrape::exposition(&api).await {
         Ok(text) => {

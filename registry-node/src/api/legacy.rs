@@ -1,8 +1,8 @@
-//! The original's API, REST and gRPC, as its unmodified clients expect it; the contract is in `proto/README.md`.
+//! The legacy REST and gRPC API, for unmodified clients of the original registry. See `docs/migration.md`.
 //!
-//! Those clients know one URL, give up after 5 s and look at nothing but the status. So this node answers for the
-//! leader wherever that is, waits through an election, and never says 200 with a list it is not sure of. A client
-//! whose lease is gone is told so, and registers again.
+//! Legacy clients use one URL, time out after 5 s and check only the status. A node therefore forwards calls to the
+//! leader, waits through an election, and never returns 200 with a list that may be stale. A heartbeat for a lost lease
+//! fails, which makes the client register again.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ use super::{
     request::{Connection, Message, RestConnection, Segment, default_by},
 };
 
-/// Everything under `/api/v1/services`.
+/// Routes under `/api/v1/services`.
 pub fn routes() -> Router<Api> {
     Router::new()
         .route("/api/v1/services", get(list_all))
@@ -42,13 +42,13 @@ pub fn routes() -> Router<Api> {
         .route("/api/v1/services/{service}/healthy", get(list_service))
 }
 
-/// The gRPC service.
+/// Builds the legacy gRPC service.
 pub fn grpc(api: &Api) -> ServiceRegistryServer<Api> {
     ServiceRegistryServer::new(api.clone()).max_decoding_message_size(api.limits.message_bytes_max)
 }
 
-/// An instance in requests. Anything may be missing or null, and unknown fields are ignored: the check names the
-/// field that is missed, as the parser would not.
+/// An instance in a request. Every field is optional so that validation, unlike the parser, can name a missing or null
+/// field. Unknown fields are ignored.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Registration {
@@ -60,7 +60,7 @@ struct Registration {
     health_path: Option<String>,
 }
 
-/// An instance in answers: the eight keys of the original.
+/// An instance in a response, with the eight keys of the legacy API.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Listed {
@@ -70,7 +70,7 @@ struct Listed {
     port: u16,
     url: String,
     health_path: String,
-    /// Always null: heartbeats are known to the leader alone, and only as deadlines.
+    /// Always null, because only the leader tracks heartbeats, and it stores only deadlines.
     last_heartbeat: Option<String>,
     alive: bool,
 }
@@ -98,7 +98,7 @@ async fn deregister(
     Segment(id): Segment,
     via: RestConnection,
 ) -> Result<StatusCode, Problem> {
-    let done = take_out(&api, id, via.by("legacy rest")).await;
+    let done = remove_instance(&api, id, via.by("legacy rest")).await;
     done.map(|()| StatusCode::NO_CONTENT).map_err(|error| api.problem(error))
 }
 
@@ -120,7 +120,7 @@ impl ServiceRegistry for Api {
         &self,
         request: Request<pb::GetHealthyServicesRequest>,
     ) -> Result<Response<pb::GetHealthyServicesResponse>, GrpcStatus> {
-        // The original's clients put the service's name into the field called instanceName.
+        // Legacy clients send the service name in the `instanceName` field.
         let message = healthy(self, request.into_inner().instance_name, |records| {
             let services = records.iter().map(|record| grpc_listed(record)).collect();
             pb::GetHealthyServicesResponse { services }
@@ -145,7 +145,7 @@ impl ServiceRegistry for Api {
         request: Request<pb::DeregisterServiceRequest>,
     ) -> Result<Response<pb::ServiceRegistryResponse>, GrpcStatus> {
         let by = caller_of(&request);
-        take_out(self, request.into_inner().instance_id, by).await.map_err(|error| self.status(error))?;
+        remove_instance(self, request.into_inner().instance_id, by).await.map_err(|error| self.status(error))?;
         Ok(answer(true, "Service deregistered successfully"))
     }
 
@@ -160,21 +160,21 @@ impl ServiceRegistry for Api {
     }
 }
 
-/// Whether there was a lease to renew. An id that no instance can have is as good as unknown: these clients expect no
-/// other answer.
+/// Renews a lease and returns whether it existed. An invalid id is treated as unknown, because legacy clients expect no
+/// other result.
 async fn renew(api: &Api, id: String) -> Result<bool, Error> {
     let Ok(id) = InstanceId::new(id) else { return Ok(false) };
     let answer = api.registry.heartbeat(vec![(id, None)]).await?;
     Ok(answer.value == [true])
 }
 
-/// The same holds: what cannot be there is gone.
-async fn take_out(api: &Api, id: String, by: String) -> Result<(), Error> {
+/// Deregisters an instance. An invalid id is treated as already deregistered.
+async fn remove_instance(api: &Api, id: String, by: String) -> Result<(), Error> {
     let Ok(id) = InstanceId::new(id) else { return Ok(()) };
     api.registry.deregister(id, None, caller(by)).await.map(drop)
 }
 
-/// An answer of those that take traffic: draining instances and ones in maintenance are left out.
+/// Lists and encodes the instances that are up, omitting those that are draining or in maintenance.
 async fn healthy<T: Send + 'static>(
     api: &Api,
     service: String,
@@ -189,7 +189,7 @@ async fn healthy<T: Send + 'static>(
     api.encoded(list, encode).await
 }
 
-/// These clients only ever repeat a call that failed, and each of their calls may be repeated.
+/// Builds the caller of a legacy write. Legacy clients retry only failed calls, and all their calls are safe to retry.
 fn caller(by: String) -> Caller {
     Caller { by, why: String::new(), origin: None, repeats: true }
 }
@@ -206,7 +206,7 @@ fn spec(registration: Registration, limits: &Limits) -> Result<Spec, Error> {
     let port = u16::try_from(registration.port.unwrap_or(0));
     let spec = Spec {
         host: registration.host.unwrap_or_default().into(),
-        port: port.map_err(|_| convert::invalid("port", "is not within 0 to 65535"))?,
+        port: port.map_err(|_| convert::invalid("port", "must be between 0 and 65535"))?,
         health_path: health_path.into(),
         ttl_ms: limits.ttl_default.as_millis() as u32,
         ..Spec::new(InstanceId::new(id)?, ServiceName::new(service)?, url)

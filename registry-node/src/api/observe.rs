@@ -1,4 +1,4 @@
-//! Around every request: counted and timed by operation, and a panic contained.
+//! Request middleware: records metrics per operation, enforces the stream limit and catches panics.
 
 use std::{panic::AssertUnwindSafe, time::Instant};
 
@@ -21,7 +21,7 @@ use super::{
     slow_consumer,
 };
 
-/// Runs the request. A panic is a bug; it costs its own request and no other, whatever connection they share.
+/// Runs a request. A panic fails only that request, even if others share its connection.
 pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Response {
     let begun = Instant::now();
     let grpc = is_grpc(request.headers());
@@ -51,17 +51,17 @@ pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Re
     response
 }
 
-/// Whether the answer to `call` may be as large as the catalog, so that a client must not leave it unread.
+/// Returns whether the response to `call` can be as large as the catalog and so needs the slow-consumer timeout.
 fn is_long(call: Option<(&'static str, &'static str)>) -> bool {
     matches!(call, Some(("list" | "list_services" | "history" | "backup", _)))
 }
 
-/// A place among its connection's streams; an error if all are taken.
+/// Acquires a stream permit from the request's connection. Fails if none is left.
 fn permit(request: &Request) -> Option<Result<OwnedSemaphorePermit, TryAcquireError>> {
     Connection::of(request.extensions()).map(|connection| connection.streams.clone().try_acquire_owned())
 }
 
-/// Refuses a request in the protocol it came in.
+/// Builds an error response in the protocol of the request.
 pub fn refuse(grpc: bool, code: Code, problem: Problem) -> Response {
     match grpc {
         true => tonic::Status::new(code, problem.detail()).into_http::<()>().map(|()| Body::empty()),
@@ -69,8 +69,8 @@ pub fn refuse(grpc: bool, code: Code, problem: Problem) -> Response {
     }
 }
 
-/// What is called, and by which protocol: label values, so of a closed set. The path alone tells, as it tells who answers:
-/// limits hang on it, and headers say what they like. Probes and scrapes are not counted.
+/// Returns the operation and protocol labels of a request, or `None` for probes and scrapes. Both come from a fixed
+/// set. They are derived from the route, not from client-controlled headers, because limits depend on them.
 fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
     let path = request.extensions().get::<MatchedPath>()?.as_str();
     let method = request.method();
@@ -131,7 +131,7 @@ fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
     Some((operation, "grpc"))
 }
 
-/// `ok` or an error's code: that of the problem, or the name of the gRPC code.
+/// Returns the `result` label: `ok`, the problem code, or the name of the gRPC status code.
 pub fn result(response: &Response) -> &'static str {
     if let Some(reply::Code(code)) = response.extensions().get() {
         return code;

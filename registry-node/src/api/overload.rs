@@ -1,8 +1,8 @@
-//! What a client is told that meets a limit on connections or streams: which limit, and what to do about it. It is
-//! told at once: whoever would be left to wait could not tell this node from one that is dead.
+//! Rejects clients that exceed the connection or stream limit, with an error that names the limit and a remedy. The
+//! error is sent immediately, because a waiting client could not distinguish this node from a dead one.
 //!
-//! Telling is bounded itself. Of the connections that are too many so many are told at a time, each within
-//! [`REJECTION_TIMEOUT`], and the rest are closed; the log has a line every [`LOG_EVERY`]; all are counted.
+//! Rejection is itself bounded. At most [`REJECTIONS_MAX`] excess connections receive an error at a time, each within
+//! [`REJECTION_TIMEOUT`], and the rest are closed. All rejections are counted, and one is logged per [`LOG_EVERY`].
 
 use std::{
     pin::Pin,
@@ -31,26 +31,26 @@ use super::{
     request::{Connection, discard, is_grpc},
 };
 
-/// Connections of one port that are told at the same time that they are too many: each costs a descriptor.
+/// Maximum connections per port that are being rejected at the same time. Each uses a file descriptor.
 pub const REJECTIONS_MAX: usize = 64;
 
-/// How long one of them may take to ask and to be told; on a busy machine the telling takes its time, too.
+/// Time allowed for an excess connection to send a request and receive the error, with a margin for a busy machine.
 pub const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Between two lines in the log about one limit.
+/// Minimum interval between log lines about one limit.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// A limit that connections carry, and not calls.
+/// A connection-level limit.
 #[derive(Clone, Copy, Debug)]
 pub enum Limit {
-    /// Of a port.
+    /// Connections per port.
     Connections,
-    /// Of a connection.
+    /// Streams per connection.
     Streams,
 }
 
 impl Limit {
-    /// As metrics name it.
+    /// Returns the metric label value.
     fn label(self) -> &'static str {
         match self {
             Limit::Connections => "connections",
@@ -65,21 +65,21 @@ impl Limit {
         }
     }
 
-    /// What a client is told that is one too many.
+    /// Returns the error for a client that exceeds this limit.
     fn error(self, max: usize) -> Error {
         let what = match self {
             Limit::Connections => {
-                format!("connections: this port of this node serves {max}; close some, or go to another node")
+                format!("connections: the limit for this port is {max}; close some, or use another node")
             }
             Limit::Streams => {
-                format!("watches and pipelines on this connection: each may carry {max}; open another one")
+                format!("watches and pipelines on this connection: the limit is {max}; open another connection")
             }
         };
         Error::Consensus(consensus::Error::Overloaded { what })
     }
 }
 
-/// Counts those who were refused, and says so in the log now and then.
+/// Counts rejections and logs them at a limited rate.
 #[derive(Debug)]
 pub struct Refusals {
     metrics: Arc<Metrics>,
@@ -87,23 +87,23 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// Counts in `metrics`.
+    /// Creates a counter that reports to `metrics`.
     pub fn new(metrics: Arc<Metrics>) -> Refusals {
         Refusals { metrics, logged: Mutex::default() }
     }
 
-    /// One more that met a limit.
+    /// Records one rejection.
     pub fn note(&self, limit: Limit, max: usize) {
         let refused = self.metrics.refused(limit.label());
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
             *logged = Some(Instant::now());
-            warn!(limit = limit.flag(), max, refused, "clients are refused: a limit is reached");
+            warn!(limit = limit.flag(), max, refused, "rejecting clients: a limit is reached");
         }
     }
 }
 
-/// Refuses a request with what limit it has met, in the protocol it came in.
+/// Builds the error response for `limit` in the protocol of the request.
 pub fn refuse(grpc: bool, limit: Limit, max: usize) -> Response {
     let error = limit.error(max);
     match grpc {
@@ -112,8 +112,8 @@ pub fn refuse(grpc: bool, limit: Limit, max: usize) -> Response {
     }
 }
 
-/// What a connection serves that is one too many: it answers the first request and ends. Probes and scrapes get what
-/// `router` says, everybody else why this was all.
+/// Builds the router for an excess connection, which serves one request and closes. Probes and scrapes are passed to
+/// `router`. Any other request receives the connection limit error.
 pub fn too_many_connections(max: usize, router: Router) -> Router {
     Router::new().fallback(async move |request: Request| {
         if let Some(connection) = Connection::of(request.extensions()) {
@@ -127,7 +127,7 @@ pub fn too_many_connections(max: usize, router: Router) -> Router {
         let grpc = is_grpc(request.headers());
         let mut response = refuse(grpc, Limit::Connections, max);
         if request.version() < Version::HTTP_2 {
-            // A connection that is closed before its body was read is reset, and the answer lost with it.
+            // Closing a connection with an unread body resets it, and the client would lose the response.
             discard(request.into_body()).await;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -135,7 +135,7 @@ pub fn too_many_connections(max: usize, router: Router) -> Router {
     })
 }
 
-/// An answer that holds its place among its connection's streams until it has been sent.
+/// Wraps a response so that it holds its stream permit until the body has been sent.
 pub fn hold_permit(permit: OwnedSemaphorePermit, response: Response) -> Response {
     response.map(|body| Body::new(Held { body, _permit: permit }))
 }

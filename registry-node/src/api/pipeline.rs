@@ -1,8 +1,8 @@
-//! `Pipeline`: one stream each way for all writes and heartbeats of a client.
+//! The `Pipeline` call: one bidirectional stream for all writes and heartbeats of a client.
 //!
-//! Everything that has come is taken in before anything is waited for, and everything that is answered leaves
-//! together. Beyond the bounds of a pipeline nothing is read: the client's window fills, and it waits. A stream
-//! that this node ends has answered every request that it took in; what it did not answer it has not seen.
+//! The node reads all available requests before it waits, and sends all available responses together. At the in-flight
+//! limit it stops reading, so that flow control blocks the client. Before the node ends a stream, it responds to every
+//! request that it has read. A request without a response was therefore not processed.
 
 use std::pin::Pin;
 
@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 
 use super::{Api, convert};
 
-/// The answers to the requests that come in; nobody named is `by`.
+/// Returns the response stream. `by` is the actor recorded for requests that name none.
 pub fn answers(
     api: Api,
     inbound: Streaming<pb::PipelineRequest>,
@@ -27,60 +27,60 @@ pub fn answers(
 ) -> impl Stream<Item = Result<pb::PipelineResponse, Status>> + Send {
     let calls = api.registry.pipeline();
     let stop = Box::pin(stop.cancelled_owned());
-    let carrier = Carrier { api, inbound, calls, by, stop, end: None, leader: None };
-    stream::unfold(carrier, async |mut carrier| Some((carrier.turn().await?, carrier))).flat_map(stream::iter)
+    let state = PipelineState { api, inbound, calls, by, stop, end: None, leader: None };
+    stream::unfold(state, async |mut state| Some((state.next_batch().await?, state))).flat_map(stream::iter)
 }
 
-/// One stream.
-struct Carrier {
+/// The state of one pipeline stream.
+struct PipelineState {
     api: Api,
     inbound: Streaming<pb::PipelineRequest>,
     calls: Pipeline,
     by: String,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Nothing more is taken in, and how the stream ends once everything is answered.
+    /// Set once reading has stopped. Determines how the stream ends after the last response.
     end: Option<End>,
-    /// Whom the client was last told to be the leader: none yet, or nobody.
+    /// The leader last reported to the client. `None` before the first header, and `Some(None)` if there was no leader.
     leader: Option<Option<u64>>,
 }
 
 enum End {
     /// The client has no more requests.
     Served,
-    /// This node stops, or what came cannot be read.
+    /// The node is shutting down, or a request could not be read.
     Failed(Status),
-    /// The end has been told.
-    Told,
+    /// The final status has been sent.
+    Sent,
 }
 
-impl Carrier {
-    /// The next messages; none at the end.
-    async fn turn(&mut self) -> Option<Vec<Result<pb::PipelineResponse, Status>>> {
+impl PipelineState {
+    /// Returns the next batch of responses, or `None` at the end of the stream.
+    async fn next_batch(&mut self) -> Option<Vec<Result<pb::PipelineResponse, Status>>> {
         loop {
             if self.calls.is_idle()
                 && let Some(end) = &mut self.end
             {
-                return match std::mem::replace(end, End::Told) {
+                return match std::mem::replace(end, End::Sent) {
                     End::Failed(status) => Some(vec![Err(status)]),
-                    End::Served | End::Told => None,
+                    End::Served | End::Sent => None,
                 };
             }
             let reads = self.end.is_none();
             tokio::select! {
                 biased;
                 () = self.stop.as_mut(), if reads => {
-                    self.end = Some(End::Failed(Status::unavailable("this node stops")));
+                    self.end = Some(End::Failed(Status::unavailable("this node is shutting down")));
                 }
-                answered = self.calls.next(), if !self.calls.is_idle() => return Some(self.tell(answered)),
+                answered = self.calls.next(), if !self.calls.is_idle() => return Some(self.respond(answered)),
                 request = self.inbound.message(), if reads && self.calls.has_capacity() => {
                     self.take(request);
-                    self.take_what_is_there().await;
+                    self.take_available().await;
                 }
             }
         }
     }
 
-    async fn take_what_is_there(&mut self) {
+    async fn take_available(&mut self) {
         while self.end.is_none()
             && self.calls.has_capacity()
             && let Some(request) = poll_immediate(self.inbound.message()).await
@@ -107,7 +107,7 @@ impl Carrier {
             Some(Call::Deregister(call)) => ("deregister", self.deregister(seq, call)),
             Some(Call::SetStatus(call)) => ("set_status", self.set_status(seq, call)),
             None => {
-                ("pipeline", Err(convert::invalid("call", "is missing, or is one this node does not know")))
+                ("pipeline", Err(convert::invalid("call", "is missing or not supported by this node")))
             }
         };
         if let Err(error) = begun {
@@ -142,7 +142,7 @@ impl Carrier {
         convert::caller(by, why, client, seq, self.by.clone())
     }
 
-    fn tell(&mut self, answered: Vec<CallResponse>) -> Vec<Result<pb::PipelineResponse, Status>> {
+    fn respond(&mut self, answered: Vec<CallResponse>) -> Vec<Result<pb::PipelineResponse, Status>> {
         self.count(&answered);
         let head = self.calls.header();
         answered.into_iter().map(|answered| Ok(self.message(&head, answered))).collect()
@@ -171,7 +171,8 @@ impl Carrier {
         pb::PipelineResponse { seq: answered.seq, result: Some(result) }
     }
 
-    /// A header whose texts are told when they are news.
+    /// Builds a response header. The cluster id and leader are included only in the first header and after a leader
+    /// change.
     fn header(&mut self, head: &Header, revision: u64) -> pb::ResponseHeader {
         let leader = head.leader.as_ref().map(|leader| leader.id);
         if self.leader != Some(leader) {
@@ -188,7 +189,7 @@ impl Carrier {
         }
     }
 
-    /// Counts each; those that were renewed together once.
+    /// Records metrics for each call. Successful heartbeats are recorded in one update.
     fn count(&self, answered: &[CallResponse]) {
         let mut beats: Option<(&CallResponse, usize)> = None;
         for call in answered {
@@ -207,7 +208,7 @@ impl Carrier {
     }
 }
 
-/// A record as its own registrar needs it: what the registry has set. The rest it has said itself.
+/// Converts a record for a register response, with only the id and the fields that the registry may have set.
 fn receipt(record: &Record) -> pb::Instance {
     pb::Instance {
         id: record.spec.id.as_str().to_owned(),

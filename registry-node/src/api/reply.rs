@@ -1,4 +1,4 @@
-//! Answers of the REST APIs that are not messages: problems (RFC 9457).
+//! Error responses of the REST APIs, as problem details (RFC 9457).
 
 use axum::{
     Json,
@@ -10,24 +10,24 @@ use serde::Serialize;
 
 use super::{Api, convert};
 
-/// A problem's code, left in its response for who counts.
+/// A problem's code, stored in the response extensions for the request metrics.
 #[derive(Clone, Copy)]
 pub struct Code(pub &'static str);
 
 /// An error as `application/problem+json`.
 #[derive(Debug, Serialize)]
 pub struct Problem {
-    /// Names the kind of problem: a URN made of the code.
+    /// The problem type, a URN derived from the code.
     #[serde(rename = "type")]
     kind: String,
     title: &'static str,
     status: u16,
     detail: String,
-    /// Stable; the same word as in gRPC's ErrorInfo.
+    /// The stable error code, equal to the reason in gRPC's `ErrorInfo`.
     code: &'static str,
     retryable: bool,
     had_no_effect: bool,
-    /// Where the same call is answered without a detour.
+    /// The leader's addresses, where the call is served without forwarding.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<Box<Leader>>,
 }
@@ -39,7 +39,7 @@ struct Leader {
 }
 
 impl Problem {
-    /// What became of a use case.
+    /// Converts a registry error.
     pub fn of(error: &Error, leader: Option<&Member>) -> Problem {
         let wire = convert::wire(error);
         Problem {
@@ -51,34 +51,34 @@ impl Problem {
         }
     }
 
-    /// The lease a heartbeat was for is gone or another's.
+    /// The heartbeat's lease has expired or belongs to another registration.
     pub fn lease_lost(id: &str) -> Problem {
-        let detail = format!("instance {id} holds no such lease: register again");
+        let detail = format!("lease not found for instance {id}: register again");
         Problem::refused(StatusCode::NOT_FOUND, "LEASE_LOST", "lease lost", detail)
     }
 
-    /// The request cannot be read at all.
+    /// The request cannot be parsed.
     pub fn malformed(detail: impl Into<String>) -> Problem {
         Problem::refused(StatusCode::BAD_REQUEST, "MALFORMED", "malformed request", detail.into())
     }
 
-    /// The body exceeds what one request may have.
+    /// The request body exceeds the size limit.
     pub fn too_large(bytes_max: usize) -> Problem {
-        let detail = format!("a request's body may have {bytes_max} bytes");
+        let detail = format!("the request body exceeds the limit of {bytes_max} bytes");
         Problem::refused(StatusCode::PAYLOAD_TOO_LARGE, "TOO_LARGE", "body too large", detail)
     }
 
-    /// Nothing is served under the path.
+    /// No route matches the path.
     pub fn no_such_path(detail: String) -> Problem {
         Problem::refused(StatusCode::NOT_FOUND, "NO_SUCH_PATH", "no such path", detail)
     }
 
-    /// The path is served, this method is not.
+    /// The route does not support the method.
     pub fn no_such_method(detail: String) -> Problem {
         Problem::refused(StatusCode::METHOD_NOT_ALLOWED, "NO_SUCH_METHOD", "method not allowed", detail)
     }
 
-    /// A bug: nothing is known of what happened.
+    /// An internal error. The outcome of the call is unknown.
     pub fn internal(detail: &str) -> Problem {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
         Problem {
@@ -87,7 +87,7 @@ impl Problem {
         }
     }
 
-    /// What went wrong, for people.
+    /// Returns the human-readable description.
     pub fn detail(&self) -> &str {
         &self.detail
     }
@@ -108,7 +108,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.status).expect("it was made from a status");
+        let status = StatusCode::from_u16(self.status).expect("the value came from a StatusCode");
         let retry = (self.retryable && matches!(self.status, 429 | 503 | 507))
             .then_some(convert::RETRY_AFTER.as_secs());
         let code = Code(self.code);
@@ -124,12 +124,12 @@ impl IntoResponse for Problem {
 }
 
 impl Api {
-    /// The problem that answers a failed use case, with the leader as this node knows it.
+    /// Converts an error to a problem that includes the current leader, if known.
     pub fn problem(&self, error: impl Into<Error>) -> Problem {
         Problem::of(&error.into(), self.registry.header().leader.as_ref())
     }
 
-    /// The same for gRPC.
+    /// Converts an error to a gRPC status that includes the current leader, if known.
     pub fn status(&self, error: impl Into<Error>) -> tonic::Status {
         convert::status(&error.into(), self.registry.header().leader.as_ref())
     }

@@ -1,4 +1,4 @@
-//! What handlers take from a request, each refused with a problem where it cannot be read.
+//! Request extractors. Each rejects malformed input with a problem response.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -26,35 +26,35 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Api, reply::Problem};
 
-/// Whether the client speaks gRPC, and is to be refused in it.
+/// Returns whether the request is gRPC, which determines the format of an error response.
 pub fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
     kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }
 
-/// A body that is refused for its size is read to its end up to this many bytes: a client that is still sending
-/// would otherwise see a reset connection instead of the answer.
+/// Maximum bytes to drain from a rejected body. Without draining, a client that is still sending would get a connection
+/// reset instead of the response.
 const DISCARD_BYTES_MAX: usize = 64 << 20;
 
-/// Who is at the other end and when to let go of them: put into every request by the connection that carried it.
+/// Per-connection state, added to the extensions of every request.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// The peer's address.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// Cancelled when this node stops: what would last ends now.
+    /// Cancelled at shutdown, to end long-running calls.
     pub stop: CancellationToken,
-    /// Places for what lasts: watches and pipelines.
+    /// Permits for watches and pipelines.
     pub streams: Arc<Semaphore>,
 }
 
 impl Connection {
-    /// Of a request's extensions.
+    /// Returns the connection stored in a request's extensions.
     pub fn of(extensions: &Extensions) -> Option<&Connection> {
         extensions.get()
     }
 }
 
-/// The caller's address and protocol, as provenance of changes by callers that say nothing.
+/// Formats the protocol and client address as the actor for requests without a `by` field.
 pub fn default_by(protocol: &str, peer: Option<IpAddr>) -> String {
     match peer {
         Some(ip) => format!("{protocol} {ip}"),
@@ -66,17 +66,17 @@ pub fn default_by(protocol: &str, peer: Option<IpAddr>) -> String {
 pub struct RestConnection(pub Option<Connection>);
 
 impl RestConnection {
-    /// The caller's name if it gives none.
+    /// Returns the actor for a request without a `by` field.
     pub fn by(&self, protocol: &str) -> String {
         default_by(protocol, self.0.as_ref().map(|connection| connection.peer.ip()))
     }
 
-    /// Where the client is.
+    /// Returns the client's IP address.
     pub fn peer(&self) -> Option<IpAddr> {
         self.0.as_ref().map(|connection| connection.peer.ip())
     }
 
-    /// Cancelled when this node stops.
+    /// Returns the token that is cancelled at shutdown.
     pub fn stop(self) -> CancellationToken {
         self.0.map(|connection| connection.stop).unwrap_or_default()
     }
@@ -89,7 +89,7 @@ impl<S: Sync> FromRequestParts<S> for RestConnection {
     }
 }
 
-/// The one variable segment of a path, percent-decoded.
+/// The single path parameter, percent-decoded.
 pub struct Segment(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for Segment {
@@ -102,7 +102,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
     }
 }
 
-/// The query, as `T`.
+/// The query string, parsed as `T`.
 pub struct Params<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
@@ -115,24 +115,24 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
     }
 }
 
-/// A body of JSON, whatever its content type says.
+/// A JSON body. The content type is ignored.
 pub struct Message<T>(pub T);
 
 impl<T: DeserializeOwned> FromRequest<Api> for Message<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, api: &Api) -> Result<Message<T>, Problem> {
-        let late = |_| Problem::malformed("the body did not come in time");
+        let late = |_| Problem::malformed("timed out reading the request body");
         let body = timeout(api.limits.body_timeout, read(request, api.limits.message_bytes_max))
             .await
             .map_err(late)??;
         match serde_json::from_slice(&body) {
             Ok(message) => Ok(Message(message)),
-            Err(error) => Err(Problem::malformed(format!("the body is not what is expected here: {error}"))),
+            Err(error) => Err(Problem::malformed(format!("invalid request body: {error}"))),
         }
     }
 }
 
-/// A body that has to come within `limit` of its first being waited for: tonic would wait for ever.
+/// Wraps a body so that it fails if it is incomplete `limit` after the first wait for it. tonic has no such timeout.
 pub fn within(limit: Duration, body: Body) -> Body {
     Body::new(Timed { body, limit, deadline: None })
 }
@@ -157,7 +157,7 @@ impl HttpBody for Timed {
         let limit = self.limit;
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
         ready!(deadline.as_mut().poll(cx));
-        let late = tonic::Status::invalid_argument(format!("the message did not come within {limit:?}"));
+        let late = tonic::Status::invalid_argument(format!("timed out reading the request message after {limit:?}"));
         Poll::Ready(Some(Err(late.into())))
     }
 
@@ -171,15 +171,15 @@ impl HttpBody for Timed {
 }
 
 async fn read(request: Request, bytes_max: usize) -> Result<Bytes, Problem> {
-    let said = request.headers().get(header::CONTENT_LENGTH);
-    let said = said.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
+    let content_length = request.headers().get(header::CONTENT_LENGTH);
+    let content_length = content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
     let mut body = request.into_body();
-    if said > bytes_max {
+    if content_length > bytes_max {
         return Err(refuse(body, bytes_max).await);
     }
-    let mut bytes = BytesMut::with_capacity(said);
+    let mut bytes = BytesMut::with_capacity(content_length);
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Problem::malformed(format!("the body broke off: {error}")))?;
+        let frame = frame.map_err(|error| Problem::malformed(format!("failed to read the request body: {error}")))?;
         if let Ok(data) = frame.into_data() {
             if bytes.len() + data.len() > bytes_max {
                 return Err(refuse(body, bytes_max).await);
@@ -195,7 +195,7 @@ async fn refuse(body: Body, bytes_max: usize) -> Problem {
     Problem::too_large(bytes_max)
 }
 
-/// Reads what nobody wants, and keeps none of it.
+/// Reads and discards a body, up to `DISCARD_BYTES_MAX`.
 pub async fn discard(mut body: Body) {
     let mut discarded = 0;
     while discarded < DISCARD_BYTES_MAX

@@ -1,4 +1,4 @@
-//! The registry's own API as REST: the same messages as over gRPC, as proto3 JSON.
+//! The v1 REST API. It uses the gRPC messages, encoded as proto3 JSON.
 
 use std::{convert::Infallible, io, time::Duration};
 
@@ -29,13 +29,13 @@ use super::{
     slow_consumer,
 };
 
-/// How long a watch waits if it does not say, and at most: proxies on the way give up after a minute.
+/// Default and maximum duration of a long poll. Proxies commonly time out after one minute.
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_secs(55);
 
 type Reply<T> = Result<Json<T>, Problem>;
 
-/// Everything under `/v1`.
+/// Routes under `/v1`.
 pub fn routes() -> Router<Api> {
     Router::new()
         .route("/v1/instances", get(list_all))
@@ -58,12 +58,12 @@ pub fn routes() -> Router<Api> {
 
 // ---- writes ----
 
-/// Query of the writes.
+/// Query parameters of writes.
 #[derive(Deserialize)]
 struct WriteQuery {
-    /// Registrations only.
+    /// Applies only to registrations.
     expected_revision: Option<u64>,
-    /// All others.
+    /// Applies to all other writes.
     #[serde(default)]
     reg_rev: u64,
     #[serde(default)]
@@ -86,11 +86,11 @@ async fn register(
     if instance.id.is_empty() {
         instance.id = id;
     } else if instance.id != id {
-        return Err(api.problem(convert::invalid("id", "in the body is not the path's")));
+        return Err(api.problem(convert::invalid("id", "in the body does not match the path")));
     }
     let spec = convert::spec(Some(instance), &api.limits).map_err(|error| api.problem(error))?;
     let WriteQuery { expected_revision, reg_rev, by, why, client, seq } = query;
-    refuse_other(&api, reg_rev != 0, "reg_rev")?;
+    reject_parameter(&api, reg_rev != 0, "reg_rev")?;
     let caller = convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))?;
     let answer =
         api.registry.register(spec, expected_revision, caller).await.map_err(|error| api.problem(error))?;
@@ -107,7 +107,7 @@ async fn deregister(
 ) -> Reply<pb::DeregisterResponse> {
     let id = instance_id(&api, id)?;
     let WriteQuery { expected_revision, reg_rev, by, why, client, seq } = query;
-    refuse_other(&api, expected_revision.is_some(), "expected_revision")?;
+    reject_parameter(&api, expected_revision.is_some(), "expected_revision")?;
     let caller = convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))?;
     let answer = api.registry.deregister(id, convert::reg_rev(reg_rev), caller).await;
     let answer = answer.map_err(|error| api.problem(error))?;
@@ -120,7 +120,7 @@ async fn heartbeat(
     Params(query): Params<WriteQuery>,
 ) -> Reply<pb::HeartbeatResponse> {
     let beat = (instance_id(&api, id.clone())?, convert::reg_rev(query.reg_rev));
-    refuse_other(&api, query.expected_revision.is_some(), "expected_revision")?;
+    reject_parameter(&api, query.expected_revision.is_some(), "expected_revision")?;
     let answer = api.registry.heartbeat(vec![beat]).await.map_err(|error| api.problem(error))?;
     match answer.value[..] {
         [true] => Ok(Json(convert::heartbeat(answer))),
@@ -136,13 +136,13 @@ async fn set_status(
     Message(body): Message<pb::SetStatusRequest>,
 ) -> Reply<pb::SetStatusResponse> {
     if !body.id.is_empty() && body.id != id {
-        return Err(api.problem(convert::invalid("id", "in the body is not the path's")));
+        return Err(api.problem(convert::invalid("id", "in the body does not match the path")));
     }
     let id = instance_id(&api, id)?;
-    refuse_other(&api, query.expected_revision.is_some(), "expected_revision")?;
+    reject_parameter(&api, query.expected_revision.is_some(), "expected_revision")?;
     let status = convert::instance_status(body.status).map_err(|error| api.problem(error))?;
-    // What the body does not say the query may, as it does for the other writes.
-    let or = |said: String, query: String| if said.is_empty() { query } else { said };
+    // Fields that are unset in the body fall back to the query parameters.
+    let or = |field: String, query: String| if field.is_empty() { query } else { field };
     let reg_rev = convert::reg_rev(if body.reg_rev == 0 { query.reg_rev } else { body.reg_rev });
     let seq = if body.client.is_empty() { query.seq } else { body.seq };
     let (by, why, client) = (or(body.by, query.by), or(body.why, query.why), or(body.client, query.client));
@@ -155,17 +155,17 @@ async fn set_status(
 
 // ---- reads ----
 
-/// Query of the reads.
+/// Query parameters of reads.
 #[derive(Deserialize)]
 struct ReadQuery {
     #[serde(default)]
     consistency: Freshness,
     #[serde(default)]
     min_revision: u64,
-    /// Lists of instances only: as they were right after this revision; 0: as they are.
+    /// Lists instances as of this revision. 0 selects the current state.
     #[serde(default)]
     at: u64,
-    /// Histories only.
+    /// Applies only to history requests.
     #[serde(default)]
     limit: u32,
 }
@@ -216,7 +216,7 @@ async fn get_instance(
     Params(query): Params<ReadQuery>,
 ) -> Reply<pb::GetResponse> {
     let id = instance_id(&api, id)?;
-    refuse_other(&api, query.at != 0, "at")?;
+    reject_parameter(&api, query.at != 0, "at")?;
     let answer = api.registry.get(id.clone(), query.consistency.into(), query.min_revision).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     let Some(record) = answer.value else {
@@ -232,7 +232,7 @@ async fn history(
     Params(query): Params<ReadQuery>,
 ) -> Reply<pb::HistoryResponse> {
     let id = instance_id(&api, id)?;
-    refuse_other(&api, query.at != 0, "at")?;
+    reject_parameter(&api, query.at != 0, "at")?;
     let limit = convert::history_limit(query.limit).map_err(|error| api.problem(error))?;
     let answer = api.registry.history(id, limit, query.consistency.into(), query.min_revision).await;
     answer.map(|answer| Json(convert::history(answer))).map_err(|error| api.problem(error))
@@ -242,14 +242,14 @@ async fn services(
     State(api): State<Api>,
     Params(query): Params<ReadQuery>,
 ) -> Reply<pb::ListServicesResponse> {
-    refuse_other(&api, query.at != 0, "at")?;
+    reject_parameter(&api, query.at != 0, "at")?;
     let answer = api.registry.services(query.consistency.into(), query.min_revision).await;
     answer.map(|answer| Json(convert::services(answer))).map_err(|error| api.problem(error))
 }
 
 // ---- watch ----
 
-/// Query of a watch.
+/// Query parameters of a watch.
 #[derive(Deserialize)]
 struct WatchQuery {
     #[serde(default)]
@@ -271,10 +271,10 @@ async fn watch(
     let wait = wait(query.wait.as_deref()).map_err(|error| api.problem(error))?;
     let service = convert::service_filter(query.service).map_err(|error| api.problem(error))?;
     let WatchQuery { cluster_id, since, min_revision, .. } = query;
-    // A browser that reconnects asks for the same URL again: what it says besides is newer.
+    // A reconnecting browser reuses the URL, so `Last-Event-ID` takes precedence over the query.
     let (cluster_id, since) = match last_event_id(&headers) {
         Some((cluster_id, revision)) => (cluster_id.to_owned(), Some(revision).filter(|held| *held > 0)),
-        // Who names no cluster has asked no other: as with an ETag, what it holds is this one's. 0 is nothing held.
+        // Without `cluster_id`, `since` is a revision of this cluster. 0 means that the client has no state.
         None if cluster_id.is_empty() && since.is_some_and(|revision| revision > 0) => {
             (api.registry.header().cluster_id.to_string(), since)
         }
@@ -293,7 +293,7 @@ async fn watch(
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-/// The next update that is more than progress; at the deadline, or when this node stops, how far the client is.
+/// Waits for the next change or snapshot. At the deadline or at shutdown, returns a progress update instead.
 async fn long_poll(
     mut watcher: Watcher,
     deadline: Instant,
@@ -308,28 +308,29 @@ async fn long_poll(
     }
 }
 
-/// What a long poll answers: `{"updates": [...]}`, one update in one message or more.
+/// Streams the body of a long poll: `{"updates": [...]}`, with one update in one or more messages.
 fn polled(
     messages: impl Iterator<Item = pb::WatchResponse> + Send,
 ) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
     let messages = messages.zip(0_u64..).map(|(message, nth)| {
         let mut text = if nth == 0 { br#"{"updates":["#.to_vec() } else { b",".to_vec() };
-        serde_json::to_writer(&mut text, &message).expect("our messages are JSON");
+        serde_json::to_writer(&mut text, &message).expect("messages serialize to JSON");
         Bytes::from(text)
     });
     stream::iter(messages.chain([Bytes::from_static(b"]}")]).map(Ok))
 }
 
-/// The messages of an update, each made when it is taken. Others may wait until all of a snapshot is.
+/// Converts an update to messages on demand. A snapshot shortens the slow-consumer timeout, because other watchers may
+/// be waiting for its permit.
 fn messages(api: &Api, update: Update) -> impl Iterator<Item = pb::WatchResponse> + Send + use<> {
     let shorten_timeout = matches!(update, Update::Reset { .. }).then(slow_consumer::shorten_timeout);
     convert::watch_messages(&api.registry.header(), update).inspect(move |_| {
-        let _as_long_as_this = &shorten_timeout;
+        let _guard = &shorten_timeout;
     })
 }
 
-/// A watch as server-sent events, until this node stops or the client has to resume. Where it begins with a snapshot, the
-/// answer begins with it: a client that cannot be sent one now is told so, instead of a stream that ends.
+/// Streams a watch as server-sent events until shutdown or until the client must resume. An initial snapshot is
+/// obtained before the response starts, so that a failure returns an error instead of an empty stream.
 async fn server_sent(
     api: Api,
     mut watcher: Watcher,
@@ -337,7 +338,7 @@ async fn server_sent(
 ) -> Result<impl Stream<Item = Result<sse::Event, Infallible>>, Problem> {
     let first = match watcher.current_progress() {
         Ok(_) => None,
-        Err(crowded) => Some(stop.run_until_cancelled(watcher.next()).await.unwrap_or(Err(crowded))),
+        Err(error) => Some(stop.run_until_cancelled(watcher.next()).await.unwrap_or(Err(error))),
     };
     let first = first.transpose().map_err(|error| api.problem(error))?;
     let first = first.map(|update| messages(&api, update)).into_iter().flatten();
@@ -347,20 +348,20 @@ async fn server_sent(
     });
     let events = stream::iter(first).chain(others.flat_map(stream::iter)).map(|message| {
         let event = sse::Event::default().id(event_id(&message));
-        Ok(event.json_data(&message).expect("our messages are JSON"))
+        Ok(event.json_data(&message).expect("messages serialize to JSON"))
     });
     Ok(events)
 }
 
-/// What a client that reconnects says of itself: what it holds, of which cluster. Half a snapshot is nothing to resume
-/// from. That is said, too: a browser would go on from what it held before, which the snapshot has replaced.
+/// Returns the event id, `CLUSTER_ID:REVISION`, which a client sends back when it reconnects. An incomplete snapshot
+/// has revision 0. Without that id, a browser would resume from the state that the snapshot has begun to replace.
 fn event_id(message: &pb::WatchResponse) -> String {
     let half = matches!(&message.kind, Some(pb::watch_response::Kind::Reset(reset)) if reset.more);
-    let header = message.header.as_ref().expect("every message has one");
+    let header = message.header.as_ref().expect("every message has a header");
     format!("{}:{}", header.cluster_id, if half { 0 } else { header.revision })
 }
 
-/// What a client that reconnects holds: a cluster's id and a revision, 0 for nothing.
+/// Parses `Last-Event-ID` into a cluster id and a revision. Revision 0 means that the client has no state.
 fn last_event_id(headers: &HeaderMap) -> Option<(&str, u64)> {
     let (cluster_id, revision) = headers.get("last-event-id")?.to_str().ok()?.rsplit_once(':')?;
     Some((cluster_id, revision.parse().ok()?))
@@ -371,11 +372,11 @@ fn wait(text: Option<&str>) -> Result<Duration, Error> {
     match humantime::parse_duration(text) {
         Ok(wait) => Ok(wait.min(WAIT_MAX)),
         Err(_) if text == "0" => Ok(Duration::ZERO),
-        Err(_) => Err(convert::invalid("wait", "is no duration such as 30s")),
+        Err(_) => Err(convert::invalid("wait", "must be a duration such as 30s")),
     }
 }
 
-// ---- operators ----
+// ---- administration ----
 
 async fn status(State(api): State<Api>) -> Json<pb::StatusResponse> {
     Json(convert::node_status(&api.registry.header(), api.registry.status()))
@@ -428,7 +429,7 @@ async fn snapshot(State(api): State<Api>) -> Reply<pb::SnapshotResponse> {
     Ok(Json(pb::SnapshotResponse { header, snapshot_index: answer.value }))
 }
 
-/// The bytes of a backup file.
+/// Streams a backup file.
 async fn backup(State(api): State<Api>, via: RestConnection) -> Result<Response, Problem> {
     let answer = api.registry.backup().await.map_err(|error| api.problem(error))?;
     let name = format!("attachment; filename=\"registry-{}.snapshot\"", answer.header.revision);
@@ -438,14 +439,14 @@ async fn backup(State(api): State<Api>, via: RestConnection) -> Result<Response,
     Ok((headers, body).into_response())
 }
 
-/// The pieces of something long until this node stops, and then that it did.
+/// Forwards `pieces`, and ends with an error if the node shuts down first.
 pub fn until_stopped<T: Send>(
     pieces: impl Stream<Item = T> + Send,
     stop: CancellationToken,
 ) -> impl Stream<Item = io::Result<T>> + Send {
     let stopped = stream::once(async move {
         stop.cancelled_owned().await;
-        Err(io::Error::other("this node stops"))
+        Err(io::Error::other("this node is shutting down"))
     });
     let pieces = pieces.map(Ok).map(Some).chain(stream::once(future::ready(None)));
     stream::select(stopped.map(Some), pieces).scan(false, |failed, piece| {
@@ -471,11 +472,11 @@ async fn release_leases(State(api): State<Api>) -> Reply<pb::ReleaseLeasesRespon
     answer.map(|answer| Json(convert::released(answer))).map_err(|error| api.problem(error))
 }
 
-/// Refuses a parameter of other calls. Ignored, as one that nobody knows is, it would have this call do or answer what its
-/// caller wanted to rule out.
-fn refuse_other(api: &Api, is_said: bool, parameter: &str) -> Result<(), Problem> {
-    match is_said {
-        true => Err(api.problem(convert::invalid(parameter, "is for other calls"))),
+/// Rejects a parameter that belongs to other calls. Ignoring it like an unknown parameter would drop a condition that
+/// the client relies on.
+fn reject_parameter(api: &Api, is_set: bool, parameter: &str) -> Result<(), Problem> {
+    match is_set {
+        true => Err(api.problem(convert::invalid(parameter, "is not supported by this call"))),
         false => Ok(()),
     }
 }
@@ -485,5 +486,5 @@ fn instance_id(api: &Api, id: String) -> Result<InstanceId, Problem> {
 }
 
 fn node_id(api: &Api, id: &str) -> Result<u64, Problem> {
-    id.parse().map_err(|_| api.problem(convert::invalid("id", "is no node id")))
+    id.parse().map_err(|_| api.problem(convert::invalid("id", "is not a valid node id")))
 }

@@ -1,4 +1,4 @@
-//! A scrape: what the node counts, what it is like now, and the original's gauges.
+//! Builds the `/metrics` response from the node's counters, its current state and the legacy gauges.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use registry_core::{
 
 use super::Api;
 
-/// Everything in Prometheus' text format, as the node is now.
+/// Returns all metrics in the Prometheus text format.
 pub async fn exposition(api: &Api) -> prometheus::Result<String> {
-    api.metrics.note(&facts(&api.registry));
+    api.metrics.note(&node_gauges(&api.registry));
     let own = TextEncoder::new().encode_to_string(&api.metrics.gather())?;
     let (registry, mut text) = (api.registry.clone(), own.clone());
     let with_instances = move || {
-        // None while this node has not caught up: a scrape must not see instances vanish that did not.
+        // Omit the legacy gauges until the node has caught up, so that instances do not appear to vanish.
         if let Ok(records) = registry.applied() {
-            original(&records, &mut text);
+            write_legacy_gauges(&records, &mut text);
         }
         text
     };
-    // Where others' long answers take all the time that a call has, the node's own metrics come all the same.
+    // If the blocking queue stays busy for the whole call timeout, return the node's own metrics alone.
     Ok(api.registry.run_blocking(with_instances).await.unwrap_or(own))
 }
 
-fn facts(registry: &Registry) -> NodeGauges {
+fn node_gauges(registry: &Registry) -> NodeGauges {
     let (status, header) = (registry.status(), registry.header());
     NodeGauges {
         revision: status.revision,
@@ -60,8 +60,8 @@ fn facts(registry: &Registry) -> NodeGauges {
     }
 }
 
-/// Writes the original's gauges.
-fn original(records: &[Arc<Record>], out: &mut String) {
+/// Writes the legacy gauges.
+fn write_legacy_gauges(records: &[Arc<Record>], out: &mut String) {
     let gauge = |out: &mut String, name: &str, help: &str| {
         out.extend(["# HELP ", name, " ", help, "\n# TYPE ", name, " gauge\n"]);
     };
@@ -80,7 +80,7 @@ fn original(records: &[Arc<Record>], out: &mut String) {
     }
 }
 
-/// A label's value. Names have no control characters, so that there is no line to end.
+/// Escapes a label value. Names contain no control characters, so newlines need no escaping.
 fn escape(name: &str, out: &mut String) {
     for letter in name.chars() {
         out.extend(matches!(letter, '\\' | '"').then_some('\\'));
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_escaped_and_who_takes_no_requests_counts_as_none() {
+    fn legacy_gauges_escape_names_and_report_draining_as_0() {
         let record = |id: &str, status: Status| {
             let (id, service) = (InstanceId::new(id), ServiceName::new("a \"b\""));
             let spec = Spec::new(id.expect("valid"), service.expect("valid"), "http://127.0.0.1:1");
@@ -104,7 +104,7 @@ mod tests {
             Arc::new(Record { spec, reg_rev: 1, mod_rev: 1, changed: Arc::default() })
         };
         let mut out = String::new();
-        original(&[record(r"\\x\", Status::Up), record("y", Status::Draining)], &mut out);
+        write_legacy_gauges(&[record(r"\\x\", Status::Up), record("y", Status::Draining)], &mut out);
         expect![[r##"
             # HELP service_registry_instance_alive 1 for an instance that takes requests, 0 for one that is draining or in maintenance
             # TYPE service_registry_instance_alive gauge

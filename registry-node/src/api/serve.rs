@@ -1,9 +1,8 @@
-//! Carries connections: accepts, guards, and lets go.
+//! Accepts and serves client connections, and enforces their limits and timeouts.
 //!
-//! Both protocols come on one port: a connection that begins with HTTP/2's preface is HTTP/2, any other is
-//! HTTP/1.1. Every wait for a client has an end: for its first bytes, for its first request's head, for its next
-//! request, for an answer to a ping. When this node stops, connections are told, finish what they are at, and are
-//! dropped after a grace.
+//! A connection that starts with the HTTP/2 preface is served as HTTP/2, and any other as HTTP/1.1. Timeouts apply to
+//! the first bytes, the first request's headers, the next request and ping acknowledgements. At shutdown, connections
+//! are closed gracefully and dropped after a grace period.
 
 use std::{
     convert::Infallible,
@@ -42,28 +41,28 @@ use super::{
     slow_consumer::{StreamExecutor, run_until_stalled},
 };
 
-/// How long an HTTP/1.1 connection may wait for its next request. Beyond the 90 s after which common clients close
-/// an idle connection themselves: if it were the heartbeat's interval, their request would meet our close.
+/// Idle timeout of an HTTP/1.1 connection. It exceeds the 90 s after which common clients close idle connections. A
+/// timeout near the heartbeat interval would make requests race with the close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// HTTP/2 pings of an idle connection, and how long their answers may take: a dead peer is noticed in 7 s.
+/// HTTP/2 keep-alive interval and timeout. Together they detect a dead client within 7 s.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Bytes of a stream that wait for its client's window: what one that stops reading costs, besides a message.
+/// Send buffer size per stream. A client that stops reading costs this much memory plus one message.
 const SEND_BYTES_MAX: usize = 64 << 10;
 
-/// How long requests under way may go on when this node stops; longer than a call waits for a leader.
+/// Time allowed for in-flight requests at shutdown. It is longer than a call waits for a leader.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Between two attempts to accept when descriptors or memory are short: others have to let go first.
+/// Delay before retrying `accept` after running out of descriptors or memory.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// After a connection that could not even be told that it is one too many.
+/// Delay after closing an excess connection without a response.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(5);
 
-/// Serves `router` on `listener` until `stop`; connections end on their own tasks of `tracker`, within the grace.
-/// Those beyond the limit are told so and counted in `metrics`.
+/// Serves `router` on `listener` until `stop` is cancelled. Each connection runs as a task of `tracker` and ends within
+/// the grace period. Connections over the limit receive an error and are counted in `metrics`.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -73,38 +72,38 @@ pub async fn serve(
     tracker: TaskTracker,
 ) {
     let max = limits.connections_max;
-    let (permits, telling) = (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
+    let (permits, rejection_permits) = (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
     let (full, refusals) = (overload::too_many_connections(max, router.clone()), Refusals::new(metrics));
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
         if let Ok(permit) = permits.clone().try_acquire_owned() {
-            let carry = carry(stream, peer, router.clone(), limits.clone(), stop.clone());
+            let serve_client = serve_client(stream, peer, router.clone(), limits.clone(), stop.clone());
             tracker.spawn(async move {
-                carry.await;
+                serve_client.await;
                 drop(permit);
             });
             continue;
         }
         refusals.note(Limit::Connections, max);
-        let Ok(permit) = telling.clone().try_acquire_owned() else {
-            // Beyond those too it is closed at once, and the next one is not looked at as fast as clients come back.
+        let Ok(permit) = rejection_permits.clone().try_acquire_owned() else {
+            // The rejection limit is reached too. Close the connection and pause, to slow down reconnecting clients.
             drop(stream);
             stop.run_until_cancelled(sleep(REFUSAL_PAUSE)).await;
             continue;
         };
-        let carry = carry(stream, peer, full.clone(), limits.clone(), stop.child_token());
+        let serve_client = serve_client(stream, peer, full.clone(), limits.clone(), stop.child_token());
         tracker.spawn(async move {
-            let _ = timeout(REJECTION_TIMEOUT, carry).await; // who asks nothing is told nothing
+            let _ = timeout(REJECTION_TIMEOUT, serve_client).await; // closes a connection that sends no request
             drop(permit);
         });
     }
 }
 
-/// The next connection.
+/// Accepts the next connection, retrying after errors.
 async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            Err(error) if is_the_peers(&error) => {
+            Err(error) if is_connection_error(&error) => {
                 debug!(%error, "a connection failed before it was accepted")
             }
             Err(error) => {
@@ -115,63 +114,63 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-fn is_the_peers(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }
 
-async fn carry(
+async fn serve_client(
     stream: TcpStream,
     peer: SocketAddr,
     router: Router,
     limits: Arc<Limits>,
     stop: CancellationToken,
 ) {
-    let _ = stream.set_nodelay(true); // Slower without, not wrong.
-    // HTTP/1.1 has no pings: what a client does not acknowledge ends its connection.
-    let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout)); // Later without.
+    let _ = stream.set_nodelay(true); // A failure only increases latency.
+    // HTTP/1.1 has no pings, so close the connection when sent data stays unacknowledged. A failure only delays that.
+    let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout));
     let begun = stop.run_until_cancelled(timeout(limits.head_timeout, DetectedConnection::new(stream))).await;
     let Some(Ok(Ok(stream))) = begun else {
         debug!(%peer, "a connection ended before its first request");
         return;
     };
-    // HTTP/2 has its pings to notice a dead peer; an HTTP/1.1 client has to ask something.
-    let asked = AtomicBool::new(stream.is_http2());
+    // Pings detect a dead HTTP/2 client. An HTTP/1.1 client must send a request within the timeout.
+    let has_request = AtomicBool::new(stream.is_http2());
     let streams = Arc::new(Semaphore::new(limits.streams_per_connection_max as usize));
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
-        asked.store(true, Ordering::Relaxed);
+        has_request.store(true, Ordering::Relaxed);
         request.extensions_mut().insert(Connection { peer, stop: stop.clone(), streams: streams.clone() });
-        // Gone with the answer's head: a stream would keep the room for it as long as it lasts.
+        // Boxed so that its memory is freed once the response headers are ready, not when a long stream ends.
         let answer = Box::pin(router.clone().oneshot(request.map(Body::new)));
         async move { Ok::<Response, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
     });
     let http = builder(&limits);
-    // Over HTTP/1.1 the connection itself makes the stream that may stall; over HTTP/2 each stream has its carrier.
+    // An HTTP/1.1 response is polled by the connection task. Each HTTP/2 stream has its own task and stall check.
     let serving = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(serving);
     let ended = tokio::select! {
-        ended = together(run_until_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
+        ended = coalesce_writes(run_until_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
             Some(ended) => ended,
-            None => return debug!(%peer, "a connection was let go: its client reads no more"),
+            None => return debug!(%peer, "closed a connection: the client stopped reading"),
         },
-        () = still_silent(&asked, limits.head_timeout) => return,
+        () = first_request_timeout(&has_request, limits.head_timeout) => return,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             timeout(GRACE, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
-        debug!(%peer, error, "a connection ended badly");
+        debug!(%peer, error, "a connection ended with an error");
     }
 }
 
-/// Lets `connection` go on one turn later than it is called. Answers that become ready together, as those of one log
-/// entry do, would else each call it and leave each by a write of its own.
-async fn together<F: Future + Unpin>(mut connection: F) -> F::Output {
-    let mut has_let_others_go_first = false;
+/// Yields once before each poll of `connection`. Responses that become ready together, such as those of one log entry,
+/// are then sent in one write instead of one write each.
+async fn coalesce_writes<F: Future + Unpin>(mut connection: F) -> F::Output {
+    let mut yielded = false;
     poll_fn(|cx| {
-        has_let_others_go_first = !has_let_others_go_first;
-        if has_let_others_go_first {
+        yielded = !yielded;
+        if yielded {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -180,10 +179,10 @@ async fn together<F: Future + Unpin>(mut connection: F) -> F::Output {
     .await
 }
 
-/// Returns after `wait` if nothing has been asked by then; otherwise never.
-async fn still_silent(asked: &AtomicBool, wait: Duration) {
+/// Completes after `wait` if no request has arrived by then. Otherwise it never completes.
+async fn first_request_timeout(has_request: &AtomicBool, wait: Duration) {
     sleep(wait).await;
-    if asked.load(Ordering::Relaxed) {
+    if has_request.load(Ordering::Relaxed) {
         future::pending::<()>().await;
     }
 }
@@ -204,8 +203,8 @@ fn builder(limits: &Limits) -> auto::Builder<StreamExecutor> {
     http
 }
 
-/// What HTTP/2 allows: besides the watches and pipelines, which last, an eighth more. Whoever has all of those is told
-/// so, and short calls still get through; they wait for each other, as HTTP/2 has it.
+/// Returns the HTTP/2 stream limit: the limit on watches and pipelines plus one eighth. A client at the watch limit can
+/// then still receive the error and make unary calls, which HTTP/2 queues when necessary.
 fn concurrent_streams(lasting: u32) -> u32 {
     lasting.saturating_add((lasting / 8).max(1))
 }

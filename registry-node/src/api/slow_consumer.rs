@@ -1,6 +1,8 @@
-//! Lets go of clients that stop reading a stream. Such a stream is not asked for more, so it cannot end itself;
-//! whoever carries it ends it: the carrier drops the stream, the client sees it broken off and resumes elsewhere
-//! or later. What it has not read costs no more than its window.
+//! Disconnects clients that stop reading a stream.
+//!
+//! A stalled stream is no longer polled, so it cannot time out by itself. The task that runs it drops it instead. The
+//! client sees an aborted stream and resumes later or on another node. Unread data costs at most one flow-control
+//! window.
 
 use std::{
     pin::Pin,
@@ -21,63 +23,63 @@ use hyper::{
 };
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How long a client may leave a stream unread that holds what others wait for. A part of a snapshot is a quarter of
-/// a MiB: whoever reads 50 KiB a second is never let go for it.
+/// Stall timeout for a stream that holds a resource that other clients wait for. A snapshot part is 256 KiB, so a
+/// client that reads about 50 KiB/s stays within it.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Of a long answer at once: what has been handed over whole nobody carries any more, read or not.
+/// Chunk size of a large response. A stall could not be detected if the body were passed on in one piece.
 const PIECE_BYTES_MAX: usize = 64 << 10;
 
 tokio::task_local! {
-    /// Of whoever carries the stream that this task makes.
+    /// Read tracking for the stream that the current task runs.
     static READER: Reader;
 }
 
-/// When a stream was last asked for more.
+/// Records when a stream was last polled.
 #[derive(Clone, Debug)]
 struct Reader(Arc<Read>);
 
 #[derive(Debug)]
 struct Read {
     begun: Instant,
-    /// Milliseconds since `begun` and one; 0 while no stream is watched over.
-    asked: AtomicU64,
-    /// Whether others wait for what the stream holds.
-    hurried: AtomicBool,
+    /// Time of the last poll in milliseconds since `begun`, plus one. 0 while no stream is tracked.
+    last_poll: AtomicU64,
+    /// Whether the short timeout applies.
+    shortened: AtomicBool,
 }
 
 impl Reader {
     fn new() -> Reader {
-        let (asked, hurried) = (AtomicU64::new(0), AtomicBool::new(false));
-        Reader(Arc::new(Read { begun: Instant::now(), asked, hurried }))
+        let (last_poll, shortened) = (AtomicU64::new(0), AtomicBool::new(false));
+        Reader(Arc::new(Read { begun: Instant::now(), last_poll, shortened }))
     }
 
     fn note(&self) {
         let now = self.0.begun.elapsed().as_millis() as u64;
-        self.0.asked.store(now + 1, Ordering::Relaxed);
+        self.0.last_poll.store(now + 1, Ordering::Relaxed);
     }
 
     fn clear(&self) {
-        self.0.asked.store(0, Ordering::Relaxed);
+        self.0.last_poll.store(0, Ordering::Relaxed);
     }
 
-    fn patience_ends(&self, stall_max: Duration) -> Option<Instant> {
-        let asked = self.0.asked.load(Ordering::Relaxed).checked_sub(1)?;
-        let hurried = self.0.hurried.load(Ordering::Relaxed);
-        let patience = if hurried { stall_max.min(SHORT_TIMEOUT) } else { stall_max };
-        Some(self.0.begun + Duration::from_millis(asked) + patience)
+    fn stall_deadline(&self, stall_max: Duration) -> Option<Instant> {
+        let last_poll = self.0.last_poll.load(Ordering::Relaxed).checked_sub(1)?;
+        let shortened = self.0.shortened.load(Ordering::Relaxed);
+        let timeout = if shortened { stall_max.min(SHORT_TIMEOUT) } else { stall_max };
+        Some(self.0.begun + Duration::from_millis(last_poll) + timeout)
     }
 }
 
-/// While it lives, others wait for what the stream of this task holds: its client has less time to read on.
+/// Applies the short stall timeout to the current task's stream until it is dropped.
 #[derive(Debug)]
 pub struct ShortTimeoutGuard(Option<Reader>);
 
-/// Begins to hurry the client of the stream that this task carries.
+/// Shortens the stall timeout of the current task's stream.
 pub fn shorten_timeout() -> ShortTimeoutGuard {
     let reader = READER.try_with(Reader::clone).ok();
     if let Some(reader) = &reader {
-        reader.0.hurried.store(true, Ordering::Relaxed);
+        reader.0.shortened.store(true, Ordering::Relaxed);
     }
     ShortTimeoutGuard(reader)
 }
@@ -85,23 +87,23 @@ pub fn shorten_timeout() -> ShortTimeoutGuard {
 impl Drop for ShortTimeoutGuard {
     fn drop(&mut self) {
         if let Some(reader) = &self.0 {
-            reader.0.hurried.store(false, Ordering::Relaxed);
+            reader.0.shortened.store(false, Ordering::Relaxed);
         }
     }
 }
 
-/// A stream whose carrier ends it when nobody reads it for too long. It must have something to say every now and
-/// then.
+/// Wraps a stream so that its task ends it when the client stops reading. The stream must yield items periodically, or
+/// it is treated as stalled.
 pub fn track_reads<S: Stream>(stream: S) -> impl Stream<Item = S::Item> {
     TrackedStream { reading: Reading::begin(), stream: Box::pin(stream) }
 }
 
-/// The same for the body of a long answer, all of which is there.
+/// Splits a large response body into chunks and applies the stall timeout to it.
 pub fn in_chunks(body: Body) -> Body {
     Body::new(ChunkedBody { reading: Reading::begin(), body, rest: Bytes::new() })
 }
 
-/// Tells the carrier of this task when its client is given more, until it is dropped.
+/// Reports each poll of a stream to the current task. Tracking ends when it is dropped.
 struct Reading(Option<Reader>);
 
 impl Reading {
@@ -137,7 +139,7 @@ impl<S: Stream> Stream for TrackedStream<S> {
 struct ChunkedBody {
     reading: Reading,
     body: Body,
-    /// Of the last frame.
+    /// The unsent part of the last frame.
     rest: Bytes,
 }
 
@@ -176,21 +178,21 @@ impl HttpBody for ChunkedBody {
     }
 }
 
-/// Carries `future`, which may make a stream; none if its client stopped reading that. In one allocation: what a
-/// stream costs while it is idle is mostly this.
+/// Runs `future`, and returns `None` if the client stops reading a tracked stream within it. The future is stored in
+/// one allocation, which is most of the memory of an idle stream.
 pub fn run_until_stalled<F: Future>(
     stall_max: Duration,
     future: F,
 ) -> impl Future<Output = Option<F::Output>> + use<F> {
     let reader = Reader::new();
-    let mut carried = Box::pin(READER.scope(reader.clone(), future));
-    let mut patience: Option<Pin<Box<Sleep>>> = None;
+    let mut task = Box::pin(READER.scope(reader.clone(), future));
+    let mut timeout: Option<Pin<Box<Sleep>>> = None;
     future::poll_fn(move |cx| {
-        if let Poll::Ready(output) = carried.as_mut().poll(cx) {
+        if let Poll::Ready(output) = task.as_mut().poll(cx) {
             return Poll::Ready(Some(output));
         }
-        let Some(ends) = reader.patience_ends(stall_max) else { return Poll::Pending };
-        let sleep = patience.get_or_insert_with(|| Box::pin(sleep_until(ends)));
+        let Some(ends) = reader.stall_deadline(stall_max) else { return Poll::Pending };
+        let sleep = timeout.get_or_insert_with(|| Box::pin(sleep_until(ends)));
         if ends < sleep.deadline() {
             sleep.as_mut().reset(ends);
         }
@@ -204,7 +206,7 @@ pub fn run_until_stalled<F: Future>(
     })
 }
 
-/// Runs the streams of HTTP/2 connections, each until its client stops reading.
+/// Runs each HTTP/2 stream as a task with the given stall timeout.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamExecutor(pub Duration);
 
@@ -214,10 +216,10 @@ where
     F::Output: Send,
 {
     fn execute(&self, future: F) {
-        let carried = run_until_stalled(self.0, future);
+        let task = run_until_stalled(self.0, future);
         tokio::spawn(async move {
-            if carried.await.is_none() {
-                tracing::info!("a stream was let go: its client reads no more");
+            if task.await.is_none() {
+                tracing::info!("closed a stream: the client stopped reading");
             }
         });
     }
@@ -232,8 +234,7 @@ mod tests {
 
     use super::*;
 
-    /// A stream that always has something to say, asked so many times a second for so many seconds, and then no
-    /// more.
+    /// Reads an endless stream every 20 ms for `seconds`, then finishes if `goes_on` is set and stalls otherwise.
     async fn carry(stall_max: Duration, seconds: u64, goes_on: bool) -> Option<()> {
         run_until_stalled(stall_max, async {
             let mut stream = pin!(track_reads(futures_util::stream::repeat(())));
@@ -250,45 +251,45 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_is_read_now_and_then_goes_on() {
+    async fn stream_that_is_read_stays_open() {
         assert_eq!(carry(Duration::from_secs(4), 6, true).await, Some(()));
     }
 
     #[tokio::test]
-    async fn a_stream_that_is_read_no_more_is_let_go() {
+    async fn unread_stream_is_closed() {
         assert_eq!(carry(Duration::from_millis(200), 1, false).await, None);
     }
 
-    /// A stream that holds what others wait for is let go soon, and only while it does.
+    /// The short timeout applies only while its guard exists.
     #[tokio::test(start_paused = true)]
-    async fn a_stream_that_others_wait_for_is_let_go_sooner() {
-        let carry = async |hurried: Duration, unread: Duration| {
+    async fn guard_shortens_the_timeout() {
+        let carry = async |shortened: Duration, unread: Duration| {
             let begun = Instant::now();
-            let carried = run_until_stalled(12 * SHORT_TIMEOUT, async move {
+            let task = run_until_stalled(12 * SHORT_TIMEOUT, async move {
                 let mut stream = pin!(track_reads(futures_util::stream::repeat(())));
                 stream.next().await;
-                // The stall is noticed anew at every poll: the timer of the long patience runs already.
+                // Start the timer with the long timeout, so that a later poll has to shorten it.
                 sleep(Duration::from_millis(1)).await;
                 let shorten_timeout = shorten_timeout();
                 stream.next().await;
-                sleep(hurried).await;
+                sleep(shortened).await;
                 drop(shorten_timeout);
                 stream.next().await;
                 sleep(unread).await;
             });
-            (carried.await, begun.elapsed())
+            (task.await, begun.elapsed())
         };
-        let (carried, took) = carry(2 * SHORT_TIMEOUT, Duration::ZERO).await;
-        assert!(carried.is_none() && took < 2 * SHORT_TIMEOUT, "{took:?}");
-        let (carried, took) = carry(SHORT_TIMEOUT / 2, 2 * SHORT_TIMEOUT).await;
-        assert!(carried.is_some() && took > 2 * SHORT_TIMEOUT, "{took:?}");
+        let (task, took) = carry(2 * SHORT_TIMEOUT, Duration::ZERO).await;
+        assert!(task.is_none() && took < 2 * SHORT_TIMEOUT, "{took:?}");
+        let (task, took) = carry(SHORT_TIMEOUT / 2, 2 * SHORT_TIMEOUT).await;
+        assert!(task.is_some() && took > 2 * SHORT_TIMEOUT, "{took:?}");
     }
 
     #[tokio::test]
-    async fn what_makes_no_stream_takes_as_long_as_it_likes() {
+    async fn future_without_a_stream_has_no_timeout() {
         let stall_max = Duration::from_millis(50);
         assert_eq!(run_until_stalled(stall_max, sleep(10 * stall_max)).await, Some(()));
-        // Nor does one that made a stream and has finished it.
+        // The timeout also ends when the stream is dropped.
         let after = async {
             pin!(track_reads(futures_util::stream::iter([()]))).next().await;
             sleep(10 * stall_max).await;

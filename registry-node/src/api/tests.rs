@@ -1,4 +1,4 @@
-//! Answers that are as long as the registry is large.
+//! Tests of responses that grow with the size of the catalog.
 
 use std::{
     pin::pin,
@@ -20,7 +20,7 @@ use registry_core::{
 };
 use tower::ServiceExt as _;
 
-use super::{AT_ONCE_MAX, router};
+use super::{INLINE_ENCODE_MAX, router};
 
 fn record(number: usize) -> (Spec, Provenance) {
     let (id, service) = (InstanceId::new(format!("i-{number}")), ServiceName::new("web"));
@@ -28,22 +28,22 @@ fn record(number: usize) -> (Spec, Provenance) {
     (spec, Provenance::default())
 }
 
-/// On the threads that serve peers it would keep them waiting until they elect another leader.
+/// On a worker thread, a large query could delay Raft heartbeats and trigger an election.
 #[tokio::test]
-async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
+async fn large_queries_use_the_blocking_queue() {
     let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
         SingleNode::start(Config::default()).await;
     let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     let limits = Arc::new(config.limits);
     let registry = Registry::new(consensus, watchable, keeper, limits.clone());
-    let records: Vec<_> = (0..=AT_ONCE_MAX).map(record).collect();
+    let records: Vec<_> = (0..=INLINE_ENCODE_MAX).map(record).collect();
     for some in records.chunks(1_000) {
-        registry.restore(some.to_vec(), RestoreMode::Keep).await.expect("it leads");
+        registry.restore(some.to_vec(), RestoreMode::Keep).await.expect("the node is the leader");
     }
     let router = router(registry.clone(), metrics, limits);
     let get = async |path: &str| {
         let request = Request::get(path).body(Body::empty()).expect("a request");
-        router.clone().oneshot(request).await.expect("an answer").status()
+        router.clone().oneshot(request).await.expect("a response").status()
     };
     let long = [
         "/v1/instances",
@@ -58,7 +58,7 @@ async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
         assert!(poll!(&mut other).is_pending());
         let mut answer = pin!(get(path));
         assert!(poll!(&mut answer).is_pending(), "{path} was not confirmed by a quorum");
-        // This one is confirmed with it or after it.
+        // This read is confirmed in the same read index round or a later one.
         assert_eq!(get("/v1/instances/i-1").await, StatusCode::OK);
         assert!(poll!(&mut answer).is_pending(), "{path} did not wait");
         drop(done);
@@ -67,24 +67,24 @@ async fn what_takes_long_waits_for_its_turn_beside_everything_else() {
     }
 }
 
-/// It has a line for each instance. Where there is no time for those, the node says of itself what it can.
+/// While the blocking queue is busy, a scrape returns only the node's own metrics.
 #[tokio::test]
-async fn a_scrape_waits_for_its_turn_to_list_the_instances() {
+async fn scrape_omits_instances_while_the_queue_is_busy() {
     let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
         SingleNode::start(Config::default()).await;
     let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     let within =
         |limits| Registry::new(consensus.clone(), watchable.clone(), keeper.clone(), Arc::new(limits));
     let patient = within(config.limits.clone());
-    patient.restore(vec![record(1)], RestoreMode::Keep).await.expect("it leads");
-    patient.ready().await.expect("it has caught up");
+    patient.restore(vec![record(1)], RestoreMode::Keep).await.expect("the node is the leader");
+    patient.ready().await.expect("the node has caught up");
     let limits = Limits { call_timeout: Duration::ZERO, ..config.limits };
     let registry = within(limits.clone());
     let router = router(registry.clone(), metrics, Arc::new(limits));
     let scrape = async || {
         let request = Request::get("/metrics").body(Body::empty()).expect("a request");
-        let answer = router.clone().oneshot(request).await.expect("an answer");
-        let body = to_bytes(answer.into_body(), usize::MAX).await.expect("it is whole");
+        let answer = router.clone().oneshot(request).await.expect("a response");
+        let body = to_bytes(answer.into_body(), usize::MAX).await.expect("the body is complete");
         let text = String::from_utf8_lossy(&body).into_owned();
         ["\nregistry_instances 1\n", "\nservice_registry_instance_alive{"].map(|line| text.contains(line))
     };

@@ -1,11 +1,9 @@
-//! `Watch` over gRPC, from bytes that all watchers of a service share: an event is encoded when the first of them
-//! needs it, a part of a snapshot likewise, and the texts of a header once for the whole node. What is left for
-//! each watcher is to put them in line.
+//! The gRPC `Watch` call, served from bytes that all watchers of a service share. Events and snapshot parts are encoded
+//! once, on first use, and the common header fields once per node. Each watcher only concatenates them.
 //!
 //! # Why not the generated service
-//! Its codec encodes each message for each watcher: with a thousand of them that is a thousand times the same work.
-//! And it keeps a buffer for each stream that is as large as the largest message it has carried: a watcher that has
-//! once been sent a snapshot would cost a quarter of a MiB for as long as it lives.
+//! Its codec encodes every message once per watcher. It also keeps a buffer per stream that is as large as the largest
+//! message sent, so a watcher that has received a snapshot would hold 256 KiB for its lifetime.
 
 use std::{
     collections::VecDeque,
@@ -45,13 +43,13 @@ use tonic::{
 
 use super::{Api, convert, request::Connection, slow_consumer};
 
-/// A watch says what it wants in its first message, and at once.
+/// Timeout for the first message, which opens the watch.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How old the common part of a header may be: only the leader's address and the age of a follower's word change.
+/// Maximum age of the cached header. Only the leader's address and the time since leader contact change often.
 const HEAD_AGE: Duration = Duration::from_millis(10);
 
-/// Room for what a watch is asked for: an opening or an acknowledgement. It grows for a larger one.
+/// Initial buffer size for a watch request, which is an open message or an acknowledgement. The buffer grows if needed.
 const REQUEST_BYTES: usize = 256;
 
 /// Serves one call of `registry.v1.Registry/Watch`.
@@ -71,14 +69,14 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let (parts, body) = request.into_parts();
     if let Some(encoding) = parts.headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") {
         return Err(Status::unimplemented(format!(
-            "{encoding:?} is not supported: send messages as they are"
+            "encoding {encoding:?} is not supported: send uncompressed messages"
         )));
     }
     let connection = Connection::of(&parts.extensions).cloned();
-    drop(parts); // it would live as long as the watch
+    drop(parts); // otherwise it would live as long as the watch
     let mut inbound = Streaming::new_request(Requests, body, None, Some(api.limits.message_bytes_max));
     let open = timeout(OPEN_TIMEOUT, inbound.message()).await;
-    let open = match open.map_err(|_| api.status(convert::invalid("open", "did not come")))?? {
+    let open = match open.map_err(|_| api.status(convert::invalid("open", "was not received in time")))?? {
         Some(pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) }) => open,
         _ => return Err(api.status(convert::invalid("open", "must be the first message"))),
     };
@@ -98,7 +96,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     Ok(WatchBody(slow_consumer::track_reads(messages).boxed()))
 }
 
-/// The updates of a watch, each with what its header says, and why it ended.
+/// Streams the updates of a watch, each with its header, followed by the status that ended the watch.
 fn updates(
     api: Api,
     watcher: Watcher,
@@ -117,7 +115,7 @@ fn updates(
     })
 }
 
-/// The body of the answer: the messages' bytes, and at the end the status, which is why the watch ended.
+/// The response body: the encoded messages, then the final status as trailers.
 struct WatchBody(BoxStream<'static, Result<Bytes, Status>>);
 
 impl HttpBody for WatchBody {
@@ -139,19 +137,19 @@ impl HttpBody for WatchBody {
     }
 }
 
-/// What a watcher is sent, piece by piece, in the end the status.
+/// The stream of byte chunks sent to a watcher. It ends with a status.
 struct Messages {
     updates: BoxStream<'static, Result<(Arc<Head>, Update), Status>>,
-    /// What the watcher says; none once it has closed its side, which ends nothing.
+    /// The client's messages. `None` after the client half-closes, which does not end the watch.
     inbound: Option<Streaming<pb::WatchRequest>>,
     /// The snapshot that is being sent.
     reset: Option<Reset>,
-    /// Pieces of one message that can go.
+    /// Chunks of the current message that are ready to send.
     ready: VecDeque<Bytes>,
     ended: bool,
 }
 
-/// A snapshot on its way, part by part. Its turn is given back with it, for which others may wait.
+/// A snapshot that is being sent in parts. It holds a permit that other watchers may be waiting for.
 struct Reset {
     head: Arc<Head>,
     snapshot: Arc<Snapshot>,
@@ -204,8 +202,8 @@ impl Stream for Messages {
 }
 
 impl Messages {
-    /// Takes in what the watcher says, so that it never blocks on saying it; barriers will keep it. Gives why the
-    /// watch has to end if it cannot be read.
+    /// Reads and discards the client's messages so that the client never blocks on sending. Returns the status that
+    /// ends the watch if a message cannot be read.
     fn poll_inbound(&mut self, cx: &mut Context<'_>) -> Option<Status> {
         while let Some(inbound) = &mut self.inbound {
             match inbound.poll_next_unpin(cx) {
@@ -220,7 +218,7 @@ impl Messages {
 }
 
 impl Reset {
-    /// Puts the next part in line; false after the last.
+    /// Queues the next part, and returns whether more parts remain.
     fn write(&mut self, ready: &mut VecDeque<Bytes>) -> bool {
         let (part, parts) = (self.part, self.snapshot.parts());
         let instances = self.snapshot.wire(part, |records| {
@@ -236,14 +234,14 @@ impl Reset {
         }
         let body = instances.len() + flags.len();
         ready.push_back(begin(&self.head, self.snapshot.revision, 2, body, 0).freeze());
-        // Shared by all who are sent it.
+        // All watchers that receive this snapshot share these bytes.
         ready.extend([instances.clone(), flags.freeze()].into_iter().filter(|piece| !piece.is_empty()));
         self.part += 1;
         self.part < parts
     }
 }
 
-/// A message of events. They are copied: many small pieces would cost more on their way than that.
+/// Builds an events message. The events are copied, which is cheaper than sending many small chunks.
 fn events(head: &Head, revision: u64, batches: &[Arc<Shared>]) -> Bytes {
     let wires = || batches.iter().map(|shared| shared.wire(encode_events));
     let bytes = wires().map(Bytes::len).sum();
@@ -252,27 +250,27 @@ fn events(head: &Head, revision: u64, batches: &[Arc<Shared>]) -> Bytes {
     message.freeze()
 }
 
-/// The events of a batch as they stand in `WatchEvents`, which is what several of them are put together to.
+/// Encodes a batch as `WatchEvents`. Several encoded batches can be concatenated into one message.
 fn encode_events(batch: &Batch) -> Bytes {
     pb::WatchEvents { events: batch.events.iter().map(convert::event).collect() }.encode_to_vec().into()
 }
 
-/// A message up to where its kind's `body` bytes follow, with room for `capacity` of them: gRPC's mark that it is not
-/// compressed, its length, its header, and its kind's key and length.
+/// Writes the start of a message: the gRPC compression flag and length, the header, and the key and length of field
+/// `kind`. `body` is the length of that field, and `capacity` bytes are reserved for it.
 fn begin(head: &Head, revision: u64, kind: u32, body: usize, capacity: usize) -> BytesMut {
     const PREFIX: usize = 5;
     let head_bytes = head.bytes(revision);
     let bytes = field_bytes(head_bytes) + head_bytes + field_bytes(body) + body;
     let mut message = BytesMut::with_capacity(PREFIX + bytes - body + capacity);
     message.put_u8(0);
-    message.put_u32(u32::try_from(bytes).expect("an update is cut into messages far smaller"));
+    message.put_u32(u32::try_from(bytes).expect("updates are split into messages far below 4 GiB"));
     field(1, head_bytes, &mut message);
     head.write(revision, &mut message);
     field(kind, body, &mut message);
     message
 }
 
-/// The key and length of a message that follows. Keys up to 15 take a byte.
+/// Writes the key and length of a nested message. A tag up to 15 takes one byte.
 fn field(tag: u32, bytes: usize, into: &mut impl BufMut) {
     encode_key(tag, WireType::LengthDelimited, into);
     encode_varint(bytes as u64, into);
@@ -282,10 +280,10 @@ fn field_bytes(bytes: usize) -> usize {
     1 + encoded_len_varint(bytes as u64)
 }
 
-/// What is the same in every header that this node sends within a moment.
+/// The header fields that all watch messages share for a short time.
 struct Head {
     made_at: Instant,
-    /// All fields but the numbers below.
+    /// The encoded fields, except the revision and the numbers below.
     texts: Bytes,
     compact_revision: u64,
     age_ms: u64,
@@ -299,7 +297,7 @@ impl Head {
         Head { made_at: Instant::now(), texts: texts.encode_to_vec().into(), compact_revision, age_ms }
     }
 
-    /// The numbers of a header about `revision`. Zero is not written, as everywhere in proto3.
+    /// Returns the tags and values of the numeric fields for `revision`. Zero values are omitted, as in proto3.
     fn numbers(&self, revision: u64) -> impl Iterator<Item = (u32, u64)> + use<> {
         let numbers = [(4, revision), (5, self.compact_revision), (7, self.age_ms)];
         numbers.into_iter().filter(|(_, number)| *number != 0)
@@ -316,7 +314,7 @@ impl Head {
     }
 }
 
-/// The newest head, made anew when it has become old.
+/// Caches the current header, and rebuilds it after `HEAD_AGE`.
 #[derive(Default)]
 pub struct Heads(Mutex<Option<Arc<Head>>>);
 
@@ -330,7 +328,7 @@ impl Heads {
     }
 }
 
-/// Reads what a watcher says.
+/// Decodes watch requests.
 #[derive(Clone, Copy)]
 struct Requests;
 
@@ -340,7 +338,7 @@ impl Decoder for Requests {
 
     fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<pb::WatchRequest>, Status> {
         let garbled =
-            |error| Status::invalid_argument(format!("a message of a watch cannot be read: {error}"));
+            |error| Status::invalid_argument(format!("failed to decode a watch request: {error}"));
         pb::WatchRequest::decode(from).map(Some).map_err(garbled)
     }
 

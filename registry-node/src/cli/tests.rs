@@ -2,10 +2,10 @@ use expect_test::expect;
 
 use super::*;
 
-/// README.md and operators count on these, and each bounds something: none changes by accident.
+/// The defaults are documented in docs/configuration.md and must not change by accident.
 #[test]
-fn what_a_node_does_that_is_told_nothing() {
-    let config = Args::parse_from(["registry-node"]).check().expect("it needs no flags");
+fn default_flags_are_stable() {
+    let config = Args::parse_from(["registry-node"]).check().expect("no flag is required");
     expect![[r#"
         Config {
             id: 1,
@@ -58,29 +58,29 @@ fn what_a_node_does_that_is_told_nothing() {
     .assert_eq(&format!("{config:#?}"));
 }
 
-/// The log of every node has to hold where all members are.
+/// Member names and addresses are stored in every node's log, so they are validated.
 #[test]
-fn what_no_member_can_be_is_refused() {
+fn invalid_name_or_advertise_is_rejected() {
     let long = "x".repeat(300);
     let cases: [(&str, &str, &str); 7] = [
         ("--name", &long, "--name has 300 bytes"),
         ("--advertise", &long, "--advertise has"),
         ("--advertise", "two words", "--advertise contains white space"),
-        ("--advertise", "", "--advertise names no host"),
-        ("--advertise", "registry-1:8081", "--advertise is more than a host"),
-        ("--advertise", "http://registry-1", "--advertise is more than a host"),
-        ("--advertise", "fe80::1%eth0", "--advertise is more than a host"),
+        ("--advertise", "", "--advertise has no host"),
+        ("--advertise", "registry-1:8081", "--advertise must be a host without a scheme or port"),
+        ("--advertise", "http://registry-1", "--advertise must be a host without a scheme or port"),
+        ("--advertise", "fe80::1%eth0", "--advertise must be a host without a scheme or port"),
     ];
     for (flag, value, expected) in cases {
-        let args = Args::try_parse_from(["node", flag, value]).expect("a flag of ours");
+        let args = Args::try_parse_from(["node", flag, value]).expect("the flag exists");
         let why = args.check().expect_err(expected).to_string();
         assert!(why.contains(expected), "{why}");
     }
 }
 
-/// What others are told is where they connect: an address of IPv6 stands in brackets there.
+/// Advertised addresses are URLs, so an IPv6 address needs brackets.
 #[test]
-fn a_node_is_advertised_by_urls() {
+fn advertised_addresses_are_urls() {
     let cases = [
         ("registry-1", "http://registry-1:8081"),
         ("10.0.0.1", "http://10.0.0.1:8081"),
@@ -93,9 +93,9 @@ fn a_node_is_advertised_by_urls() {
     }
 }
 
-/// What is counted from them must not exceed what a number holds.
+/// Timeouts derived from the timers must not overflow.
 #[test]
-fn clocks_without_measure_are_refused() {
+fn oversized_timers_are_rejected() {
     let most = u64::MAX.to_string();
     for flag in ["--heartbeat-ms", "--election-min-ms", "--election-max-ms"] {
         assert!(Args::try_parse_from(["node", flag, &most]).is_err(), "{flag}");

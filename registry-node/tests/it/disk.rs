@@ -332,7 +332,7 @@ async fn node_exits_when_a_write_runs_out_of_space() {
     let answer = register_until_refused(&cluster.nodes[0], &mut acknowledged).await;
     assert!(answer.is_none_or(|status| status >= 500), "{answer:?}");
     assert_eq!(cluster.nodes[0].exit_code().await, Some(74), "{}", cluster.nodes[0].log());
-    assert!(cluster.nodes[0].log().contains("the store cannot be written"), "{}", cluster.nodes[0].log());
+    assert!(cluster.nodes[0].log().contains("failed to write to the store"), "{}", cluster.nodes[0].log());
     disk.fill(0);
     cluster.nodes[0].spawn();
     cluster.wait_ready().await;
@@ -356,7 +356,7 @@ async fn node_exits_on_a_disk_io_error() {
     let answer = register_until_refused(&cluster.nodes[0], &mut acknowledged).await;
     assert!(answer.is_none_or(|status| status >= 500), "{answer:?}");
     assert_eq!(cluster.nodes[0].exit_code().await, Some(74), "{}", cluster.nodes[0].log());
-    assert!(cluster.nodes[0].log().contains("the store cannot be written"), "{}", cluster.nodes[0].log());
+    assert!(cluster.nodes[0].log().contains("failed to write to the store"), "{}", cluster.nodes[0].log());
     assert!(!acknowledged.is_empty(), "the disk failed before the first write");
     disk.repair(200);
     cluster.nodes[0].spawn();

@@ -286,7 +286,7 @@ async fn stopping_node_answers_the_calls_it_accepted() {
         }
     };
     assert_eq!(end.code(), Code::Unavailable, "{end:?}");
-    assert!(end.message().contains("stops"), "{end:?}");
+    assert!(end.message().contains("shutting down"), "{end:?}");
     drop(stream);
     sending.await.expect("the sender should not panic");
     assert_eq!(cluster.nodes[leader].exit_code().await, Some(0));

@@ -32,17 +32,17 @@ fn revisions(slice: Slice<'_>) -> Result<Vec<u64>, u64> {
 }
 
 #[test]
-fn a_cursor_behind_the_ring_is_told_and_one_at_its_edge_is_served() {
+fn cursor_before_the_compact_revision_is_compacted() {
     let mut history = History::with_bounds(usize::MAX, 2);
     (1..=4).for_each(|revision| history.push(batch(revision, 10)));
     assert_eq!(revisions(history.since(1)), Err(2));
     assert_eq!(revisions(history.since(2)), Ok(vec![3, 4]));
     assert_eq!(revisions(history.since(4)), Ok(vec![]));
-    assert_eq!(revisions(history.since(9)), Ok(vec![]), "a future revision has no past to lose");
+    assert_eq!(revisions(history.since(9)), Ok(vec![]), "a future revision is not compacted");
 }
 
 #[test]
-fn the_newest_batch_is_kept_whatever_its_size() {
+fn oversized_newest_batch_is_kept() {
     let mut history = History::with_bounds(1_000, 10);
     history.push(batch(1, 10));
     history.push(batch(2, 10_000));
@@ -50,9 +50,10 @@ fn the_newest_batch_is_kept_whatever_its_size() {
     assert_eq!(revisions(history.since(0)), Err(1));
 }
 
-/// A letter takes a place in the list and one in memory: without them the ring would hold several times its bound.
+/// Even a one-byte tag needs a vector entry and an allocation. Ignoring them would let the history far exceed its
+/// limit.
 #[test]
-fn many_small_tags_count_for_what_they_take() {
+fn size_estimate_includes_tag_overhead() {
     const TAGS: usize = 1_000;
     let mut batch = Batch { revision: 1, events: batch(1, 10).events.clone() };
     let mut record = Record::clone(&batch.events[0].record);
@@ -62,7 +63,7 @@ fn many_small_tags_count_for_what_they_take() {
 }
 
 #[test]
-fn a_snapshot_leaves_nothing_to_replay() {
+fn reset_clears_the_history() {
     let mut history = History::new();
     history.push(batch(3, 10));
     history.reset(7);
@@ -73,7 +74,7 @@ fn a_snapshot_leaves_nothing_to_replay() {
 
 #[test]
 #[should_panic(expected = "revision 3 pushed after 3")]
-fn a_revision_is_never_pushed_twice() {
+fn duplicate_revision_panics() {
     let mut history = History::new();
     history.push(batch(3, 10));
     history.push(batch(3, 10));
@@ -93,10 +94,10 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// The model keeps every batch for ever: what the ring gives must be a suffix of that, and whoever it turns
-    /// away has really missed something.
+    /// The model keeps every batch. The history must return a suffix of it, and report compaction only if events were
+    /// lost.
     #[test]
-    fn never_a_gap(steps in prop::collection::vec(step(), 1..80), bytes_max in 500usize..6_000, batches_max in 1usize..12) {
+    fn replay_has_no_gaps(steps in prop::collection::vec(step(), 1..80), bytes_max in 500usize..6_000, batches_max in 1usize..12) {
         let mut history = History::with_bounds(bytes_max, batches_max);
         let mut all: BTreeMap<u64, Arc<Batch>> = BTreeMap::new();
         let mut lost_to_reset = 0;
@@ -148,9 +149,9 @@ fn command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
-    /// The model keeps the catalog of every revision: rewinding gives each of them that the ring reaches.
+    /// The model keeps the catalog at every revision. Rewinding must reproduce each one that the history covers.
     #[test]
-    fn rewinding_gives_the_catalog_as_it_was(
+    fn rewind_restores_earlier_catalogs(
         commands in prop::collection::vec(command(), 1..60), batches_max in 1usize..80,
     ) {
         let (mut catalog, mut history) = (Catalog::default(), History::with_bounds(usize::MAX, batches_max));

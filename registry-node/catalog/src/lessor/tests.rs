@@ -22,16 +22,16 @@ fn granted(count: usize, now: Instant) -> Lessor {
 }
 
 #[test]
-fn a_lease_runs_out_at_its_ttl_and_not_before() {
+fn lease_expires_exactly_at_its_ttl() {
     let now = Instant::now();
     let mut lessor = granted(1, now);
     assert_eq!(lessor.take_overdue(now + s(10) - Duration::from_nanos(1), 10), vec![]);
     assert_eq!(lessor.take_overdue(now + s(10), 10), vec![(id(0), 1)]);
-    assert_eq!(lessor.take_overdue(now + s(20), 10), vec![], "it is taken once");
+    assert_eq!(lessor.take_overdue(now + s(20), 10), vec![], "a lease is taken only once");
 }
 
 #[test]
-fn a_heartbeat_renews_for_the_full_ttl_even_of_an_overdue_lease() {
+fn heartbeat_renews_an_overdue_lease() {
     let now = Instant::now();
     let mut lessor = granted(1, now);
     assert_eq!(lessor.renew(&id(0), Some(1), now + s(9)), Renewal::Renewed);
@@ -43,7 +43,7 @@ fn a_heartbeat_renews_for_the_full_ttl_even_of_an_overdue_lease() {
 }
 
 #[test]
-fn from_its_proposal_on_an_expiry_cannot_be_renewed_until_the_outcome_is_known() {
+fn expiring_lease_cannot_be_renewed() {
     let now = Instant::now();
     let mut lessor = granted(2, now);
     let victims = lessor.take_overdue(now + s(10), 10);
@@ -57,13 +57,13 @@ fn from_its_proposal_on_an_expiry_cannot_be_renewed_until_the_outcome_is_known()
 }
 
 #[test]
-fn arming_anew_within_a_term_leaves_what_is_expiring() {
+fn rearm_preserves_expiring_leases() {
     let now = Instant::now();
     let mut lessor = granted(3, now);
     assert_eq!(lessor.renew(&id(2), None, now + s(5)), Renewal::Renewed);
     let victims = lessor.take_overdue(now + s(10), 10);
     assert_eq!(victims, [(id(0), 1), (id(1), 1)]);
-    // The second has been registered again meanwhile: its expiry is of another incarnation.
+    // The second instance has registered again, so its pending expiry is for an older incarnation.
     let present = [(id(0), 1, TTL), (id(1), 7, TTL), (id(2), 1, TTL)];
     lessor.rearm_all(present, now + s(11), s(1));
     assert_eq!(lessor.renew(&id(0), Some(1), now + s(12)), Renewal::Expiring);
@@ -71,11 +71,11 @@ fn arming_anew_within_a_term_leaves_what_is_expiring() {
     assert_eq!(lessor.take_overdue(now + s(12), 10), []);
     lessor.expiry_failed(&victims, now + s(12));
     assert_eq!(lessor.renew(&id(0), Some(1), now + s(12)), Renewal::Renewed);
-    assert_eq!(lessor.take_overdue(now + s(60), 10).len(), 3, "none is lost, none is there twice");
+    assert_eq!(lessor.take_overdue(now + s(60), 10).len(), 3, "no lease is lost or duplicated");
 }
 
 #[test]
-fn a_predecessor_cannot_touch_its_successors_lease() {
+fn old_incarnation_cannot_change_the_new_lease() {
     let now = Instant::now();
     let mut lessor = granted(1, now);
     lessor.grant(id(0), 5, TTL, now + s(1));
@@ -107,7 +107,7 @@ fn grace_and_postponement_only_push_deadlines_later() {
 }
 
 #[test]
-fn deaths_of_a_few_are_not_braked() {
+fn few_expiries_do_not_engage_the_brake() {
     let now = Instant::now();
     let mut lessor = granted(50, now);
     assert_eq!(lessor.take_overdue(now + s(10), 1_000).len(), 50);
@@ -117,7 +117,7 @@ fn deaths_of_a_few_are_not_braked() {
 }
 
 #[test]
-fn mass_expiry_pauses_for_a_ttl_then_goes_on_slowly() {
+fn mass_expiry_pauses_then_is_rate_limited() {
     let now = Instant::now();
     let mut lessor = granted(3_000, now);
     let at = now + s(10);
@@ -125,7 +125,7 @@ fn mass_expiry_pauses_for_a_ttl_then_goes_on_slowly() {
     assert_eq!(lessor.brake(), BrakeState::Paused { until: at + TTL, ttl: TTL });
     assert_eq!(lessor.next_due(), Some(at + TTL));
     assert_eq!(lessor.take_overdue(at + s(9), 5_000), vec![]);
-    // Whoever beats during the pause is saved.
+    // A heartbeat during the pause renews the lease.
     (0..500).for_each(|number| assert_eq!(lessor.renew(&id(number), Some(1), at + s(9)), Renewal::Renewed));
     let mut taken = 0;
     let mut slow = at + TTL;
@@ -140,7 +140,7 @@ fn mass_expiry_pauses_for_a_ttl_then_goes_on_slowly() {
 }
 
 #[test]
-fn a_pause_is_no_shorter_for_time_in_which_nobody_was_heard() {
+fn postponement_extends_the_pause() {
     let now = Instant::now();
     let mut lessor = granted(200, now);
     assert_eq!(lessor.take_overdue(now + s(10), 1_000), vec![]);
@@ -150,9 +150,9 @@ fn a_pause_is_no_shorter_for_time_in_which_nobody_was_heard() {
     assert_eq!(lessor.take_overdue(now + s(23), 1_000).len(), 200);
 }
 
-/// As of what registers once, with the longest lease there is, and is never heard again.
+/// Models instances that register once with the maximum TTL and never send a heartbeat.
 #[test]
-fn many_long_leases_that_run_out_hold_up_others_for_minutes_and_not_for_an_hour() {
+fn pause_is_capped_for_long_leases() {
     let now = Instant::now();
     let mut lessor = Lessor::new();
     (0..100).for_each(|number| lessor.grant(id(number), 1, s(3_600), now));
@@ -161,13 +161,13 @@ fn many_long_leases_that_run_out_hold_up_others_for_minutes_and_not_for_an_hour(
     assert_eq!(lessor.take_overdue(at, 1_000), vec![]);
     assert_eq!(lessor.take_overdue(at + s(299), 1_000), vec![]);
     assert_eq!(lessor.take_overdue(at + s(301), 1_000).len(), 101);
-    // Nor is the next storm let through for as long.
+    // The counting window has the same cap, so the brake resets within minutes.
     assert_eq!(lessor.take_overdue(at + s(602), 1_000), vec![]);
     assert_eq!(lessor.brake(), BrakeState::Released);
 }
 
 #[test]
-fn an_operator_lets_go_of_the_brake() {
+fn override_releases_all_overdue_leases() {
     let now = Instant::now();
     let mut lessor = granted(200, now);
     assert_eq!(lessor.take_overdue(now + s(10), 1_000), vec![]);
@@ -178,7 +178,7 @@ fn an_operator_lets_go_of_the_brake() {
 }
 
 #[test]
-fn the_brake_releases_itself_once_the_storm_is_over() {
+fn brake_releases_after_mass_expiry_ends() {
     let now = Instant::now();
     let mut lessor = granted(100, now);
     assert_eq!(lessor.take_overdue(now + s(10), 1_000), vec![]);
@@ -190,14 +190,14 @@ fn the_brake_releases_itself_once_the_storm_is_over() {
 }
 
 #[test]
-fn nothing_is_left_behind() {
+fn revoke_leaves_no_entries() {
     let now = Instant::now();
     let mut lessor = Lessor::new();
     for round in 0..1_000 {
         lessor.grant(id(0), 2 * round + 1, s(3600), now);
         lessor.revoke(&id(0), 2 * round + 1);
     }
-    assert!(lessor.is_empty() && lessor.filed.is_empty() && lessor.overdue.is_empty());
+    assert!(lessor.is_empty() && lessor.scheduled.is_empty() && lessor.overdue.is_empty());
 }
 
 #[derive(Clone, Debug)]
@@ -226,7 +226,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the model knows of a lease. It looks at all of them, always.
+/// A lease in the reference model, which scans all leases on every step.
 #[derive(Clone, Debug)]
 struct Naive {
     reg_rev: u64,
@@ -238,7 +238,7 @@ struct Naive {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
-    /// The brake needs more than 50 instances and stays out of this.
+    /// The brake needs more than 50 instances, so it never engages here.
     #[test]
     fn behaves_as_the_naive_model(steps in prop::collection::vec(step(), 1..120)) {
         let mut now = Instant::now();

@@ -26,7 +26,7 @@ fn every_error() -> Vec<Error> {
 }
 
 #[test]
-fn the_table_of_errors_is_api() {
+fn error_mapping_is_stable() {
     let mut table = String::new();
     for error in every_error() {
         let wire = wire(&error);
@@ -49,8 +49,8 @@ fn the_table_of_errors_is_api() {
         PRECONDITION     412 Aborted retryable=false had_no_effect=true  precondition failed
         SUPERSEDED       409 FailedPrecondition retryable=false had_no_effect=true  superseded
         STALE_SEQUENCE   409 FailedPrecondition retryable=false had_no_effect=false stale sequence number
-        COMPACTED        410 OutOfRange retryable=false had_no_effect=true  no longer remembered
-        REFUSED          409 FailedPrecondition retryable=false had_no_effect=true  refused as things are
+        COMPACTED        410 OutOfRange retryable=false had_no_effect=true  revision compacted
+        REFUSED          409 FailedPrecondition retryable=false had_no_effect=true  refused in the current state
         INVALID          400 InvalidArgument retryable=false had_no_effect=true  invalid request
         OVERLOADED       429 ResourceExhausted retryable=true  had_no_effect=true  overloaded
         DISK_FULL        507 ResourceExhausted retryable=true  had_no_effect=true  disk full
@@ -59,7 +59,7 @@ fn the_table_of_errors_is_api() {
     .assert_eq(&table);
 }
 
-/// Whoever reads them sees what went wrong, and not only that something did.
+/// Every error has a specific `result` label.
 #[test]
 fn metrics_name_every_error() {
     for error in every_error() {
@@ -69,7 +69,7 @@ fn metrics_name_every_error() {
 }
 
 #[test]
-fn unavailable_promises_that_nothing_happened() {
+fn unavailable_implies_no_effect() {
     for error in every_error() {
         let wire = wire(&error);
         assert_eq!(wire.grpc == Code::Unavailable, wire.http == StatusCode::SERVICE_UNAVAILABLE);
@@ -78,11 +78,11 @@ fn unavailable_promises_that_nothing_happened() {
 }
 
 #[test]
-fn a_status_says_what_to_do_and_where_to_go() {
+fn status_has_retry_hints_and_leader() {
     let [peer, grpc, rest] = ["http://p", "http://g", "http://r"].map(str::to_owned);
     let leader = Member { id: 2, name: "node-2".to_owned(), peer, grpc, rest, role: Role::Leader };
     let status =
-        status(&Error::Consensus(consensus::Error::NotReady { why: "it starts".to_owned() }), Some(&leader));
+        status(&Error::Consensus(consensus::Error::NotReady { why: "starting".to_owned() }), Some(&leader));
     let info = status.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((info.reason.as_str(), info.domain.as_str()), ("NOT_READY", "registry.v1"));
     assert_eq!(
@@ -116,16 +116,16 @@ fn head() -> Header {
 }
 
 fn revision(message: &pb::WatchResponse) -> u64 {
-    message.header.as_ref().expect("every message has one").revision
+    message.header.as_ref().expect("every message has a header").revision
 }
 
 fn reset(records: Vec<Arc<Record>>) -> Vec<pb::WatchResponse> {
-    let turn = Arc::new(tokio::sync::Semaphore::new(1)).try_acquire_owned().expect("one is free");
+    let turn = Arc::new(tokio::sync::Semaphore::new(1)).try_acquire_owned().expect("a permit is available");
     watch_messages(&head(), Update::Reset { snapshot: Arc::new(Snapshot::new(70, records)), turn }).collect()
 }
 
 #[test]
-fn a_snapshot_comes_in_parts_that_say_so() {
+fn snapshot_parts_carry_first_and_more_flags() {
     let records: Vec<_> = (0..100).map(|number| record(number, 16_000)).collect();
     let messages = reset(records.clone());
     assert!(messages.len() > 5);
@@ -143,7 +143,7 @@ fn a_snapshot_comes_in_parts_that_say_so() {
 }
 
 #[test]
-fn revisions_of_an_update_share_a_message_that_reaches_its_end() {
+fn revisions_of_an_update_share_one_message() {
     let event = |revision| Event {
         revision,
         kind: EventKind::Expire,

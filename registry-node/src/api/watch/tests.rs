@@ -42,10 +42,10 @@ fn head(age: Duration, compact_revision: u64) -> Header {
 }
 
 fn turn() -> OwnedSemaphorePermit {
-    Arc::new(tokio::sync::Semaphore::new(1)).try_acquire_owned().expect("one is free")
+    Arc::new(tokio::sync::Semaphore::new(1)).try_acquire_owned().expect("a permit is available")
 }
 
-/// The messages that a watcher reads of one update.
+/// Returns the decoded messages that a watcher receives for one update.
 fn sent(head: Arc<Head>, update: Update) -> Vec<pb::WatchResponse> {
     let pieces = Messages {
         updates: stream::iter([Ok((head, update))]).boxed(),
@@ -54,7 +54,7 @@ fn sent(head: Arc<Head>, update: Update) -> Vec<pb::WatchResponse> {
         ready: VecDeque::new(),
         ended: false,
     };
-    let pieces: Vec<_> = pieces.collect::<Vec<_>>().now_or_never().expect("it is all there");
+    let pieces: Vec<_> = pieces.collect::<Vec<_>>().now_or_never().expect("the stream is ready");
     let bytes: Vec<u8> = pieces.into_iter().flat_map(|piece| piece.expect("no error")).collect();
     let (mut rest, mut messages) = (&bytes[..], Vec::new());
     while let [0, a, b, c, d, after @ ..] = rest {
@@ -66,9 +66,9 @@ fn sent(head: Arc<Head>, update: Update) -> Vec<pb::WatchResponse> {
     messages
 }
 
-/// What is put together from shared bytes is what the generated code would have written of the same update.
+/// Messages assembled from shared bytes equal those that the generated code produces.
 #[test]
-fn what_is_sent_are_the_messages_of_the_contract() {
+fn assembled_messages_match_generated_encoding() {
     let records: Vec<_> = (0..700).map(|n| record(&format!("r-{n}"), n, 1_000)).collect();
     let updates = || {
         [
@@ -93,9 +93,9 @@ fn an_event_is_encoded_once() {
     let shared = batch(4);
     let first = shared.wire(encode_events).as_ptr();
     for _ in 0..1_000 {
-        assert_eq!(shared.wire(|_| unreachable!("it is there")).as_ptr(), first);
+        assert_eq!(shared.wire(|_| unreachable!("the encoding is cached")).as_ptr(), first);
     }
     let snapshot = Snapshot::new(5, vec![record("a", 1, 10)]);
     snapshot.wire(0, |records| Bytes::from(vec![0; records.len()]));
-    assert_eq!(snapshot.wire(0, |_| unreachable!("it is there")).len(), 1);
+    assert_eq!(snapshot.wire(0, |_| unreachable!("the encoding is cached")).len(), 1);
 }
