@@ -145,7 +145,9 @@ impl ServiceRegistry for Api {
         request: Request<pb::DeregisterServiceRequest>,
     ) -> Result<Response<pb::ServiceRegistryResponse>, GrpcStatus> {
         let by = caller_of(&request);
-        remove_instance(self, request.into_inner().instance_id, by).await.map_err(|error| self.status(error))?;
+        remove_instance(self, request.into_inner().instance_id, by)
+            .await
+            .map_err(|error| self.status(error))?;
         Ok(answer(true, "Service deregistered successfully"))
     }
 

@@ -72,7 +72,9 @@ impl Limit {
                 format!("connections: the limit for this port is {max}; close some, or use another node")
             }
             Limit::Streams => {
-                format!("watches and pipelines on this connection: the limit is {max}; open another connection")
+                format!(
+                    "watches and pipelines on this connection: the limit is {max}; open another connection"
+                )
             }
         };
         Error::Consensus(consensus::Error::Overloaded { what })

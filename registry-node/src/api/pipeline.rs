@@ -106,9 +106,7 @@ impl PipelineState {
             }
             Some(Call::Deregister(call)) => ("deregister", self.deregister(seq, call)),
             Some(Call::SetStatus(call)) => ("set_status", self.set_status(seq, call)),
-            None => {
-                ("pipeline", Err(convert::invalid("call", "is missing or not supported by this node")))
-            }
+            None => ("pipeline", Err(convert::invalid("call", "is missing or not supported by this node"))),
         };
         if let Err(error) = begun {
             self.calls.refuse(seq, operation, error);

@@ -157,7 +157,8 @@ impl HttpBody for Timed {
         let limit = self.limit;
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
         ready!(deadline.as_mut().poll(cx));
-        let late = tonic::Status::invalid_argument(format!("timed out reading the request message after {limit:?}"));
+        let late =
+            tonic::Status::invalid_argument(format!("timed out reading the request message after {limit:?}"));
         Poll::Ready(Some(Err(late.into())))
     }
 
@@ -172,14 +173,16 @@ impl HttpBody for Timed {
 
 async fn read(request: Request, bytes_max: usize) -> Result<Bytes, Problem> {
     let content_length = request.headers().get(header::CONTENT_LENGTH);
-    let content_length = content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
+    let content_length =
+        content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
     let mut body = request.into_body();
     if content_length > bytes_max {
         return Err(refuse(body, bytes_max).await);
     }
     let mut bytes = BytesMut::with_capacity(content_length);
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Problem::malformed(format!("failed to read the request body: {error}")))?;
+        let frame =
+            frame.map_err(|error| Problem::malformed(format!("failed to read the request body: {error}")))?;
         if let Ok(data) = frame.into_data() {
             if bytes.len() + data.len() > bytes_max {
                 return Err(refuse(body, bytes_max).await);

@@ -72,7 +72,8 @@ pub async fn serve(
     tracker: TaskTracker,
 ) {
     let max = limits.connections_max;
-    let (permits, rejection_permits) = (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
+    let (permits, rejection_permits) =
+        (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
     let (full, refusals) = (overload::too_many_connections(max, router.clone()), Refusals::new(metrics));
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
         if let Ok(permit) = permits.clone().try_acquire_owned() {

@@ -337,8 +337,7 @@ impl Decoder for Requests {
     type Error = Status;
 
     fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<pb::WatchRequest>, Status> {
-        let garbled =
-            |error| Status::invalid_argument(format!("failed to decode a watch request: {error}"));
+        let garbled = |error| Status::invalid_argument(format!("failed to decode a watch request: {error}"));
         pb::WatchRequest::decode(from).map(Some).map_err(garbled)
     }
 

@@ -140,7 +140,10 @@ async fn streams_of_one_connection(cluster: &Cluster) {
         assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
         assert_eq!(info.metadata["retryable"], "true");
         let message = refused.message();
-        assert!(message.contains("on this connection: the limit is 3") && message.contains("open another"), "{message}");
+        assert!(
+            message.contains("on this connection: the limit is 3") && message.contains("open another"),
+            "{message}"
+        );
     }
     assert_eq!(refusals(&cluster.nodes[0].rest, "streams").await, before + 2);
     let log = cluster.nodes[0].log();
@@ -282,10 +285,7 @@ async fn connections_of_a_port(cluster: &Cluster) {
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("OVERLOADED")));
     assert_eq!((refused.header("connection"), refused.header("retry-after")), ("close", "1"));
     let detail = refused.json()["detail"].to_string();
-    assert!(
-        detail.contains("the limit for this port is 4") && detail.contains("another node"),
-        "{detail}"
-    );
+    assert!(detail.contains("the limit for this port is 4") && detail.contains("another node"), "{detail}");
     // Health checks and metrics are still served at the limit.
     for (path, expected) in [("/livez", "ok"), ("/readyz", "ok"), ("/metrics", "registry_")] {
         let answer = call("GET", &format!("{}{path}", node.rest), "").await;
