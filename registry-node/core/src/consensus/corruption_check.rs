@@ -123,7 +123,7 @@ impl CorruptionCheck {
         let others = members.iter().filter(|member| member.id != own);
         let asked = others.map(async |Member { id, peer, .. }| {
             let deadline = Instant::now() + ROUND;
-            (*id, consensus.0.peers.catalog_hashes(*id, peer, consensus.0.feature_level, deadline).await)
+            (*id, consensus.0.peers.catalog_marks(*id, peer, consensus.0.feature_level, deadline).await)
         });
         let mut checkpoints = BTreeMap::from([(own, consensus.checkpoints())]);
         // The level that every member supports, or `None` if a member did not respond.

@@ -395,7 +395,7 @@ impl raft_server::Raft for PeerServer {
         Ok(Response::new(pb::PeerHeartbeatResponse { renewed }))
     }
 
-    async fn catalog_hashes(
+    async fn catalog_marks(
         &self,
         request: Request<pb::CatalogMarksRequest>,
     ) -> Result<Response<pb::CatalogMarksResponse>, Status> {

@@ -140,7 +140,7 @@ impl Peers {
     }
 
     /// Requests a peer's catalog hashes, and sends it the feature level that this binary supports.
-    pub async fn catalog_hashes(
+    pub async fn catalog_marks(
         &self,
         id: u64,
         peer: &str,
@@ -150,7 +150,7 @@ impl Peers {
         let mut request = tonic::Request::new(pb::CatalogMarksRequest { header: self.header(id) });
         metadata::set_feature_level(request.metadata_mut(), understood);
         let mut client = self.client(id, peer, Purpose::Forward);
-        match tokio::time::timeout_at(deadline, client.catalog_hashes(request)).await {
+        match tokio::time::timeout_at(deadline, client.catalog_marks(request)).await {
             Ok(Ok(answer)) => {
                 let understands = metadata::feature_level(answer.metadata());
                 let has_space = metadata::has_space(answer.metadata());

@@ -430,7 +430,7 @@ async fn malformed_forwarded_request_is_rejected() {
         let request = pb::ReadIndexRequest { header: header.clone() };
         refused(&victim, "read index", victim.client().read_index(request)).await;
         let request = pb::CatalogMarksRequest { header };
-        refused(&victim, "marks", victim.client().catalog_hashes(request)).await;
+        refused(&victim, "marks", victim.client().catalog_marks(request)).await;
     }
     let cluster_id = victim.node().consensus.cluster_id().to_string();
     for (from, to, cluster_id) in
