@@ -19,13 +19,13 @@ async fn idle_connection_with_data_or_close_is_not_reused() {
         let link = upstreams.connect(&endpoint).await.unwrap();
         let (mut other_end, _) = listener.accept().unwrap();
         upstreams.give_back(link);
-        upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
+        upstreams.pooled.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
         other_end.write_all(unsolicited).unwrap();
         assert_eq!(upstreams.take(1, true).is_some(), unsolicited.is_empty());
     }
     let link = upstreams.connect(&endpoint).await.unwrap();
     upstreams.give_back(link);
-    upstreams.kept.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
+    upstreams.pooled.borrow_mut().get_mut(&1).unwrap()[0].since -= PEEK_AFTER_IDLE;
     drop(listener.accept().unwrap());
     assert!(upstreams.take(1, true).is_none(), "a closed connection was reused");
 }
