@@ -238,12 +238,15 @@ fn validation_names_the_invalid_field() {
         &|spec| spec.health_path = "/a\n".into(),
         "health_path contains white space or a control character",
     );
-    check(&|spec| spec.ttl_ms = 2_999, "ttl_ms is 2999; 3000 to 3600000 are allowed");
-    check(&|spec| spec.weight = 1_001, "weight is 1001; 1 to 1000 are allowed");
-    check(&|spec| spec.tags = vec!["x".repeat(16 << 10)], "instance has 16447 bytes; 16384 are allowed");
+    check(&|spec| spec.ttl_ms = 2_999, "ttl_ms is 2999; the allowed range is 3000 to 3600000");
+    check(&|spec| spec.weight = 1_001, "weight is 1001; the allowed range is 1 to 1000");
+    check(
+        &|spec| spec.tags = vec!["x".repeat(16 << 10)],
+        "instance has 16447 bytes; at most 16384 are allowed",
+    );
     check(
         &|spec| spec.metadata = (0..65).map(|key| (key.to_string(), String::new())).collect(),
-        "metadata has 65 keys; 64 are allowed",
+        "metadata has 65 keys; at most 64 are allowed",
     );
     assert_eq!(InstanceId::new("").expect_err("empty").to_string(), "id is empty");
     assert_eq!(

@@ -350,12 +350,13 @@ impl Spec {
         check_printable("zone", &self.zone)?;
         check_printable("version", &self.version)?;
         if self.metadata.len() > limits.metadata_keys_max {
-            let why = format!("has {} keys; {} are allowed", self.metadata.len(), limits.metadata_keys_max);
+            let why =
+                format!("has {} keys; at most {} are allowed", self.metadata.len(), limits.metadata_keys_max);
             return Err(Invalid::new("metadata", why));
         }
         let bytes = self.bytes();
         if bytes > limits.record_bytes_max {
-            let why = format!("has {bytes} bytes; {} are allowed", limits.record_bytes_max);
+            let why = format!("has {bytes} bytes; at most {} are allowed", limits.record_bytes_max);
             return Err(Invalid::new("instance", why));
         }
         Ok(())
@@ -448,7 +449,7 @@ fn check_host(host: &str) -> Result<(), Invalid> {
 fn check_length(field: &'static str, text: &str) -> Result<(), Invalid> {
     match text.len() {
         ..=NAME_BYTES_MAX => Ok(()),
-        bytes => Err(Invalid::new(field, format!("has {bytes} bytes; {NAME_BYTES_MAX} are allowed"))),
+        bytes => Err(Invalid::new(field, format!("has {bytes} bytes; at most {NAME_BYTES_MAX} are allowed"))),
     }
 }
 
@@ -476,7 +477,7 @@ fn check_range(field: &'static str, value: u32, min: u128, max: u128) -> Result<
     if (min..=max).contains(&value.into()) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("is {value}; {min} to {max} are allowed")))
+    Err(Invalid::new(field, format!("is {value}; the allowed range is {min} to {max}")))
 }
 
 fn check_visible(field: &'static str, text: &str) -> Result<(), Invalid> {

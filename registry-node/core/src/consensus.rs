@@ -331,7 +331,8 @@ impl Consensus {
             let (reply, outcome) = oneshot::channel();
             self.submit(next, deadline, Reply::One(reply));
             // An entry that was appended may still be committed.
-            let late = |_| Err(Error::Unknown { why: "no quorum has confirmed it in time".into() });
+            let late =
+                |_| Err(Error::Unknown { why: "timed out waiting for a quorum to commit the write".into() });
             match tokio::time::timeout_at(deadline, answered(outcome)).await.unwrap_or_else(late) {
                 Err(Error::NoLeader) if Instant::now() < deadline && !self.is_isolated_leader(since) => {
                     self.await_change(deadline).await;
@@ -450,7 +451,11 @@ impl Consensus {
             match taken {
                 Ok(taken) => return Ok(taken.snapshot.map_or(0, |id| id.index)),
                 Err(_) if Instant::now() < deadline => {}
-                Err(_) => return Err(Error::Unknown { why: "the snapshot is still being taken".into() }),
+                Err(_) => {
+                    return Err(Error::Unknown {
+                        why: "timed out waiting for the snapshot to complete".into(),
+                    });
+                }
             }
         }
     }
@@ -534,7 +539,7 @@ pub fn verify(found: &Recovered) -> Result<(), String> {
     let reach = snapshot.map_or(0, |snapshot| snapshot.index + 1);
     if let Some(purged) = purged.filter(|purged| reach <= purged.index) {
         return Err(format!(
-            "the log is purged up to index {}, and the snapshot ends before {reach}",
+            "the log is purged up to index {}, but the snapshot ends before {reach}",
             purged.index
         ));
     }
@@ -543,7 +548,7 @@ pub fn verify(found: &Recovered) -> Result<(), String> {
     let end = found.log.end.max(reach);
     match committed {
         Some(committed) if committed.index >= end => Err(format!(
-            "entries up to index {} were committed, and the log ends before {end}",
+            "entries up to index {} were committed, but the log ends before {end}",
             committed.index
         )),
         _ => Ok(()),

@@ -139,7 +139,11 @@ impl Metrics {
             revision: gauge("registry_revision", "The catalog's revision"),
             instances: gauge("registry_instances", "Registered instances"),
             term: gauge("registry_raft_term", "Raft's term"),
-            role: gauges("registry_raft_role", "1 for the role this node has", &["role"]),
+            role: gauges(
+                "registry_raft_role",
+                "1 for the current Raft role of this node, 0 for the other roles",
+                &["role"],
+            ),
             log_index: gauges("registry_raft_log_index", "Raft log indices, by position", &["mark"]),
             ready: gauge("registry_ready", "1 if the node serves linearizable reads"),
             quarantined: gauge(
@@ -150,7 +154,7 @@ impl Metrics {
             watch_ring_bytes: gauge("registry_watch_ring_bytes", "Estimated memory use of the event history"),
             watch_wake_ups: add(
                 &exposition,
-                IntCounter::new("registry_watch_wakeups_total", "Times that a change woke a watcher")
+                IntCounter::new("registry_watch_wakeups_total", "Watcher wake-ups caused by catalog changes")
                     .expect("a valid name"),
             ),
             leader_age: add(&exposition, age.expect("valid names")),

@@ -100,7 +100,7 @@ impl Registry {
             Consistency::Stale => self.consensus.caught_up()?,
         }
         self.watchable.reached(min_revision, deadline).await.map_err(|at| consensus::Error::NotReady {
-            why: format!("it has applied revision {at}, the read needs {min_revision}"),
+            why: format!("the applied revision is {at}, but the read needs {min_revision}"),
         })?;
         Ok(())
     }

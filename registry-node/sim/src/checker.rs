@@ -5,7 +5,6 @@
 //! (S7) and each response (S1 to S3) must match the reference at its revision, and each watcher must receive exactly
 //! the reference's events (W1 to W11). Client requests are matched to entries by sequence number and condition (S5, S8,
 //! S9, D1), and leases by incarnation (E1 to E6).
-//! sequence numbers and conditions (S5, S8, S9, D1), what leases did by incarnation (E1 to E6).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

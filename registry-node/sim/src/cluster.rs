@@ -356,7 +356,7 @@ impl Cluster {
         let node = state.nodes.get_mut(&id).expect("a known node");
         if let Some(place) = node.disk.flip(&mut state.rng) {
             node.damaged = true;
-            self.0.trace.note(&[5, id], "a bit turns");
+            self.0.trace.note(&[5, id], "bit flip");
             let _ = place; // depends on the wall clock, so it must not enter the trace
         }
     }

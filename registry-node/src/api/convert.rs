@@ -178,7 +178,10 @@ pub fn caller(
 ) -> Result<Caller, Error> {
     for (field, text) in [("by", &by), ("why", &why), ("client", &client)] {
         if text.len() > NAME_BYTES_MAX {
-            return Err(invalid(field, format!("has {} bytes; {NAME_BYTES_MAX} are allowed", text.len())));
+            return Err(invalid(
+                field,
+                format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", text.len()),
+            ));
         }
     }
     if !client.is_empty() && seq == 0 {
@@ -195,7 +198,7 @@ pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Sp
         let pb::Provenance { by, why, at_ms } = instance.changed.take().unwrap_or_default();
         for (field, text) in [("changed.by", &by), ("changed.why", &why)] {
             if text.len() > NAME_BYTES_MAX {
-                let why = format!("has {} bytes; {NAME_BYTES_MAX} are allowed", text.len());
+                let why = format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", text.len());
                 return Err(invalid(field, why));
             }
         }

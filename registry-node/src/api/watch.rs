@@ -108,7 +108,9 @@ fn updates(
             Some(Ok(update)) => Some((Ok((api.heads.now(&api), update)), Some((api, watcher, stop)))),
             Some(Err(error)) => Some((Err(api.status(error)), None)),
             None => Some((
-                Err(api.status(Error::Consensus(consensus::Error::NotReady { why: "it is stopping".into() }))),
+                Err(api.status(Error::Consensus(consensus::Error::NotReady {
+                    why: "shutdown is in progress".into(),
+                }))),
                 None,
             )),
         }

@@ -125,7 +125,9 @@ impl Plan {
         )?;
         let (last, catalog) = match &report.catalog {
             Some((Some(last), catalog)) => (*last, catalog),
-            Some((None, _)) => return Err("the directory holds no entry: there is nothing to recover".into()),
+            Some((None, _)) => {
+                return Err("the directory contains no log entries: there is nothing to recover".into());
+            }
             None => {
                 return Err(
                     "the snapshot is damaged or missing, and the log before it was purged. Run `registry-node inspect` for \

@@ -55,8 +55,8 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     });
     writeln!(
         out,
-        "promised   {}",
-        report.promised.map_or_else(none, |end| format!("everything below {end}"))
+        "durable    {}",
+        report.promised.map_or_else(none, |end| format!("all entries below index {end}"))
     )?;
     writeln!(out, "snapshot   {snapshot}")?;
     let catalog = report.catalog.as_ref().map_or_else(none, |(at, catalog)| {
@@ -64,7 +64,7 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     });
     writeln!(out, "catalog    {catalog}")?;
     for peer in &report.members {
-        let part = if peer.voter { "votes" } else { "learner" };
+        let part = if peer.voter { "voter" } else { "learner" };
         writeln!(out, "member     {} {} ({part}) {}", peer.id, peer.address.name, peer.address.peer)?;
     }
     for note in &report.notes {
@@ -73,7 +73,7 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     for corruption in &report.corruptions {
         writeln!(out, "DAMAGED    {}: {}", corruption.location, corruption.what)?;
     }
-    writeln!(out, "{}", if report.corruptions.is_empty() { "sound" } else { "DAMAGED" })
+    writeln!(out, "{}", if report.corruptions.is_empty() { "intact" } else { "DAMAGED" })
 }
 
 /// Prints the summary as one JSON object.

@@ -457,7 +457,7 @@ fn verify_frame(key: u64, value: Vec<u8>, last: Option<&Frame>, begin: u64) -> R
             Err(format!("frame {key} does not follow the one that ends at {}", last.last()))
         }
         None if frame.first > begin => {
-            Err(format!("the log begins at {key}, and entries from {begin} on are missing"))
+            Err(format!("the log begins at {key}, so entries from {begin} on are missing"))
         }
         _ => Ok(frame),
     }

@@ -115,7 +115,7 @@ impl Space {
         let full = self.for_proposals();
         let logged_full = std::mem::replace(&mut inner.seen().logged_full, full.is_err());
         match full {
-            Err(full) if !logged_full => error!(%full, "writes are refused"),
+            Err(full) if !logged_full => error!(%full, "rejecting writes: the disk is nearly full"),
             Ok(()) if logged_full => {
                 info!(dir = %inner.dir.display(), free_mib = inner.free() >> 20, "disk space is available: accepting writes again");
             }

@@ -87,7 +87,7 @@ async fn watchers_of_one_client(cluster: &Cluster) {
     let refused = watch(&mut another).await.expect_err("the limit is exceeded");
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
-    assert!(refused.message().contains("each address may have 2"), "{refused}");
+    assert!(refused.message().contains("the limit per address is 2"), "{refused}");
     let poll = call("GET", &format!("{}/v1/watch?service=limits", cluster.nodes[0].rest), "").await;
     assert_eq!((poll.status, poll.json()["code"].as_str()), (429, Some("OVERLOADED")));
     drop(held);
@@ -353,11 +353,15 @@ async fn watchers_of_a_node(cluster: &Cluster) {
     let info = refused.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((refused.code(), info.reason.as_str()), (Code::ResourceExhausted, "OVERLOADED"));
     assert_eq!(info.metadata["retryable"], "true");
-    assert!(refused.message().contains("this node serves 3"), "{refused}");
+    assert!(refused.message().contains("the limit for this node is 3"), "{refused}");
     let poll = format!("{}/v1/watch?service=limits", cluster.nodes[0].grpc);
     let refused = call("GET", &poll, "").await;
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("OVERLOADED")));
-    assert!(refused.json()["detail"].to_string().contains("this node serves 3"), "{}", refused.json());
+    assert!(
+        refused.json()["detail"].to_string().contains("the limit for this node is 3"),
+        "{}",
+        refused.json()
+    );
     drop(held.pop());
     until("a released slot did not become free", async || call("GET", &poll, "").await.status == 200).await;
 }

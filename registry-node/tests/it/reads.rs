@@ -176,7 +176,7 @@ async fn future_revision_is_refused(node: &Node, revision: u64) {
     assert_eq!(grpc.code(), Code::Unavailable, "{grpc}");
     let info = grpc.get_details_error_info().expect("an ErrorInfo");
     assert_eq!((info.reason.as_str(), info.metadata["retryable"].as_str()), ("NOT_READY", "true"));
-    let why = format!("it has applied revision {revision}, the read needs {wanted}");
+    let why = format!("the applied revision is {revision}, but the read needs {wanted}");
     for message in [problem["detail"].as_str().unwrap_or_default(), grpc.message()] {
         assert!(message.contains(&why), "{message}");
     }

@@ -41,7 +41,7 @@ const REMIND: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The directory belongs to another node.
-    #[error("{} belongs to node {found}, and this is node {asked}: give each node its own --dir, or start it with --id {found}", .dir.display())]
+    #[error("{} belongs to node {found}, but this is node {asked}: give each node its own --dir, or start it with --id {found}", .dir.display())]
     OtherNode {
         /// The directory.
         dir: std::path::PathBuf,
@@ -71,7 +71,7 @@ pub enum Error {
         rest: String,
     },
     /// The node's id was removed from the cluster it wants to join.
-    #[error("cluster {cluster} cannot be joined: {why}: start this node again with another --id")]
+    #[error("cannot join cluster {cluster}: {why}. Start this node again with another --id")]
     Removed {
         /// The cluster.
         cluster: String,
@@ -89,7 +89,7 @@ pub enum Error {
         cluster: String,
     },
     /// More members than a new cluster may have.
-    #[error("--members names {0} nodes; {max} are allowed", max = MEMBERS_MAX)]
+    #[error("--members lists {0} nodes; at most {max} are allowed", max = MEMBERS_MAX)]
     TooMany(usize),
     /// A peer reported an invalid name or address.
     #[error("node {peer} cannot be a member: its {why}")]
@@ -159,11 +159,11 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
     metadata::set_feature_level(question.metadata_mut(), config.feature_level);
     let answer = tokio::time::timeout(JOIN_TIMEOUT, client.identify(question))
         .await
-        .map_err(|_| refused("it does not answer".into()))?
+        .map_err(|_| refused("the request timed out".into()))?
         .map_err(|e| refused(e.message().into()))?
         .into_inner();
     if answer.cluster_id.is_empty() {
-        return Err(refused("it belongs to no cluster yet".into()));
+        return Err(refused("the peer is not a member of a cluster yet".into()));
     }
     if let Some(revision) = answer.removed_at_revision {
         return Err(Error::Removed {
@@ -220,7 +220,7 @@ async fn found_cluster(
             }
             server.adopt(Identity { cluster_id: cluster_id.clone(), node_id: config.id }).await?;
             if adopted_by_all(config, members, &cluster_id, dial).await {
-                info!(cluster = cluster_id, members = members.len(), "founding the cluster");
+                info!(cluster = cluster_id, members = members.len(), "creating a new cluster");
                 return Ok(Bootstrapped { cluster_id: cluster_id.into(), found_with: Some(found_with) });
             }
         }

@@ -45,7 +45,7 @@ pub(super) fn stopped() -> Error {
 }
 
 pub(super) fn stopping() -> Error {
-    Error::NotReady { why: "it is stopping".into() }
+    Error::NotReady { why: "shutdown is in progress".into() }
 }
 
 /// Returns the item that a queue rejected, and the matching error.

@@ -23,7 +23,7 @@ impl Consensus {
         if !leads || understood <= self.0.watchable.read(Catalog::feature_level) {
             return;
         }
-        let cause = provenance("registry".into(), "every member understands it".into());
+        let cause = provenance("registry".into(), "all members support this feature level".into());
         let command = Command::SetFeatureLevel { level: understood };
         match self.propose(EncodedProposal::new(Proposal { command, cause, origin: None }), deadline).await {
             Ok(_) => info!(feature_level = understood, "raised the cluster's feature level"),
@@ -47,7 +47,7 @@ impl Consensus {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "the cluster has reached feature level {level}, and node {from} supports only {understood}: start it with a \
+            "the cluster has reached feature level {level}, but node {from} supports only {understood}: start it with a \
              newer binary"
         )))
     }

@@ -61,7 +61,11 @@ impl LogStore {
         if !found.log.is_empty() {
             let bytes = store.read(found.log.end - 1..found.log.end).await.map_err(|e| e.to_string())?;
             let bytes = bytes.first().ok_or_else(|| format!("entry {} is missing", found.log.end - 1))?;
-            last = Some(codec::decode_entry(bytes).map_err(|e| format!("the last entry: {e}"))?.log_id);
+            last = Some(
+                codec::decode_entry(bytes)
+                    .map_err(|e| format!("failed to decode the last entry: {e}"))?
+                    .log_id,
+            );
         }
         let shared = Shared { vote, committed, purged, last, tail: Tail::default() };
         Ok(Self { store, shared: Arc::new(Mutex::new(shared)) })

@@ -83,7 +83,7 @@ impl Consensus {
         // Do not retain removed voters as learners, so that this also completes an abandoned removal.
         let changed = self.0.raft.change_membership(change, false);
         let Ok(changed) = tokio::time::timeout(MEMBERSHIP_TIMEOUT, changed).await else {
-            return Err(Error::Unknown { why: "the membership change takes longer than expected".into() });
+            return Err(Error::Unknown { why: "timed out waiting for the membership change".into() });
         };
         let Err(error) = changed else { return Ok(()) };
         Err(match error.into_api_error() {
@@ -156,7 +156,7 @@ impl Consensus {
         let (last, at) = (metrics.last_log_index.unwrap_or(0), matched.map_or(0, |id| id.index));
         if last.saturating_sub(at) > PROMOTION_LAG_MAX {
             return refused(format!(
-                "node {id} has caught up to log index {at} of {last} only: try again when it has"
+                "node {id} has replicated the log only up to index {at} of {last}: retry when it has caught up"
             ));
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Consensus {
             }
             if Instant::now() >= deadline {
                 let why = format!(
-                    "the change would leave the voters {voters:?}, of which only {answering:?} answer, so there would be \
+                    "the change would leave the voters {voters:?}, of which only {answering:?} are reachable, so there would be \
                      no majority: start the others first, or remove an unreachable voter"
                 );
                 return Err(Error::Refused { why });
@@ -218,7 +218,7 @@ impl Consensus {
             self.0.tracker.spawn(scoped(self.clone().await_successor(term, transfer_target))).await;
         match handed_over {
             Ok(true) => Ok(()),
-            _ => Err(Error::Unknown { why: format!("node {transfer_target} has not taken over") }),
+            _ => Err(Error::Unknown { why: format!("node {transfer_target} has not become the leader") }),
         }
     }
 
@@ -242,7 +242,7 @@ impl Consensus {
                     replication.iter().filter(|(id, _)| others.contains(id) && answering.contains(id));
                 match candidates.max_by_key(|(_, matched)| **matched) {
                     Some((id, _)) => Ok(*id),
-                    None => refused("no other voter answers".into()),
+                    None => refused("no other voter is reachable".into()),
                 }
             }
         }

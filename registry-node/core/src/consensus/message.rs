@@ -58,12 +58,13 @@ pub fn appended(
         Answer::Partial(id) => {
             let mut known = sent.entries.iter().map(|entry| entry.log_id).chain(sent.prev_log_id);
             let taken = known.find(|known| to_log_id(known) == *id);
-            let taken =
-                taken.ok_or_else(|| malformed_message("the last accepted entry", "it was not sent"))?;
+            let taken = taken.ok_or_else(|| {
+                malformed_message("the last accepted entry", "the request did not contain this entry")
+            })?;
             Ok(AppendEntriesResponse::PartialSuccess(Some(taken)))
         }
         Answer::Conflict(_) if sent.prev_log_id.is_none() => {
-            Err(malformed_message("a conflict", "a log cannot differ before its first entry"))
+            Err(malformed_message("a conflict", "the request had no previous entry to conflict with"))
         }
         Answer::Conflict(_) => Ok(AppendEntriesResponse::Conflict),
         Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(parse_vote(Some(vote))?)),
@@ -166,7 +167,10 @@ fn entry(bytes: &Bytes) -> Result<Entry, Status> {
 fn check_entry_size(what: &str, bytes: &[u8]) -> Result<(), Status> {
     match bytes.len() {
         ..=ENTRY_BYTES_MAX => Ok(()),
-        len => Err(malformed_message(what, format!("it has {len} bytes; {ENTRY_BYTES_MAX} are allowed"))),
+        len => Err(malformed_message(
+            what,
+            format!("the size is {len} bytes; at most {ENTRY_BYTES_MAX} are allowed"),
+        )),
     }
 }
 

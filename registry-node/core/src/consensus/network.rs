@@ -63,7 +63,7 @@ impl Network {
 
     /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
     pub fn set_raft(&self, raft: Raft<Types, StateMachine>) {
-        assert!(self.0.raft.set(raft).is_ok(), "consensus starts once");
+        assert!(self.0.raft.set(raft).is_ok(), "consensus is started only once");
     }
 
     /// Fails with [`Error::DiskFull`] while too few voters have disk space for this leader to commit.
@@ -300,7 +300,7 @@ impl RaftNetworkV2<Types> for Link {
             send_snapshot(meta, snapshot.snapshot, to).await?;
             let timeout = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
             tokio::time::sleep(timeout).await;
-            Err(snapshot_error(format!("not installed within {timeout:?}")))
+            Err(snapshot_error(format!("the peer did not install the snapshot within {timeout:?}")))
         };
         let answer = tokio::select! {
             biased;
@@ -338,7 +338,9 @@ async fn within<T>(
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(RPCError::Unreachable(Unreachable::from_string(status.to_string()))),
-        Err(_) => Err(RPCError::Network(NetworkError::from_string(format!("no answer within {timeout:?}")))),
+        Err(_) => {
+            Err(RPCError::Network(NetworkError::from_string(format!("no response within {timeout:?}"))))
+        }
     }
 }
 
@@ -375,7 +377,7 @@ async fn taken(
 }
 
 fn snapshot_error(why: impl std::fmt::Display) -> StreamingError<Types> {
-    StreamingError::Network(NetworkError::from_string(format!("sending a snapshot: {why}")))
+    StreamingError::Network(NetworkError::from_string(format!("failed to send a snapshot: {why}")))
 }
 
 /// The error for a malformed response, which must not reach Raft.

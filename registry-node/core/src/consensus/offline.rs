@@ -22,26 +22,26 @@ use crate::metrics::Metrics;
 /// The id of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryId {
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub term: u64,
-    /// That leader.
+    /// The id of that leader.
     pub leader: u64,
-    /// Its log index.
+    /// The log index.
     pub index: u64,
 }
 
 /// A member as recorded in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id.
+    /// The node id.
     pub id: u64,
-    /// Whether it votes.
+    /// Whether the member is a voter, as opposed to a learner.
     pub voter: bool,
-    /// Its addresses.
+    /// The member's name and URLs.
     pub address: Address,
 }
 
-/// What an entry holds.
+/// The payload of a log entry.
 #[derive(Debug)]
 pub enum Content {
     /// The first entry of a leader's term.
@@ -55,13 +55,13 @@ pub enum Content {
 /// An entry of the log.
 #[derive(Debug)]
 pub struct LogEntry {
-    /// Its id.
+    /// The entry's term, leader and index.
     pub entry_id: EntryId,
-    /// What it holds.
+    /// The decoded payload.
     pub content: Content,
 }
 
-/// The vote that was cast last.
+/// The node's most recent vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastVote {
     /// The term.
@@ -75,7 +75,7 @@ pub struct LastVote {
 /// A summary of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotOutline {
-    /// The last entry it holds.
+    /// The last log entry that the snapshot covers.
     pub last: EntryId,
     /// The catalog's revision.
     pub revision: u64,
@@ -185,7 +185,7 @@ impl StoreReport {
             Err(error) => return self.add_corruption(location, error.to_string()),
         };
         let Some(last) = meta.last_log_id.as_ref().map(EntryId::from) else {
-            return self.add_corruption(location, "it holds no entry");
+            return self.add_corruption(location, "the snapshot has no last log id");
         };
         self.snapshot = Some(SnapshotOutline {
             last,
@@ -201,12 +201,17 @@ impl StoreReport {
         let location = format!("sled/log entry {index}");
         let entry = match codec::decode_entry(bytes) {
             Ok(entry) if entry.log_id.index == index => entry,
-            Ok(entry) => return self.add_corruption(location, format!("it is entry {}", entry.log_id.index)),
+            Ok(entry) => {
+                return self.add_corruption(
+                    location,
+                    format!("the stored entry has the wrong index {}", entry.log_id.index),
+                );
+            }
             Err(error) => return self.add_corruption(location, error.to_string()),
         };
         let entry_id = EntryId::from(&entry.log_id);
         if self.log.last().is_some_and(|last| last.entry_id.term > entry_id.term) {
-            self.add_corruption(location, "its term is lower than that of the entry before it");
+            self.add_corruption(location, "the entry's term is lower than that of the previous entry");
         }
         // Apply the entry only if there is no gap before it.
         let follows = self.catalog.as_ref().is_some_and(|(at, _)| at.map_or(0, |at| at.index + 1) == index);
@@ -241,17 +246,17 @@ impl StoreReport {
             self.committed.filter(|committed| last.is_none_or(|last| last < committed.index))
         {
             let what =
-                format!("entries up to {} were committed, and the log ends at {last:?}", committed.index);
+                format!("entries up to {} were committed, but the log ends at {last:?}", committed.index);
             self.add_corruption("sled/meta committed", what);
         }
         let reach = self.snapshot.map(|snapshot| snapshot.last.index);
         if let Some(purged) = self.purged.filter(|purged| reach.is_none_or(|reach| reach < purged.index)) {
             let what =
-                format!("the log is purged up to {}, and the snapshot reaches to {reach:?}", purged.index);
+                format!("the log is purged up to {}, but the snapshot ends at {reach:?}", purged.index);
             self.add_corruption("sled/meta purged", what);
         }
         if self.identity.is_none() && (self.vote.is_some() || last.is_some()) {
-            self.add_corruption("sled/meta identity", "it is missing");
+            self.add_corruption("sled/meta identity", "the node identity is missing");
         }
     }
 }
@@ -285,11 +290,11 @@ fn peers(membership: &Membership) -> Vec<Peer> {
 /// The initial state for [`force_new_cluster`].
 #[derive(Debug, Clone)]
 pub struct NewCluster {
-    /// The new cluster, and its only node.
+    /// The ids of the new cluster and of its only node.
     pub identity: Identity,
     /// The addresses of that node.
     pub address: Address,
-    /// The last entry that the catalog holds: the new log follows it.
+    /// The last entry applied to `catalog`. The new log starts after it.
     pub last: EntryId,
     /// A term higher than any in the old cluster.
     pub term: u64,

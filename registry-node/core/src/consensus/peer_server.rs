@@ -120,12 +120,12 @@ impl PeerServer {
 
     /// Starts serving the requests that need a running Raft instance.
     pub fn open(&self, consensus: Consensus) {
-        assert!(self.0.consensus.set(consensus).is_ok(), "consensus starts once");
+        assert!(self.0.consensus.set(consensus).is_ok(), "consensus is started only once");
     }
 
     /// Starts serving the heartbeats that followers forward.
     pub fn open_leases(&self, renew: Renew) {
-        assert!(self.0.renew.set(renew).is_ok(), "leases start once");
+        assert!(self.0.renew.set(renew).is_ok(), "the lease keeper is started only once");
     }
 
     /// The cluster this node belongs to, if any.
@@ -147,7 +147,7 @@ impl PeerServer {
         if asker.joining {
             let read = consensus.wait_for_read_index(Instant::now() + KNOWS_TIMEOUT).await;
             read.map_err(|error| {
-                Status::unavailable(format!("cannot check now whether the node id is free: {error}"))
+                Status::unavailable(format!("failed to check whether the node id is free: {error}"))
             })?;
         }
         let known = consensus.members().iter().any(|member| member.id == asker.from);
@@ -346,7 +346,9 @@ impl raft_server::Raft for PeerServer {
         let request = request.into_inner();
         let consensus = self.member(request.header.as_ref())?;
         if request.commands.len() > FORWARDED_MAX {
-            return Err(Status::resource_exhausted(format!("at most {FORWARDED_MAX} proposals in one call")));
+            return Err(Status::resource_exhausted(format!(
+                "too many proposals: the limit per call is {FORWARDED_MAX}"
+            )));
         }
         let proposals: Result<Vec<_>, _> = request.commands.into_iter().map(EncodedProposal::of).collect();
         let proposals = proposals.map_err(|e| malformed_message("a proposal", e))?;
@@ -384,7 +386,7 @@ impl raft_server::Raft for PeerServer {
             self.0.renew.get().ok_or_else(|| Status::failed_precondition("this node is still starting"))?;
         if request.beats.len() > FORWARDED_MAX {
             return Err(Status::resource_exhausted(format!(
-                "at most {FORWARDED_MAX} heartbeats in one call"
+                "too many heartbeats: the limit per call is {FORWARDED_MAX}"
             )));
         }
         let beat =
@@ -443,7 +445,7 @@ impl raft_server::Raft for PeerServer {
         };
         if !founder || request.to != self.0.config.id {
             return Err(Status::failed_precondition(format!(
-                "node {} does not found a cluster with node {}",
+                "node {} rejects the bootstrap request of node {}: the sender is not the lowest id in --members, or the request is for another node",
                 self.0.config.id, request.from
             )));
         }
@@ -480,12 +482,14 @@ pub(super) async fn receive(
         if chunk.last {
             return match bytes == total_bytes {
                 true => Ok(Payload::Received(catalog.finish().map_err(unreadable)?, chunks)),
-                false => Err(Status::data_loss(format!("{bytes} of {total_bytes} bytes arrived"))),
+                false => Err(Status::data_loss(format!(
+                    "incomplete snapshot: received {bytes} of {total_bytes} bytes"
+                ))),
             };
         }
         bytes += chunk.data.len() as u64;
         if bytes > total_bytes {
-            return Err(Status::invalid_argument("the snapshot is longer than announced"));
+            return Err(Status::invalid_argument("the snapshot exceeds its declared size"));
         }
         catalog.add(&chunk.data).map_err(unreadable)?;
         chunks.push(chunk.data);

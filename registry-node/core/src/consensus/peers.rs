@@ -206,9 +206,9 @@ async fn by<T>(
             Err(Error::NotReady { why: status.message().to_owned() })
         }
         Ok(Err(status)) => {
-            Err(Error::Unknown { why: format!("the leader did not answer: {}", status.message()) })
+            Err(Error::Unknown { why: format!("the request to the leader failed: {}", status.message()) })
         }
-        Err(_) => Err(Error::Unknown { why: "the leader did not answer in time".into() }),
+        Err(_) => Err(Error::Unknown { why: "the request to the leader timed out".into() }),
     }
 }
 
@@ -236,12 +236,13 @@ fn complete<T>(answers: Vec<T>, count: usize) -> Result<Vec<T>, Error> {
 fn proposed(result: Option<pb::propose_outcome::Result>) -> Result<Effect, Error> {
     match result {
         Some(pb::propose_outcome::Result::Outcome(effect)) => {
-            let outcome = decode_outcome(&effect.outcome)
-                .map_err(|e| Error::Unknown { why: format!("the leader's answer: {e}") })?;
+            let outcome = decode_outcome(&effect.outcome).map_err(|e| Error::Unknown {
+                why: format!("failed to decode the leader's response: {e}"),
+            })?;
             Ok(Effect { revision: effect.revision, outcome })
         }
         Some(pb::propose_outcome::Result::Error(error)) => Err(from_peer(error)),
-        None => Err(Error::Unknown { why: "the leader's answer is empty".into() }),
+        None => Err(Error::Unknown { why: "the leader's response is empty".into() }),
     }
 }
 

@@ -28,7 +28,7 @@ impl Quarantine {
         let this = Self::default();
         if let Some(found) = quarantine {
             this.begin(format!(
-                "its database was damaged and set aside ({}); it is waiting for a leader to repair it, until its log holds \
+                "the database was damaged and set aside ({}); waiting for a leader to repair this node, until the log holds \
                  all entries below index {} again",
                 found.why, found.floor
             ));
@@ -56,7 +56,7 @@ impl Quarantine {
             false => Ok(()),
             true => {
                 let why = self.0.why.lock().expect("the lock is not poisoned");
-                Err(Error::NotReady { why: format!("it is in quarantine: {why}") })
+                Err(Error::NotReady { why: format!("the node is in quarantine: {why}") })
             }
         }
     }

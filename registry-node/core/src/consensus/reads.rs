@@ -104,7 +104,7 @@ impl Consensus {
         let reached = applied.wait_for(|applied| applied.is_some_and(|id| id.index >= index));
         match tokio::time::timeout_at(deadline, reached).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::NotReady { why: format!("it has not applied log index {index} yet") }),
+            _ => Err(Error::NotReady { why: format!("log index {index} has not been applied yet") }),
         }
     }
 
@@ -112,7 +112,7 @@ impl Consensus {
     pub fn caught_up(&self) -> Result<(), Error> {
         self.check_serving()?;
         if !self.0.reads.caught_up.load(Ordering::Acquire) {
-            let why = "it has not caught up with the cluster since it started".into();
+            let why = "the node has not caught up with the cluster since it started".into();
             return Err(Error::NotReady { why });
         }
         Ok(())

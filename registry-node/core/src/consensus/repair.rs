@@ -24,7 +24,7 @@ impl Consensus {
     pub async fn quarantine(&self, why: &str) -> std::io::Result<()> {
         error!(why, "this node is entering quarantine: restart it, and its peers will repair it");
         self.0.raft.runtime_config().elect(false);
-        self.0.quarantine.begin(format!("{why}; it waits for a restart, then its peers repair it"));
+        self.0.quarantine.begin(format!("{why}; restart this node so that its peers can repair it"));
         // Run both concurrently: a hung disk must not delay the transfer, because this leader rejects every write.
         let (condemned, ()) = tokio::join!(self.0.store.mark_corrupt(why), self.try_transfer_leadership());
         condemned

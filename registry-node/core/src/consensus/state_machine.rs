@@ -56,8 +56,9 @@ impl StateMachine {
         };
         if let Some(snapshot) = snapshot {
             let meta = codec::decode_snapshot_meta(&snapshot.meta)
-                .map_err(|e| format!("the snapshot metadata: {e}"))?;
-            let catalog = Catalog::from_chunks(&snapshot.chunks).map_err(|e| format!("the snapshot: {e}"))?;
+                .map_err(|e| format!("failed to decode the snapshot metadata: {e}"))?;
+            let catalog = Catalog::from_chunks(&snapshot.chunks)
+                .map_err(|e| format!("failed to decode the snapshot: {e}"))?;
             machine.adopt(&meta, catalog);
         }
         Ok(machine)

@@ -15,39 +15,39 @@ use super::codec;
 /// A log entry.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// The term it was proposed in.
+    /// The term in which the entry was proposed.
     pub term: u64,
-    /// The leader that proposed it.
+    /// The id of the leader that proposed the entry.
     pub node: u64,
-    /// Where it stands.
+    /// The log index.
     pub index: u64,
-    /// What it says.
+    /// The decoded payload.
     pub what: What,
 }
 
-/// What a log entry says.
+/// The payload of a log entry.
 #[derive(Debug, Clone)]
 pub enum What {
-    /// A term begins.
+    /// The empty first entry of a leader's term.
     Blank,
-    /// These are proposed, in order.
+    /// Proposals, in the order in which they are applied.
     Batch(Vec<Proposal>),
-    /// From here on a majority of each set of voters is needed, and these are members.
+    /// A membership change. A quorum needs a majority of each set in `voters`. `nodes` lists voters and learners.
     Members { voters: Vec<BTreeSet<u64>>, nodes: BTreeSet<u64> },
 }
 
-/// A vote; ordered as they may follow each other.
+/// A Raft vote. The ordering is such that a node's successive votes never decrease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vote {
-    /// Its term.
+    /// The term of the vote.
     pub term: u64,
-    /// Who it was given to.
+    /// The id of the node that received the vote.
     pub node: u64,
-    /// Whether a majority gave theirs.
+    /// Whether a majority voted for that node.
     pub committed: bool,
 }
 
-/// Reads a log entry.
+/// Decodes a stored log entry.
 pub fn entry_in(bytes: &[u8]) -> Result<Entry, String> {
     let entry = codec::decode_entry(&Bytes::copy_from_slice(bytes)).map_err(|e| e.to_string())?;
     let id = entry.log_id;
@@ -64,7 +64,7 @@ pub fn entry_in(bytes: &[u8]) -> Result<Entry, String> {
     Ok(Entry { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index, what })
 }
 
-/// Reads a vote.
+/// Decodes a stored vote.
 pub fn vote_in(bytes: &[u8]) -> Result<Vote, String> {
     let vote = codec::decode_vote(bytes).map_err(|e| e.to_string())?;
     Ok(Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed })

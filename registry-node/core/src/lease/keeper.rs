@@ -199,7 +199,7 @@ impl LeaseKeeper {
             .forward
             .try_send(forward)
             .map_err(|_| Error::Overloaded { what: "heartbeats waiting for the leader".into() })?;
-        answer.await.map_err(|_| Error::NotReady { why: "it is stopping".into() })?
+        answer.await.map_err(|_| Error::NotReady { why: "shutdown is in progress".into() })?
     }
 
     /// Expires leases as leader and forwards heartbeats otherwise, until `stop` is cancelled. Calls to the leader are

@@ -26,7 +26,7 @@ impl Registry {
         let done = tokio::task::spawn_blocking(work).await;
         done.map_err(|error| match error.try_into_panic() {
             Ok(panic) => resume_unwind(panic),
-            Err(_) => consensus::Error::NotReady { why: "it is stopping".into() }.into(),
+            Err(_) => consensus::Error::NotReady { why: "shutdown is in progress".into() }.into(),
         })
     }
 }

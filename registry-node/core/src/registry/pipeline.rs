@@ -282,7 +282,8 @@ impl Pipeline {
 
     fn fail_timed_out(&mut self) {
         let now = Instant::now();
-        let late = || consensus::Error::Unknown { why: "no quorum has confirmed it in time".into() };
+        let late =
+            || consensus::Error::Unknown { why: "timed out waiting for a quorum to commit the write".into() };
         while let Some(mut pending) = self.window.pop_timed_out(now) {
             let last_error = pending.last_error.take().unwrap_or_else(late);
             self.answers.push(pending.answer(Err(last_error), now, self.registry.limits.call_timeout));

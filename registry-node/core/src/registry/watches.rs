@@ -29,8 +29,10 @@ impl Registry {
         self.consensus.caught_up()?;
         let limits = &self.limits;
         let permit = self.watcher_quota.acquire(peer, limits.watchers_per_client_max).ok_or_else(|| {
-            let what =
-                format!("watchers of one client: each address may have {}", limits.watchers_per_client_max);
+            let what = format!(
+                "watchers of one client: the limit per address is {}",
+                limits.watchers_per_client_max
+            );
             consensus::Error::Overloaded { what }
         })?;
         let ours = cluster_id == &*self.consensus.cluster_id();
@@ -40,11 +42,11 @@ impl Registry {
         let needed = resume.unwrap_or(0).max(known);
         self.watchable.reached(needed, Instant::now() + WATCH_CATCH_UP).await.map_err(|at| consensus::Error::NotReady {
             why: format!(
-                "it has applied revision {at}, the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
+                "the applied revision is {at}, but the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
             ),
         })?;
         let too_many = || consensus::Error::Overloaded {
-            what: format!("watchers: this node serves {}", limits.watchers_max),
+            what: format!("watchers: the limit for this node is {}", limits.watchers_max),
         };
         let cursor = self.watchable.watcher(service, resume).ok_or_else(too_many)?;
         Ok(Watcher { cursor, consensus: self.consensus.clone(), _permit: permit })

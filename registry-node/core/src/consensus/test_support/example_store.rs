@@ -1,4 +1,4 @@
-//! A store as a node leaves it, for the tests of the offline commands.
+//! Writes an example store of a stopped node, for the tests of the offline commands.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -21,22 +21,23 @@ use crate::{
     metrics::Metrics,
 };
 
+/// Opens or creates the store in `dir`. Panics on failure.
 pub fn open(dir: &Path) -> (Store, Recovered) {
-    Store::open(dir, &verify, Arc::new(Metrics::new()), |_| ()).expect("it opens")
+    Store::open(dir, &verify, Arc::new(Metrics::new()), |_| ()).expect("failed to open the store")
 }
 
-/// Returns once it is closed.
+/// Closes the store and waits until its locks are released.
 pub fn close(store: Store, dir: &Path) {
     drop(store);
-    storage::await_release(dir).expect("it closes");
+    storage::await_release(dir).expect("failed to close the store");
 }
 
-/// Three members; a and b registered, a deregistered, c registered in an entry that nobody knows to be committed. With
-/// `snapshot`, the log before that one is gone.
+/// Writes the store of node 3 of a three-member cluster. The log registers `a` and `b`, deregisters `a`, and registers
+/// `c` in a last entry that is not known to be committed. With `snapshot`, a snapshot replaces all earlier entries.
 pub fn write_example(dir: &Path, snapshot: bool) {
     let members: BTreeMap<u64, Address> = (1..=3).map(|id| (id, address(id))).collect();
     let membership =
-        Membership::new(vec![members.keys().copied().collect()], members).expect("three members");
+        Membership::new(vec![members.keys().copied().collect()], members).expect("invalid membership");
     let batch = |proposals: Vec<Proposal>| {
         let encoded = proposals
             .into_iter()
@@ -56,21 +57,30 @@ pub fn write_example(dir: &Path, snapshot: bool) {
         .map(|(index, (term, payload))| Entry { log_id: log_id(term, index), payload })
         .collect();
     let (store, _) = open(dir);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("failed to build the runtime");
     runtime.block_on(async {
         let identity = Identity { cluster_id: "old".into(), node_id: 3 };
-        store.put(Slot::Identity, codec::encode_identity(&identity)).await.expect("written");
+        store
+            .put(Slot::Identity, codec::encode_identity(&identity))
+            .await
+            .expect("failed to write the identity");
         for entry in &entries {
             let (done, written) = tokio::sync::oneshot::channel();
             let bytes = vec![codec::encode_entry(entry)];
             let done = Box::new(|result| drop(done.send(result)));
-            store.append(entry.log_id.index, bytes, done).await.expect("taken");
-            written.await.expect("answered").expect("written");
+            store.append(entry.log_id.index, bytes, done).await.expect("failed to queue the entry");
+            written.await.expect("the callback was dropped").expect("failed to write the entry");
         }
         let vote = Vote { leader_id: LeaderId::new(2, 1), committed: true };
-        store.put(Slot::Vote, codec::encode_vote(&vote)).await.expect("written");
+        store.put(Slot::Vote, codec::encode_vote(&vote)).await.expect("failed to write the vote");
         let committed = log_id(1, 3);
-        store.put(Slot::Committed, codec::encode_log_id(&committed)).await.expect("written");
+        store
+            .put(Slot::Committed, codec::encode_log_id(&committed))
+            .await
+            .expect("failed to write the committed log id");
         if snapshot {
             let mut catalog = Catalog::default();
             for entry in &entries[..4] {
@@ -84,9 +94,12 @@ pub fn write_example(dir: &Path, snapshot: bool) {
             let meta = SnapshotMeta { last_log_id: Some(committed), last_membership };
             let chunks = catalog.to_chunks().into_iter().map(Bytes::from).collect();
             let meta = codec::encode_snapshot_meta(&meta);
-            store.save_snapshot(Snapshot { index: 3, meta, chunks }).await.expect("written");
+            store
+                .save_snapshot(Snapshot { index: 3, meta, chunks })
+                .await
+                .expect("failed to save the snapshot");
             let mark = codec::encode_log_id(&committed);
-            store.purge(Purged { index: 3, log_id: mark }).await.expect("written");
+            store.purge(Purged { index: 3, log_id: mark }).await.expect("failed to purge the log");
         }
     });
     close(store, dir);

@@ -1,4 +1,4 @@
-//! A node that is a cluster by itself, for tests of what stands on consensus.
+//! A single-node cluster, for tests of the modules that depend on consensus.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,22 +13,22 @@ use crate::{
     watch::WatchableStore,
 };
 
-/// How long anything may take on a busy machine.
+/// Timeout for the node to become the leader, with a margin for a busy machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// It leads, in `term`, and answers.
+/// A running node that is the leader of a single-node cluster.
 pub struct SingleNode {
-    /// What it was started with.
+    /// The node's configuration.
     pub config: Config,
-    /// Its part in itself.
+    /// The node's consensus handle.
     pub consensus: Consensus,
-    /// Where its catalog lives.
+    /// The store that holds the node's catalog.
     pub watchable: WatchableStore,
-    /// What it measures.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Confirmed.
+    /// The term in which the node's leadership was confirmed.
     pub term: u64,
-    /// Its directory goes with this.
+    /// The data directory, which is deleted on drop.
     pub dir: tempfile::TempDir,
 }
 
@@ -38,13 +38,14 @@ impl SingleNode {
         Self::start_within(Space::unbounded(), config).await
     }
 
-    /// The same on a disk with this room.
+    /// Like [`SingleNode::start`], but with `space` as the free disk space monitor.
     pub async fn start_within(space: Space, config: Config) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         let config = Config { dir: dir.path().into(), ..config };
         let metrics = Arc::new(Metrics::new());
         let (store, recovered) =
-            Store::open(&config.dir, &verify, metrics.clone(), |error| panic!("{error}")).expect("empty");
+            Store::open(&config.dir, &verify, metrics.clone(), |error| panic!("{error}"))
+                .expect("failed to open the store");
         let server = PeerServer::new(&config, store.clone(), None, false);
         let watchable = WatchableStore::new(8);
         let parts = Parts {
@@ -56,14 +57,14 @@ impl SingleNode {
             server: &server,
             tracker: &TaskTracker::new(),
         };
-        let consensus = Consensus::start(parts).await.expect("it founds a cluster");
+        let consensus = Consensus::start(parts).await.expect("failed to create the cluster");
         let deadline = Instant::now() + TEST_TIMEOUT;
         let term = loop {
             match consensus.confirmed_term() {
                 Some(term) => break term,
                 None => consensus.await_change(Instant::now() + Duration::from_millis(100)).await,
             }
-            assert!(Instant::now() < deadline, "it does not lead");
+            assert!(Instant::now() < deadline, "the node did not become the leader in time");
         };
         Self { config, consensus, watchable, metrics, term, dir }
     }

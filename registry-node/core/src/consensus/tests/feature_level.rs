@@ -57,7 +57,7 @@ async fn node_below_cluster_level_halts() {
     let older = &trio.node(3).consensus;
     until("the node halts", || older.check_not_halted().is_err()).await;
     let why = older.alarm().expect("an alarm");
-    assert!(why.contains("feature level 1, and node 3 supports only 0"), "{why}");
+    assert!(why.contains("feature level 1, but node 3 supports only 0"), "{why}");
     // A pipelined write is also rejected at once. Retrying here would only delay the client's failover.
     let (reply, mut told) = oneshot::channel();
     older.submit(registration("late"), Instant::now() + TEST_TIMEOUT, Reply::One(reply));
@@ -105,7 +105,7 @@ async fn single_node_below_cluster_level_halts() {
     newer.register("before").await.expect("it leads");
     let older = Node::alone(0, newer.disk.killed()).await;
     let why = older.consensus.check_not_halted().expect_err("the stored level is too high").to_string();
-    assert!(why.contains("feature level 1, and node 1 supports only 0"), "{why}");
+    assert!(why.contains("feature level 1, but node 1 supports only 0"), "{why}");
     assert_eq!(older.leads(), None);
 
     // Simulate a level in the last entry, which is committed only after the node is re-elected.

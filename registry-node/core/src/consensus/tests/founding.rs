@@ -89,7 +89,7 @@ async fn member_limit_applies_only_to_new_clusters() {
             bootstrap_with(&Config { origin: origin.clone(), ..config(id) }, &server(&config(other), None))
                 .await;
         let why = refused.expect_err("too many members").to_string();
-        assert_eq!(why, "--members names 33 nodes; 32 are allowed");
+        assert_eq!(why, "--members lists 33 nodes; at most 32 are allowed");
     }
     let config = Config { origin, ..config(1) };
     let server = server(&config, Some(Identity { cluster_id: "ours".into(), node_id: 1 }));
