@@ -1,4 +1,4 @@
-//! Reloads the configuration on SIGHUP, when the file changes, or on request of the admin API.
+//! Reloads the configuration on SIGHUP, when the file changes, or through the admin API.
 //!
 //! A reload is all or nothing. The whole file is validated as at startup, new addresses are bound, and then the routes are
 //! swapped atomically. An invalid file or an address that cannot be bound changes nothing. Changed keys that need a

@@ -267,7 +267,7 @@ impl Route {
         matches!(&self.action, Action::Forward(targets) if targets.len() > 1)
     }
 
-    /// Returns the draw for an affinity key. It is the same on every balancer and independent between routes.
+    /// Returns the target-selecting number for an affinity key. It is the same on every balancer and differs by route.
     pub fn draw(&self, key: u64) -> u64 {
         mix(hash(&(hash(self.name.as_bytes()) ^ key).to_be_bytes()))
     }

@@ -24,7 +24,7 @@ fn sibling_modules_form_no_import_cycle() {
     for (from, to) in
         imports().into_iter().filter(|(from, _)| !from.iter().any(|name| name.ends_with("tests")))
     {
-        // An import joins the two siblings at which the paths diverge.
+        // Count an import as a dependency between the two sibling modules at which the paths diverge.
         if let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) {
             edges.entry(from[..=depth].to_vec()).or_default().insert(to[..=depth].to_vec());
         }

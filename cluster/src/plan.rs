@@ -83,7 +83,7 @@ pub(crate) fn plan_backend(
     is_free: impl FnMut(u16) -> bool,
 ) -> Result<ProcessSpec, Error> {
     let index = (0..).find(|index| !existing.iter().any(|spec| spec.name == Slot::Backend(*index).name()));
-    let slot = Slot::Backend(index.expect("names are finite"));
+    let slot = Slot::Backend(index.expect("some backend index is unused"));
     within(
         "backends",
         existing.iter().filter(|spec| matches!(spec.kind, Kind::Backend { .. })).count() + 1,

@@ -105,7 +105,10 @@ impl Pid {
     }
 
     /// The blocking form of [`Pid::wait_exit`], for use in `drop`.
-    #[expect(clippy::disallowed_methods, reason = "a poll with a deadline, outside any runtime")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "this polling loop has a deadline and runs outside the async runtime"
+    )]
     pub(crate) fn wait_exit_blocking(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
         while self.is_running() && Instant::now() < deadline {

@@ -339,7 +339,7 @@ fn power_cuts_command(args: &PowerCutsArgs) -> anyhow::Result<bool> {
         keep_only_report(&dir)?;
     }
     if !passed {
-        println!("kept: {} (each disk is an image there: mount -o loop IMAGE DIR)", dir.display());
+        println!("kept: {} (to inspect a disk image: mount -o loop IMAGE DIR)", dir.display());
     }
     if dir.exists() {
         println!("page: {}", dir.join(PAGE).display());

@@ -152,7 +152,7 @@ struct Draining {
 /// Starts a graceful shutdown, as SIGTERM does. Idempotent.
 async fn drain(_: SameOrigin, State(Api { admin, .. }): State<Api>) -> Response {
     if !admin.drain.is_cancelled() {
-        info!(grace = ?admin.drain_grace, "draining on request of the admin API");
+        info!(grace = ?admin.drain_grace, "draining, as requested through the admin API");
     }
     admin.drain.cancel();
     let grace_ms = admin.drain_grace.as_millis() as u64;

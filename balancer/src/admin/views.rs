@@ -129,7 +129,7 @@ impl<'a> Overview<'a> {
         let in_rotation = endpoints.iter().filter(|e| e.in_rotation).count();
         let left_out = endpoints.len().saturating_sub(OVERVIEW_ENDPOINTS_MAX);
         if left_out > 0 {
-            // Keep the endpoints that are not up.
+            // When truncating the list, keep the endpoints that are not up.
             endpoints.sort_by_key(|e| e.state == HealthStatus::Up.name());
             endpoints.truncate(OVERVIEW_ENDPOINTS_MAX);
         }

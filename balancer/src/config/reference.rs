@@ -32,7 +32,7 @@ const BLOCKS: [(&str, &str); 22] = [
     ("routes.rateLimit", "routes: [{ rateLimit: { ? } }]"),
 ];
 
-/// The block of the keys under headings that name no block.
+/// The block assumed for keys whose heading does not name one.
 const TOP_LEVEL: &str = "top level";
 
 /// Keys whose default is described in words because no single value expresses it.

@@ -301,7 +301,7 @@ fn split(
         let selector = selector(&share.service, share.version.as_ref(), selectors)?;
         if targets.iter().any(|t| t.selector == selector) {
             let version =
-                share.version.as_ref().map_or(String::new(), |v| format!(" in version {:?}", v.value));
+                share.version.as_ref().map_or(String::new(), |v| format!(" with version {:?}", v.value));
             let message = format!(
                 "{:?}{version} appears twice in the split; merge the entries and add their weights",
                 share.service.value

@@ -240,7 +240,7 @@ where
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<T, E> {
-        Err(E::custom(format!("the number {value} has several spellings; put it in quotes")))
+        Err(E::custom(format!("the number {value} may not be read as written; put it in quotes")))
     }
 }
 
@@ -332,7 +332,7 @@ impl<'de> Deserialize<'de> for ValueFile {
             }
 
             fn visit_f64<E: Error>(self, value: f64) -> Result<ValueFile, E> {
-                Err(E::custom(format!("the number {value} has several spellings; put it in quotes")))
+                Err(E::custom(format!("the number {value} may not be read as written; put it in quotes")))
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ValueFile, A::Error> {

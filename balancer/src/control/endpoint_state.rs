@@ -371,7 +371,7 @@ impl EndpointState {
         self.consecutive_failures = 0;
         let was_up = self.verdict == Verdict::Up;
         if was_up {
-            self.set_verdict(Verdict::Unproven, "ejection over, not probed yet".into(), now);
+            self.set_verdict(Verdict::Unproven, "ejection ended, not probed yet".into(), now);
             self.probe_due = now;
         }
         was_up

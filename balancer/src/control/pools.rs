@@ -48,7 +48,7 @@ impl Pools {
         &self.table.routes
     }
 
-    /// Replaces the routes, keeping the pools that only the previous routes use as former pools.
+    /// Replaces the routes. Pools that only the previous routes use are kept for requests in flight.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
         let Table { routes: before, pools, former, .. } = &mut self.table;
         let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
@@ -59,7 +59,7 @@ impl Pools {
         self.ejectable.clear();
     }
 
-    /// Drops the former pools once they have expired.
+    /// Drops the pools of the previous routes once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
             self.table.former.clear();

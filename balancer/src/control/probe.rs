@@ -92,7 +92,7 @@ async fn get(order: &ProbeOrder, stream: TcpStream) -> Result<u16, ProbeError> {
         .header(http::header::USER_AGENT, AGENT)
         .header(http::header::CONNECTION, "close")
         .body(Empty::<Bytes>::new())
-        .map_err(|e| ProbeError::Other(format!("bad probe path {:?}: {e}", order.path)))?;
+        .map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
     if order.endpoint.protocol.is_http2() {
         return get_over_http2(order, request, stream).await;
     }
@@ -116,7 +116,7 @@ async fn get_over_http2(
 ) -> Result<u16, ProbeError> {
     let uri = format!("http://{}{}", order.endpoint.authority, order.path);
     *request.uri_mut() =
-        uri.parse().map_err(|e| ProbeError::Other(format!("bad probe path {:?}: {e}", order.path)))?;
+        uri.parse().map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
     request.headers_mut().remove(http::header::HOST);
     request.headers_mut().remove(http::header::CONNECTION);
     let io = TokioIo::new(stream);

@@ -36,7 +36,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// A probe to send now.
 #[derive(Clone, Debug)]
 pub struct ProbeOrder {
-    /// Returned with the result.
+    /// Identifies this probe, and must be passed back with its result.
     pub ticket: ProbeTicket,
     /// The endpoint to probe.
     pub endpoint: Arc<Endpoint>,
@@ -48,7 +48,7 @@ pub struct ProbeOrder {
     pub grpc_service: String,
 }
 
-/// Associates a probe result with its order.
+/// Identifies the probe that a result belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeTicket {
     id: String,
@@ -137,7 +137,7 @@ impl State {
         };
     }
 
-    /// Applies a probe result, unless a newer order has superseded it.
+    /// Applies a probe result, unless a newer probe has superseded it.
     pub fn probed(
         &mut self,
         ticket: &ProbeTicket,

@@ -30,7 +30,7 @@ pub struct RequestContext {
     pub route_index: usize,
     /// Why no route matched, if none did.
     pub route_error: Option<MatchError>,
-    /// Chooses among the route's weighted targets.
+    /// The number that selects one of the route's weighted targets.
     pub target_draw: u64,
     /// The index of the selector whose endpoints receive a copy, if the request is mirrored.
     pub mirror: Option<usize>,

@@ -336,7 +336,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 self.context.metrics.report_failure(Failure::Aborted);
                 return Poll::Ready(Err(Reason::UpstreamBroke));
             }
-            // The end of the response is about to be sent, regardless of anything below.
+            // The write batch is about to send the end of the response, so skip the upload and the timeouts.
             Poll::Pending if download.complete && self.downstream.is_write_batched() => return Poll::Pending,
             Poll::Pending => {}
         }

@@ -253,16 +253,16 @@ impl Explanation {
 
 /// Describes why the strategy picked `entry`.
 fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> String {
-    let by_load = "of two endpoints drawn by weight";
+    let by_load = "(best of two weighted random choices)";
     let draws = "the pick is random and may differ";
     match (strategy, affinity.key()) {
         (Strategy::RoundRobin, _) => "next in weighted round-robin order".to_owned(),
         (Strategy::LeastConnections, _) => "fewest requests in flight relative to weight".to_owned(),
         (Strategy::LeastRequest, _) => {
-            format!("fewer requests in flight relative to weight, {by_load}; {draws}")
+            format!("fewer requests in flight relative to weight {by_load}; {draws}")
         }
         (Strategy::PeakEwma, _) => format!("lower expected latency {by_load}; {draws}"),
-        (Strategy::Random, _) => format!("drawn by weight; {draws}"),
+        (Strategy::Random, _) => format!("weighted random choice; {draws}"),
         (Strategy::ConsistentHash | Strategy::StickySessions, None) => {
             format!("the request has no hash key; fewer requests in flight {by_load}; {draws}")
         }
@@ -380,8 +380,8 @@ pub fn named(selector: &Selector) -> String {
     match (&selector.service, &selector.version) {
         (None, None) => "every instance".to_owned(),
         (Some(service), None) => format!("instances of {service}"),
-        (None, Some(version)) => format!("instances in version {version}"),
-        (Some(service), Some(version)) => format!("instances of {service} in version {version}"),
+        (None, Some(version)) => format!("instances with version {version}"),
+        (Some(service), Some(version)) => format!("instances of {service} with version {version}"),
     }
 }
 

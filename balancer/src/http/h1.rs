@@ -73,7 +73,7 @@ impl Connection {
         if !self.is_first_request {
             (self.waiting_since, self.timeout) = (clock::now(), self.client.worker.limits.header_timeout);
         }
-        // Taken only now, so that an idle connection holds no request head.
+        // Take the request buffer only now, so that an idle connection does not hold one.
         let mut request = self.client.worker.requests.take();
         let head = poll_fn(|cx| self.poll_head(cx, &mut request)).await;
         let after = match head {

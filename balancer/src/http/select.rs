@@ -47,7 +47,7 @@ struct QueueEntry {
     ticket: QueueTicket,
     timer: Deadline,
     expires: Instant,
-    /// Whether the entry has been polled.
+    /// Whether this queue entry has been polled.
     polled: bool,
     gauge: IntGauge,
 }

@@ -15,7 +15,7 @@ const UNKNOWN: f32 = 1e9;
 pub fn least_connections<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
     let (before, from) = pool.slots().split_at(pool.scheduled(turn)?);
     let mut best: Option<&Slot> = None;
-    // Start above any real load.
+    // The initial best load is higher than any real load.
     let (mut least, mut weight) = (u32::MAX, 1);
     // At this load no endpoint can win, whatever its weight. One comparison then skips most endpoints.
     let mut too_many = filter.requests_max;

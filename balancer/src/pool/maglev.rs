@@ -11,7 +11,7 @@ use super::hashing::{hash, mix};
 /// endpoints; a larger table would be slow to build.
 pub const SLOTS: usize = 65_537;
 
-/// Separates the two hashes of one id.
+/// Makes the second hash of an id independent of the first.
 const SKIP_SALT: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const FREE: u16 = u16::MAX;

@@ -32,7 +32,7 @@ impl Routes {
     /// Explains a result of [`Routes::find`].
     pub fn explain_match(&self, found: Result<usize, MatchError>) -> String {
         match found {
-            Ok(_) if !self.has_matcher() => "there is one route, for every request".to_owned(),
+            Ok(_) if !self.has_matcher() => "the only route matches every request".to_owned(),
             Ok(_) => "it is the most specific route that matches the request".to_owned(),
             Err(why) => why.to_string(),
         }

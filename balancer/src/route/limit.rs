@@ -60,7 +60,7 @@ pub struct RateLimit {
 impl std::fmt::Display for RateLimit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let per = humantime::format_duration(self.per);
-        write!(f, "{} requests in {per}, {} at once, ", self.requests, self.burst)?;
+        write!(f, "{} requests in {per}, burst {}, ", self.requests, self.burst)?;
         match &self.by {
             RateLimitKey::Route => write!(f, "for all clients together"),
             RateLimitKey::Client => write!(f, "from each client"),

@@ -46,7 +46,7 @@ impl Running {
     pub async fn wait(mut self) -> anyhow::Result<ExitCode> {
         let trigger = self.drain_requested().await?;
         if let Err(signal) = self.drain(trigger).await {
-            warn!(signal, "stopping at once");
+            warn!(signal, "received another signal; exiting without finishing requests");
             return Ok(ExitCode::FAILURE);
         }
         self.stop_control.cancel();

@@ -165,7 +165,7 @@ impl Metrics {
                 "balancer_retries_unaffordable_total",
                 "Requests not retried because the retry budget was exhausted",
             ),
-            refused: counters(r, "balancer_refused_total", "Requests refused by the balancer", &["reason"]),
+            refused: counters(r, "balancer_refused_total", "Requests rejected by the balancer", &["reason"]),
             tls_reloads: counters(
                 r,
                 "balancer_tls_reloads_total",

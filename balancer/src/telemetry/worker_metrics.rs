@@ -16,7 +16,7 @@ use crate::telemetry::metrics::{LocalSeries, Metrics};
 /// normal use.
 const CACHED_SERIES_MAX: usize = 8192;
 
-/// Route, endpoint, method and status.
+/// The cache key of a series: route, endpoint, method and status.
 type RequestSeriesKey = (u64, u64, usize, u16);
 
 type SeriesCache<K> = RefCell<HashMap<K, Option<Arc<LocalSeries>>, RandomState>>;

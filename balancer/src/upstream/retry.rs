@@ -64,7 +64,7 @@ pub enum RequestBody {
     Consumed,
 }
 
-/// What to do after a failed attempt.
+/// The retry decision after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryDecision {
     /// Retry at an untried endpoint.

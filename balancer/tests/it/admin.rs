@@ -371,7 +371,7 @@ async fn explain_reports_rate_limits_and_queues() {
                     rateLimit: { requests: 100, per: 1s, burst: 200, by: header, header: x-key } }\n";
     let (_registry, _backends, lb) = system_with(1, settings).await;
     let explained = async || client::get(lb.admin, "/v1/explain?host=a&path=/").await.unwrap().json();
-    let rate = "; rejected with 429 above 100 requests in 1s, 200 at once, with the same x-key";
+    let rate = "; rejected with 429 above 100 requests in 1s, burst 200, with the same x-key";
     let free = explained().await;
     assert_eq!((&free["outcome"], &free["picked"]), (&"forwarded".into(), &"b0".into()));
     assert!(free["why"].as_str().is_some_and(|why| why.ends_with(rate)), "{free}");

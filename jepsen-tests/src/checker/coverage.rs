@@ -55,10 +55,10 @@ fn idle(checked: &CheckedCounts, min: &CheckedCounts) -> Vec<String> {
         ("leases expired", checked.expiries, min.expiries),
         ("lock handovers", checked.handovers, min.handovers),
         ("reads of the append-only service", checked.lists, min.lists),
-        ("keys were searched", checked.keys, min.keys),
+        ("keys were checked for linearizability", checked.keys, min.keys),
         ("entries are in the nodes' logs", checked.entries, min.entries),
-        ("resumes were answered", checked.resumes, min.resumes),
-        ("resumes were answered by a snapshot", checked.resets, min.resets),
+        ("resumed watches received a response", checked.resumes, min.resumes),
+        ("resumed watches received a snapshot", checked.resets, min.resets),
         ("changes were returned by history queries", checked.pasts, min.pasts),
     ];
     let too_few = each.into_iter().filter(|(_, count, min)| count < min);

@@ -215,8 +215,10 @@ fn expiries_are_as_proposed(made: &BTreeMap<u64, &Line>, log: &Log, findings: &m
         let (index, command) = (line.index, &line.command);
         if command["do"] == "expire" && command["term"] != line.term {
             let (of, term) = (&command["term"], line.term);
-            findings
-                .add("E4", format!("an expiry of term {of} took effect at index {index}, in term {term}"));
+            findings.add(
+                "E4",
+                format!("an expiry proposed in term {of} took effect at index {index}, in term {term}"),
+            );
         }
         let named = |Entry(id, _, reg_rev, _): &Entry| {
             let mut named = command["instances"].as_array().into_iter().flatten();
@@ -228,7 +230,7 @@ fn expiries_are_as_proposed(made: &BTreeMap<u64, &Line>, log: &Log, findings: &m
             findings.add(
                 "E4",
                 format!(
-                    "revision {revision} expired {id} (reg_rev {reg_rev}), which index {index} does not name"
+                    "revision {revision} expired {id} (reg_rev {reg_rev}), which log entry {index} does not list"
                 ),
             );
         }

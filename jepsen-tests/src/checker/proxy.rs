@@ -283,7 +283,10 @@ fn answers(traffic: &Traffic, scenarios: &[ScenarioRun], findings: &mut Findings
                 tally.answered += 1;
                 let by = request.instance.as_deref().unwrap_or_default();
                 if !got.contains(&(request.id.as_str(), by)) {
-                    findings.add("B9", format!("{} was answered by {by}, which never got it", request.id));
+                    findings.add(
+                        "B9",
+                        format!("{} was answered by {by}, which did not log the request", request.id),
+                    );
                 }
             }
             Outcome::Mixed => {

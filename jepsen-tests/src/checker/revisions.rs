@@ -43,7 +43,7 @@ fn unique(calls: &[Call], findings: &mut Findings) {
             continue;
         };
         if let Some(other) = made.insert(revision, ok.index) {
-            findings.add("S2", format!("lines {other} and {} both made revision {revision}", ok.index));
+            findings.add("S2", format!("lines {other} and {} both created revision {revision}", ok.index));
         }
     }
 }

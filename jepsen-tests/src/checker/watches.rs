@@ -100,10 +100,17 @@ impl<'a> Walk<'a> {
                 self.add("W1", time, format!("revision {} after {last}", event.revision));
             }
             if !seen.insert((event.revision, id)) {
-                self.add("W2", time, format!("{id} twice in revision {}", event.revision));
+                self.add("W2", time, format!("{id} appears twice in revision {}", event.revision));
             }
             if event.revision > revision {
-                self.add("W4", time, format!("an event of {} in a message up to {revision}", event.revision));
+                self.add(
+                    "W4",
+                    time,
+                    format!(
+                        "a message that ends at revision {revision} has an event of revision {}",
+                        event.revision
+                    ),
+                );
             }
             if self.transcript.service.as_deref().is_some_and(|service| service != service_of(id)) {
                 self.add("W8", time, format!("{id} belongs to another service"));

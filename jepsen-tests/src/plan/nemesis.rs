@@ -296,7 +296,7 @@ fn dealt(
             deck = kinds.to_vec();
             rng.shuffle(&mut deck);
         }
-        let (action, scope) = deck.pop().expect("the deck was just refilled");
+        let (action, scope) = deck.pop().expect("the list of fault kinds was just refilled");
         let faults_of_card = if action == Action::Swizzle { SWIZZLED } else { 1 };
         for nth in 0..faults_of_card {
             // The first partition of a swizzle is not healed before the last one starts.

@@ -170,7 +170,7 @@ impl MixedGenerator {
             }
             left -= weight;
         }
-        unreachable!("{left} is left of {sum}, the sum of all weights");
+        unreachable!("the random value exceeds the total weight {sum} by {left}");
     }
 
     fn key(&mut self, service: &str) -> String {

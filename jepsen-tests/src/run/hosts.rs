@@ -53,7 +53,8 @@ impl Hosts {
         let (mut machines, mut stdout_pipes) = (BTreeMap::new(), BTreeMap::new());
         for spec in &mut *specs {
             let path = dir.join(format!("machine-{}", spec.name));
-            let machine = Machine::make(&path).with_context(|| format!("cannot make {}", path.display()))?;
+            let machine =
+                Machine::make(&path).with_context(|| format!("cannot create {}", path.display()))?;
             spec.env.insert(MACHINE_ENV.into(), path.display().to_string());
             machines.insert(spec.name.clone(), machine);
             let pipe = dir.join(format!("output-{}", spec.name));
@@ -88,7 +89,7 @@ impl Hosts {
 
     /// The machine of `node`.
     pub(super) fn machine(&self, node: &str) -> anyhow::Result<&Machine> {
-        self.machines.get(node).with_context(|| format!("{node} has no machine"))
+        self.machines.get(node).with_context(|| format!("{node} has no simulated machine"))
     }
 
     /// The output pipe of `node`.
@@ -107,12 +108,12 @@ impl Hosts {
 
     /// The disk of `node`.
     pub(super) fn disk(&self, node: &str) -> anyhow::Result<&Disk> {
-        self.disks.get(node).with_context(|| format!("{node} has no disk of its own"))
+        self.disks.get(node).with_context(|| format!("{node} has no dedicated disk image"))
     }
 
     /// The extra node for the `grow` fault.
     pub(super) fn extra_node(&self) -> anyhow::Result<&ProcessSpec> {
-        self.extra_node.as_ref().context("no further node was planned")
+        self.extra_node.as_ref().context("the plan has no extra node for the grow fault")
     }
 
     /// Sets each node's machine to the result of `behavior`.

@@ -109,7 +109,7 @@ impl Network {
 
 fn address(host: Host) -> Ipv4Addr {
     let [a, b, c] = NETWORK;
-    Ipv4Addr::new(a, b, c, u8::try_from(host + 1).expect("a run has a few hosts"))
+    Ipv4Addr::new(a, b, c, u8::try_from(host + 1).expect("a run has fewer than 255 hosts"))
 }
 
 /// Returns the host with this address in a network of `hosts` hosts.

@@ -204,7 +204,7 @@ impl Rest {
         let reads = method == Method::GET;
         let called = tokio::time::timeout(within, self.exchange(method, path, body)).await;
         let result =
-            called.unwrap_or_else(|_| Err(CallError::unknown(format!("no answer within {within:?}"))));
+            called.unwrap_or_else(|_| Err(CallError::unknown(format!("no response within {within:?}"))));
         result.map_err(|error| CallError { no_effect: error.no_effect || reads, ..error })
     }
 

@@ -58,10 +58,10 @@ fn idle_run_misses_coverage() {
         0 leases expired, under 3
         0 lock handovers, under 3
         0 reads of the append-only service, under 3
-        0 keys were searched, under 6
+        0 keys were checked for linearizability, under 6
         0 entries are in the nodes' logs, under 100
-        0 resumes were answered, under 20
-        0 resumes were answered by a snapshot, under 3
+        0 resumed watches received a response, under 20
+        0 resumed watches received a snapshot, under 3
         0 changes were returned by history queries, under 20
         node-1 served no final read of the whole catalog
         node-2 served no final read of the whole catalog

@@ -208,7 +208,7 @@ fn invalid_routes_are_rejected_with_position() {
     );
     refused_route(
         "match: { headers: { X: 1.0 } }\nservice: a",
-        expect!["c.yaml:3:28: the number 1 has several spellings; put it in quotes"],
+        expect!["c.yaml:3:28: the number 1 may not be read as written; put it in quotes"],
     );
     refused_route(
         "service: a\nrewrite: { stripPrefix: true }",

@@ -394,7 +394,7 @@ fn failures_eject_temporarily_but_never_the_last_endpoint() {
             102 ok a                 | a=up b=up
             200 fail a broke         | a=ejected b=up; probe a; 5 failed requests within 10 s; ejected for 5 s
             300 fail b broke 9       | a=ejected b=up; probe b
-            5300 tick                | a=unproven b=up; ejection over, not probed yet
+            5300 tick                | a=unproven b=up; ejection ended, not probed yet
             5301 ok a                | a=up b=up; probe passed"#]],
     );
 }
@@ -449,7 +449,7 @@ fn late_reports_do_not_eject_again() {
             1 ok b                   | a=up b=up; probe passed
             100 fail a broke 5       | a=ejected b=up; probe a; 5 failed requests in a row; ejected for 5 s
             101 fail a broke 9       | a=ejected b=up
-            5100 tick                | a=unproven b=up; ejection over, not probed yet
+            5100 tick                | a=unproven b=up; ejection ended, not probed yet
             5101 ok a                | a=up b=up; probe passed
             5200 fail a broke        | a=up b=up; probe a"#]],
     );

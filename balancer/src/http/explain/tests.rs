@@ -102,10 +102,10 @@ fn every_strategy_explains_its_pick() {
     expect![[r#"
         round_robin: next in weighted round-robin order
         least_connections: fewest requests in flight relative to weight
-        least_request: fewer requests in flight relative to weight, of two endpoints drawn by weight; the pick is random and may differ
-        peak_ewma: lower expected latency of two endpoints drawn by weight; the pick is random and may differ
+        least_request: fewer requests in flight relative to weight (best of two weighted random choices); the pick is random and may differ
+        peak_ewma: lower expected latency (best of two weighted random choices); the pick is random and may differ
         consistent_hash: the request's key maps to this endpoint
-        random: drawn by weight; the pick is random and may differ
+        random: weighted random choice; the pick is random and may differ
         sticky_sessions: the request's key maps to this endpoint
     "#]]
     .assert_eq(&Strategy::value_variants().iter().map(line).collect::<String>());
@@ -129,7 +129,7 @@ fn missing_or_unavailable_affinity_is_explained() {
         explained(&signed, &session(!away)),
     ];
     expect![[r#"
-        the request has no hash key; fewer requests in flight of two endpoints drawn by weight; the pick is random and may differ
+        the request has no hash key; fewer requests in flight (best of two weighted random choices); the pick is random and may differ
         the request has no session and gets a new one for this endpoint; the pick is random and may differ
         the request's key maps to away, which is skipped (down, 0 in flight); this endpoint is next
         the request's key maps to a removed endpoint; this endpoint is next

@@ -17,14 +17,14 @@ use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::deadline::Deadline;
 use crate::net::stream::{self, Stream};
 
-/// Limits of a lingering close.
+/// How long, and up to how many bytes, client input is discarded before the connection is closed.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const LINGER_BYTES_MAX: usize = 1024 * 1024;
 
 /// A local reply is written in parts of this size, which bounds what is copied for a client that does not read.
 const REPLY_WRITE_BYTES: usize = 64 * 1024;
 
-/// What happens to the connection after a request.
+/// The action to take on the connection after a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum After {
     /// Serve the next request.

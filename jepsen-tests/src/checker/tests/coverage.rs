@@ -169,9 +169,9 @@ fn each_checker_needs_input() {
         0 leases expired, under 1
         0 lock handovers, under 1
         0 reads of the append-only service, under 2
-        0 keys were searched, under 1
-        0 resumes were answered, under 2
-        0 resumes were answered by a snapshot, under 1
+        0 keys were checked for linearizability, under 1
+        0 resumed watches received a response, under 2
+        0 resumed watches received a snapshot, under 1
         0 changes were returned by history queries, under 1"#]];
     // A rejected resume is followed by another resume, and does not count.
     idle.assert_eq(&missed("0..1 register web-1 10 = 1\n watch b @2 resume 0\n watch b @3 resume 0"));

@@ -153,7 +153,7 @@ fn e4_expiry_matches_its_term_and_incarnations() {
         story,
         &logs,
         expect![[r#"
-            E4: an expiry of term 1 took effect at index 2, in term 2
+            E4: an expiry proposed in term 1 took effect at index 2, in term 2
             0 done"#]],
     );
     let (story, logs) = expired("lease-1 7 2");
@@ -161,7 +161,7 @@ fn e4_expiry_matches_its_term_and_incarnations() {
         story,
         &logs,
         expect![[r#"
-            E4: revision 2 expired lease-1 (reg_rev 1), which index 2 does not name
+            E4: revision 2 expired lease-1 (reg_rev 1), which log entry 2 does not list
             0 done"#]],
     );
 }

@@ -369,7 +369,7 @@ fn b9_response_matches_request_and_backend() {
          ask 50..55 GET g3 lb-1 mixed
          got 52 hello-1 GET g3",
         expect![[r#"
-            B9: g2 was answered by hello-1, which never got it
+            B9: g2 was answered by hello-1, which did not log the request
             B9: g3: no reason recorded"#]],
     );
 }

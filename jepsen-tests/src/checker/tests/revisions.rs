@@ -31,7 +31,7 @@ fn two_writes_cannot_make_one_revision() {
         1..5 register web-1 10 = 1
         1..6 register web-2 11 = 1
         ",
-        expect!["S2: lines 2 and 3 both made revision 1"],
+        expect!["S2: lines 2 and 3 both created revision 1"],
     );
 }
 

@@ -57,7 +57,7 @@ fn w2_once() {
         watch b @4 events 2 | 1 put web-1:10@1/1 | 1 put web-1:10@1/1 | 2 put cas-1:11@2/2
         ",
         expect![[r#"
-            W2: watch b at 4000000 ns: web-1 twice in revision 1
+            W2: watch b at 4000000 ns: web-1 appears twice in revision 1
             W3: watch b at 4000000 ns: between 0 and 2: the order or number of events differs from the log"#]],
     );
 }
@@ -133,7 +133,7 @@ fn w4_nothing_beyond_the_revision_of_the_message() {
         watch b @4 events 1 | 1 put web-1:10@1/1 | 2 put cas-1:11@2/2
         ",
         expect![[r#"
-            W4: watch b at 4000000 ns: an event of 2 in a message up to 1
+            W4: watch b at 4000000 ns: a message that ends at revision 1 has an event of revision 2
             W3: watch b at 4000000 ns: between 0 and 1: Event { revision: 2, change: Put, entry: Entry("cas-1", Some(11), 2, 2) } is not in the log"#]],
     );
 }

@@ -132,8 +132,8 @@ impl Line {
             tries += 1;
             let asked = load.balancers[self.at].0.clone();
             let attempt = timeout(TIMEOUT, self.attempt(load, &id, method, &body)).await;
-            let attempt =
-                attempt.unwrap_or_else(|_| ended(Outcome::Refused, format!("no answer within {TIMEOUT:?}")));
+            let attempt = attempt
+                .unwrap_or_else(|_| ended(Outcome::Refused, format!("no response within {TIMEOUT:?}")));
             let again = Instant::now() < deadline;
             match attempt {
                 Attempt::Unsent(_) if again => tries -= 1,
