@@ -117,7 +117,7 @@ async fn ambiguous_responses_are_not_forwarded() {
         ),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nhi", "invalid Content-Length"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\nhi", "unsupported Transfer-Encoding"),
-        (b"HTTP/1.1 200 OK\nContent-Length: 2\n\nhi", "a line that ends"),
+        (b"HTTP/1.1 200 OK\nContent-Length: 2\n\nhi", "line does not end with CRLF"),
         (b"HTTP/1.1 200 OK\r\nX : y\r\nContent-Length: 2\r\n\r\nhi", "invalid header field"),
         (b"SSH-2.0-OpenSSH\r\n\r\n", "unsupported HTTP version"),
     ];
