@@ -9,7 +9,8 @@ day=$(($(date +%s) / 86400))
 sim_from=${SIM_FROM:-$((day * sim_seeds))}
 
 simulation() {
-    step "simulation, $sim_seeds seeds from $sim_from" cargo sim --from "$sim_from" --seeds "$sim_seeds"
+    step "simulation, $sim_seeds seeds from $sim_from" \
+        cargo test --profile sim -p registry-sim --test sim -- --from "$sim_from" --seeds "$sim_seeds"
 }
 
 # With an even seed, nodes keep their whole logs. Ring partitions and removing two members need five nodes,

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# The checks for every change. They use the unoptimised test build, except for the simulation.
+# The checks for every change. They share the build of `cargo test`.
 
 bin=$CARGO_TARGET_DIR/debug
 
