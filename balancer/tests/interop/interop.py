@@ -303,7 +303,7 @@ def the_page_for_people(admin, profile):
         check(found, pattern, page[-3000:], shown.stderr[-3000:])
         return found[1]
 
-    part(r">(registry heard [\d.]+ s ago)<")
+    part(r">(last registry contact [\d.]+ s ago)<")
     requests, ejections = part(r'id="rate-sub">([\d,]+) since start<'), part(r'id="ejections">(\d+)<')
     check(requests == f"{said['traffic']['requests']:,}", requests, said["traffic"])
     check(ejections == str(said["ejections"]), ejections, said["ejections"])
