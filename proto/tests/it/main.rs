@@ -6,7 +6,13 @@ use std::{fs, path::Path};
 
 use proto::registry::v1 as pb;
 
-const FILES: [&str; 3] = ["registry/v1/registry.proto", "raft/v1/raft.proto", "service_registry.proto"];
+const FILES: [&str; 5] = [
+    "registry/v1/registry.proto",
+    "registry/v1/catalog.proto",
+    "registry/v1/deploys.proto",
+    "raft/v1/raft.proto",
+    "service_registry.proto",
+];
 
 /// Generates Rust code from the `.proto` files into `out`.
 fn generate(root: &Path, out: &Path) {
