@@ -96,6 +96,7 @@ impl Certificates {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
         };
+        #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but needs only a C compiler")]
         let provider = Arc::new(ring::default_provider());
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
@@ -162,6 +163,7 @@ fn read(certificate: &Certificate) -> Result<(Arc<CertifiedKey>, Vec<String>), C
         .collect();
     let private = PrivateKeyDer::from_pem_file(key)
         .map_err(|e| CertificateError::new(key, format!("cannot read a private key in PEM: {e}")))?;
+    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but needs only a C compiler")]
     let certified = CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|e| {
         CertificateError::new(
             key,

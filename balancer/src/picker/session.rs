@@ -4,7 +4,7 @@
 //! the Unix time in seconds; and the first half of an HMAC-SHA256 (RFC 2104) over both. A modified, expired or
 //! future-dated cookie is ignored, because a client that could forge cookies could direct load at one endpoint.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use super::mix;

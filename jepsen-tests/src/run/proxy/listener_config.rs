@@ -97,6 +97,7 @@ pub(super) async fn connect(
     for certificate in trusted {
         roots.add(certificate.clone())?;
     }
+    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but needs only a C compiler")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
