@@ -6,7 +6,7 @@ use clap::{CommandFactory, ValueEnum};
 
 use super::*;
 
-/// Every block of keys, by its heading in `docs/configuration.md`, with a file that has `?` where its keys go.
+/// Every block of keys, by its heading in the reference pages, with a file that has `?` where its keys go.
 const BLOCKS: [(&str, &str); 22] = [
     (TOP_LEVEL, "?"),
     ("listeners", "listeners: [{ ? }]"),
@@ -101,7 +101,7 @@ fn resolved(text: &str) -> Config {
 
 #[test]
 fn documented_keys_match_parser() {
-    let page = page("configuration");
+    let page = page("configuration") + &page("route-reference");
     let documented = documented_keys(&page);
     let blocks: BTreeSet<&str> = documented.keys().copied().collect();
     assert_eq!(blocks, BLOCKS.iter().map(|(block, _)| *block).collect());
