@@ -65,6 +65,8 @@ pub struct Config {
     pub state_dir: Option<PathBuf>,
     /// Settings for active and passive health checks.
     pub health: state::Policy,
+    /// The DNS servers for the host names of instances, or empty for those of the system.
+    pub name_servers: Vec<SocketAddr>,
     /// The timeout of one probe.
     pub probe_timeout: Duration,
     /// The probe type for instances that do not specify one.

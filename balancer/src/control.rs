@@ -7,10 +7,15 @@
 pub mod discovery;
 mod endpoint_set;
 mod endpoint_state;
+mod hosts;
+mod obstacles;
+mod occupancy;
 pub mod outlier;
 mod pools;
 pub mod probe;
 pub mod record;
+pub mod resolver;
+mod sessions;
 pub mod state;
 mod status;
 pub mod store;
@@ -35,6 +40,7 @@ use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
 use probe::Prober;
 use record::Change;
+use resolver::{AddressChange, Resolver};
 use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::{Saved, Store};
 
@@ -59,12 +65,18 @@ const BUILD_PAUSE_MAX: Duration = Duration::from_millis(30);
 /// Maximum reports handled before publishing, so that a burst of reports produces one table.
 const REPORTS_PER_STEP: usize = 256;
 
+/// Maximum pending signals that a draining endpoint has become idle. A periodic recount covers the dropped ones.
+const IDLE_SIGNALS_MAX: usize = 1024;
+
 /// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
     watch: flux::Watch,
     discovery: DiscoveryStatus,
     reports: mpsc::Receiver<Report>,
+    /// The ids of closed endpoints whose last request has ended.
+    idle: mpsc::Receiver<Arc<str>>,
+    resolver: Resolver,
     prober: Arc<Prober>,
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
     store: Option<Store>,
@@ -90,6 +102,8 @@ pub struct Parts {
     pub watch: flux::Watch,
     /// Failure reports from the workers.
     pub reports: mpsc::Receiver<Report>,
+    /// Resolves the host names of instances.
+    pub resolver: Resolver,
     /// Sends the probes.
     pub prober: Prober,
     /// The on-disk cache of the catalog, if configured.
@@ -109,6 +123,8 @@ enum Input {
     Report(Report),
     Routes(Arc<Routes>),
     Probed(ProbeTicket, ProbeResult),
+    Resolved(AddressChange),
+    Idle(Arc<str>),
     Saved(Option<Duration>),
     Time,
 }
@@ -123,8 +139,13 @@ impl Control {
             probed: Arc::default(),
             status: parts.watch.status(),
         };
+        let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
-            state: State::new(parts.policy).with_queue(parts.pending_queue.clone()),
+            state: State::new(parts.policy)
+                .with_queue(parts.pending_queue.clone())
+                .with_idle_channel(idle_sender),
+            idle,
+            resolver: parts.resolver,
             pending_queue: parts.pending_queue,
             watch: parts.watch,
             discovery,
@@ -171,7 +192,8 @@ impl Control {
     }
 
     async fn next(&mut self) -> Input {
-        let publish_at = self.state.has_changes().then_some(self.next_table);
+        let publish_at =
+            if self.state.has_changes() { Some(self.next_table) } else { self.state.next_recount() };
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = self.state.next_deadline().filter(|_| self.probes.len() < PROBES_MAX);
         let until = publish_at.into_iter().chain(due).min();
@@ -180,6 +202,8 @@ impl Control {
             Some(report) = self.reports.recv() => Input::Report(report),
             Ok(()) = self.routes.changed() => Input::Routes(self.routes.borrow_and_update().clone()),
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
+            change = self.resolver.next() => Input::Resolved(change),
+            Some(id) = self.idle.recv() => Input::Idle(id),
             Some(took) = self.saving.join_next() => Input::Saved(took.ok().flatten()),
             () = sleep_until(until) => Input::Time,
         }
@@ -198,6 +222,11 @@ impl Control {
             }
             Input::Routes(routes) => self.state.set_routes(routes, now),
             Input::Probed(ticket, result) => self.state.probed(&ticket, result, now, &mut self.rng),
+            Input::Resolved(change) => {
+                self.unsaved = true;
+                self.state.addresses_changed(&change.name, change.is_move, now);
+            }
+            Input::Idle(id) => self.state.became_idle(&id),
             Input::Saved(took) => self.saved(took, now),
             Input::Time => {}
         }
@@ -236,7 +265,9 @@ impl Control {
         if self.next_table <= now {
             self.publish();
         }
+        self.state.take_obstacles(now);
         self.update_probed();
+        self.resolver.add(self.state.hosts().take_added());
         for order in orders {
             let prober = self.prober.clone();
             self.probes.spawn(async move {
@@ -266,10 +297,16 @@ impl Control {
     }
 
     fn save(&mut self) {
-        let may = self.unsaved && self.saving.is_empty() && self.next_save <= Instant::now();
+        // Only the registry's catalog is saved. Saving a restored one again would hide its age.
+        let may = self.discovery.received.initialized()
+            && self.unsaved
+            && self.saving.is_empty()
+            && self.next_save <= Instant::now();
         let Some(store) = self.store.as_ref().filter(|_| may) else { return };
         self.unsaved = false;
-        let saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
+        let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
+        saved.traffic = self.state.traffic().clone();
+        saved.addresses = self.state.hosts().known();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
@@ -299,6 +336,8 @@ impl Control {
                 let age = saved.age();
                 let reset = Change::Reset { revision: saved.revision, records: saved.records };
                 self.state.apply(reset, Instant::now());
+                self.state.set_traffic(saved.traffic, 0);
+                self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));
             }

@@ -21,6 +21,7 @@ mod clock;
 pub mod config;
 #[doc(hidden)]
 pub mod control;
+mod dial;
 mod free_list;
 mod grpc;
 mod header_map;

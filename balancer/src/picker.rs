@@ -11,9 +11,11 @@ use crate::pool::{Endpoint, Entry, Pool, Slot};
 mod hashed;
 mod load;
 mod session;
+mod split;
 
 pub use crate::pool::{hash, mix};
 pub use session::{COOKIE_AGE, SecretTooShort, Session, Signer};
+pub use split::pick_with_splits;
 
 #[cfg(test)]
 mod tests;
@@ -70,6 +72,8 @@ pub struct Settings {
     pub queue: Queue,
     /// Signs the cookies of [`Strategy::StickySessions`]. Without a signer, the cookie value is only hashed.
     pub signer: Option<Arc<Signer>>,
+    /// If set, a draining endpoint keeps its sticky sessions until it has had no request for this long.
+    pub sticky_drain: Option<Duration>,
 }
 
 impl From<Strategy> for Settings {
@@ -81,6 +85,7 @@ impl From<Strategy> for Settings {
             requests_max: u32::MAX,
             queue: Queue { size: 0, timeout: Duration::ZERO },
             signer: None,
+            sticky_drain: None,
         }
     }
 }
@@ -193,7 +198,8 @@ pub fn pick<'a>(
         Strategy::Random => round_robin(pool, request.draw as usize, &filter),
         Strategy::RoundRobin => round_robin(pool, request.turn, &filter),
         Strategy::ConsistentHash | Strategy::StickySessions => match request.key {
-            Some(Key::Hash(key)) => hashed::pick(pool, key, bound(), &filter),
+            Some(Key::Hash(key)) => hashed::draining_owner(settings, pool, key, &filter)
+                .or_else(|| hashed::pick(pool, key, bound(), &filter)),
             Some(Key::Sticky(session)) => hashed::pick_sticky(pool, session, bound(), &filter),
             None => load::least_request(pool, request.draw, &filter),
         },

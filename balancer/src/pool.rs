@@ -7,6 +7,7 @@
 //! the next pool. The Maglev table and the session index are built on first use, because only some strategies need
 //! them.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -14,20 +15,24 @@ mod address;
 mod endpoint;
 mod hashing;
 mod health;
+mod host;
 mod latency;
 mod maglev;
 mod pending_queue;
 mod protocol;
 mod schedule;
+mod split;
 mod zones;
 
 pub use address::{Address, AddressError};
 pub use endpoint::{Endpoint, InFlight};
 pub use hashing::{hash, mix};
 pub use health::HealthStatus;
+pub use host::{Host, Resolution};
 pub use maglev::{Maglev, SLOTS};
 pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
 pub use protocol::Protocol;
+pub use split::{Split, Splits, Version};
 pub use zones::Zones;
 
 #[cfg(test)]
@@ -51,12 +56,19 @@ pub struct Entry {
     pub health: HealthStatus,
     /// A human-readable reason for the status.
     pub why: String,
+    /// Whether the endpoint is draining but still serves its sticky sessions.
+    pub keeps_sessions: bool,
 }
 
 impl Entry {
     /// Creates an entry with its full weight and no zone.
     pub fn new(endpoint: Arc<Endpoint>, weight: u32, health: HealthStatus, why: String) -> Entry {
-        Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), health, why }
+        Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), health, why, keeps_sessions: false }
+    }
+
+    /// Whether keys are hashed to this endpoint. Keys of a draining endpoint move once its sessions end.
+    fn owns_keys(&self) -> bool {
+        self.health.tier().is_some() || self.keeps_sessions
     }
 
     /// Returns the weight multiplied by the slow-start ramp.
@@ -110,6 +122,8 @@ pub struct Pool {
     /// Upper half: the estimated requests in flight at the eligible endpoints. Lower half, signed: picks until the next
     /// recount.
     load: AtomicU64,
+    /// The traffic splits of the pool's services. Empty if the selector names a version.
+    splits: Splits,
 }
 
 /// Adding this to `Pool::load` increments its upper half and decrements its lower half.
@@ -162,9 +176,19 @@ impl Pool {
         pool
     }
 
+    /// Sets the traffic splits of the pool's services.
+    pub fn with_splits(self, splits: Splits) -> Pool {
+        Pool { splits, ..self }
+    }
+
+    /// Returns the traffic splits of the pool's services.
+    pub fn splits(&self) -> &Splits {
+        &self.splits
+    }
+
     fn inherit(&mut self, before: &Pool) {
         self.turns = before.turns.clone();
-        let share = |e: &Entry| (e.endpoint.id_hash, e.weight, e.health.tier().is_some());
+        let share = |e: &Entry| (e.endpoint.id_hash, e.weight, e.owns_keys());
         if self.entries.iter().map(share).eq(before.entries.iter().map(share)) {
             (self.maglev, self.id_index) = (before.maglev.clone(), before.id_index.clone());
         } else if before.maglev.get().is_some() {
@@ -244,8 +268,29 @@ impl Pool {
         self.schedule.get(turn as usize).map(|&position| usize::from(position))
     }
 
-    /// Iterates over the rotation with each endpoint's share of the traffic. The shares add up to 1.
+    /// Iterates over the endpoints that get new requests, with each one's share of the traffic. The shares add up to 1.
     pub fn shares(&self) -> impl Iterator<Item = (&Entry, f64)> {
+        let mut shares = Vec::new();
+        let mut of_split_services: HashMap<&str, f64> = HashMap::new();
+        for (entry, share) in self.rotation_shares() {
+            let service = &*entry.endpoint.service;
+            match self.splits.get(service).and_then(|split| split.active().next()) {
+                Some(_) => *of_split_services.entry(service).or_default() += share,
+                None => shares.push((entry, share)),
+            }
+        }
+        for (service, of_service) in of_split_services {
+            let split = &self.splits[service];
+            for version in split.active() {
+                let of_version = of_service * split.fraction(version);
+                shares
+                    .extend(version.pool.rotation_shares().map(|(entry, share)| (entry, share * of_version)));
+            }
+        }
+        shares.into_iter()
+    }
+
+    fn rotation_shares(&self) -> impl Iterator<Item = (&Entry, f64)> {
         let total: f64 = self.rotation.iter().map(|slot| f64::from(slot.weight)).sum();
         self.rotation.iter().map(move |slot| (self.entry(slot), f64::from(slot.weight) / total))
     }
@@ -264,10 +309,10 @@ impl Pool {
         self.table().owner(key)
     }
 
-    /// Returns the Maglev table. It omits draining and other unusable endpoints, so that their keys move only once.
+    /// Returns the Maglev table. It omits endpoints that get no requests, so that their keys move only once.
     fn table(&self) -> &Maglev {
         self.maglev.get_or_init(|| {
-            let usable = self.entries.iter().enumerate().filter(|(_, e)| e.health.tier().is_some());
+            let usable = self.entries.iter().enumerate().filter(|(_, e)| e.owns_keys());
             Maglev::new(usable.map(|(i, e)| (i, &*e.endpoint.id, e.weight)))
         })
     }

@@ -153,6 +153,7 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("serviceRegistryURL", config.registry.join(",")),
         ("workers", config.workers.to_string()),
         ("ioUring", config.io_uring.to_string()),
+        ("nameServers", format!("{:?}", config.name_servers)),
         ("stateDir", format!("{:?}", config.state_dir)),
         (
             "health checks, outlierDetection, zones or slowStart",

@@ -92,7 +92,7 @@ fn run_worker(
         background.iter().for_each(tokio::task::JoinHandle::abort);
         worker.upstreams.clear();
     });
-    // Do not wait for DNS lookups that are still running.
+    // Do not wait for blocking tasks that are still running.
     runtime.shutdown_background();
     Ok(())
 }

@@ -27,6 +27,8 @@ pub type Services = RedBlackTreeMapSync<Arc<str>, Arc<Pool>>;
 pub struct Table {
     /// The catalog's revision that this table reflects.
     pub revision: u64,
+    /// The revision of the service settings that this table reflects, or 0 if none have been received.
+    pub settings_revision: u64,
     /// The compiled routes.
     pub routes: Arc<Routes>,
     /// One pool for each of [`Routes::selectors`], in the same order.
@@ -51,6 +53,7 @@ impl Table {
     pub fn without_pools(routes: Arc<Routes>) -> Table {
         Table {
             revision: 0,
+            settings_revision: 0,
             routes,
             pools: Vec::new(),
             former: Vec::new(),

@@ -28,6 +28,17 @@ pub struct Endpoints<'a> {
     registry: Registry,
     ready: usize,
     endpoints: Vec<Endpoint>,
+    settings_revision: u64,
+    version_shares: Vec<VersionShare>,
+}
+
+/// One entry of a service's `traffic` setting.
+#[derive(Serialize)]
+struct VersionShare {
+    service: Arc<str>,
+    version: String,
+    percent: u32,
+    percent_in_effect: f64,
 }
 
 /// The state of the registry watch.
@@ -115,6 +126,8 @@ impl<'a> Endpoints<'a> {
             registry: Registry::of(admin),
             ready: endpoints.iter().filter(|e| e.in_rotation).count(),
             endpoints,
+            settings_revision: table.settings_revision,
+            version_shares: version_shares(&table),
         }
     }
 }
@@ -195,7 +208,7 @@ impl Routes {
                 strategy: route.load_balancing.strategy.name(),
                 takes,
                 endpoints: pools().map(|pool| pool.entries().len()).sum(),
-                in_rotation: pools().map(|pool| pool.rotation_len()).sum(),
+                in_rotation: pools().map(|pool| pool.shares().count()).sum(),
                 requests: counts.requests,
                 errors: counts.errors,
             }
@@ -257,6 +270,19 @@ fn endpoints(table: &Table) -> Vec<Endpoint> {
     let mut all: Vec<Endpoint> = table.entries().map(view).collect();
     all.sort_by(|a, b| a.id.cmp(&b.id));
     all
+}
+
+fn version_shares(table: &Table) -> Vec<VersionShare> {
+    let splits = table.services.values().flat_map(|pool| pool.splits());
+    let shares = splits.flat_map(|(service, split)| {
+        split.versions.iter().map(|version| VersionShare {
+            service: service.clone(),
+            version: version.name.clone(),
+            percent: version.percent,
+            percent_in_effect: split.fraction(version) * 100.0,
+        })
+    });
+    shares.collect()
 }
 
 fn by_reason(counts: &IntCounterVec, reasons: &[&'static str]) -> BTreeMap<&'static str, u64> {

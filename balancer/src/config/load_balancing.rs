@@ -1,5 +1,6 @@
 //! Validates the load-balancing keys: strategy, hashing, zones, outlier detection, request limits and the queue.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,9 @@ const ZONE_HEALTHY_PERCENT: u32 = 70;
 
 /// Default for `queue.timeout`.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Default for `stickyDrainIdleTimeout`.
+const STICKY_DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Maximum for `queue.size`. It bounds the memory that waiting requests hold.
 const QUEUE_SIZE_MAX: usize = 100_000;
@@ -44,7 +48,26 @@ pub fn settings(flags: &Flags, file: &File) -> Result<Settings, Error> {
             timeout: positive("queue.timeout", timeout)?,
         },
         signer: signer(flags, file)?,
+        sticky_drain: sticky_drain(file)?,
     })
+}
+
+fn sticky_drain(file: &File) -> Result<Option<Duration>, Error> {
+    let timeout = file.sticky_drain_idle_timeout.map_or(STICKY_DRAIN_IDLE_TIMEOUT, |s| s.0);
+    let timeout = positive("stickyDrainIdleTimeout", timeout)?;
+    Ok(file.sticky_while_draining.unwrap_or(false).then_some(timeout))
+}
+
+/// Returns the addresses in `nameServers`.
+pub fn name_servers(file: &File) -> Result<Vec<SocketAddr>, Error> {
+    let parse = |text: &String| {
+        let address = text.parse().or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, 53)));
+        address.ok().filter(|address| address.port() != 0).ok_or_else(|| {
+            let fix = "write an IP address with an optional port, such as 10.0.0.2 or 127.0.0.1:8600";
+            Error::Value(format!("nameServers has the invalid entry {text:?}; {fix}"))
+        })
+    };
+    file.name_servers.iter().flat_map(|servers| &servers.0).map(parse).collect()
 }
 
 /// Validates `hashBalanceFactor`.

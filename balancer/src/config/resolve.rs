@@ -31,6 +31,7 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         total: None,
     };
     let load_balancing = load_balancing::settings(&flags, &file)?;
+    let name_servers = load_balancing::name_servers(&file)?;
     let compiled = compile(&file, &load_balancing, &route_limits)?;
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
     let routes = compiled.routes.with_protocols(protocols.collect());
@@ -66,6 +67,7 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
         io_uring: file.io_uring.unwrap_or(true),
         state_dir: flags.state_dir.or(file.state_dir),
+        name_servers,
         probe_timeout: span("healthCheckTimeout", file.health_check_timeout, Duration::from_secs(2))?,
         probe_method: file.health_check_type.map_or(Probe::Http, |kind| kind.0),
         probe_statuses: statuses(file.healthy_statuses.unwrap_or_else(|| vec![200]))?,

@@ -1,6 +1,8 @@
 //! Converts the registry updates of `flux` into the balancer's own [`Change`] and [`Record`] types.
 
-use super::record::{Change, Event, InstanceStatus, Probe, Record};
+use failpoints::Bug;
+
+use super::record::{Change, Event, InstanceStatus, Probe, Record, TTL_MS_DEFAULT};
 use crate::pool::Protocol;
 
 /// The metadata key for the probe type: `http`, `tcp` or `grpc`.
@@ -8,6 +10,12 @@ const HEALTH_CHECK: &str = "health-check";
 
 /// The metadata key for the service name of a gRPC probe.
 const HEALTH_CHECK_SERVICE: &str = "health-check-service";
+
+/// The metadata key for the `Host` header of a probe.
+pub const HEALTH_CHECK_HOST: &str = "health-check-host";
+
+/// The metadata key for the port of a probe.
+pub const HEALTH_CHECK_PORT: &str = "health-check-port";
 
 /// The metadata key for the upstream protocol: `http1`, `h2c` or `grpc`. Other values are ignored, because applications
 /// may use this key for their own purposes.
@@ -47,12 +55,16 @@ fn record(instance: &flux::Instance) -> Record {
         version: instance.version.clone(),
         probe: metadata(HEALTH_CHECK).and_then(Probe::from_name).or(is_grpc.then_some(Probe::Grpc)),
         probe_service: metadata(HEALTH_CHECK_SERVICE).unwrap_or_default().to_owned(),
+        probe_host: metadata(HEALTH_CHECK_HOST).unwrap_or_default().trim().to_owned(),
+        probe_port: metadata(HEALTH_CHECK_PORT).unwrap_or_default().trim().to_owned(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {
             flux::Status::Up => InstanceStatus::Serve,
+            flux::Status::Draining if failpoints::is(Bug::EarlyDrainAck) => InstanceStatus::Serve,
             flux::Status::Draining => InstanceStatus::Drain,
             flux::Status::Maintenance => InstanceStatus::Maintain,
         },
         incarnation: instance.reg_rev,
+        ttl_ms: Some(instance.ttl.as_millis() as u64).filter(|&ttl| ttl != TTL_MS_DEFAULT),
     }
 }

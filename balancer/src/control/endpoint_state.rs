@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::outlier::{self, Outlier};
 use super::record::{InstanceStatus, Probe, Record};
-use crate::pool::{Address, Endpoint, Entry, HealthStatus, PendingQueue, Protocol, RAMP_FULL, RotationRules};
+use super::sessions::KeptSessions;
+use crate::pool::{Endpoint, Entry, HealthStatus, Protocol, RAMP_FULL, RotationRules};
 use crate::report::{Failure, Report};
 
 /// Settings for active and passive health checks.
@@ -57,6 +58,13 @@ pub enum ProbeResult {
     Healthy,
     /// The response was wrong or late. The string describes the failure.
     Unhealthy(String),
+    /// The response to a GET had a status that does not count as healthy.
+    BadStatus {
+        /// The requested path.
+        path: String,
+        /// The status code.
+        status: u16,
+    },
     /// The connection was refused.
     Refused,
 }
@@ -68,6 +76,20 @@ pub enum Verdict {
     Up,
     Failing,
     Down,
+}
+
+/// The epoch and incarnation of a record. See [`EndpointState::age_rank`].
+pub type AgeRank = (u64, u64);
+
+/// Why and for how long a record is out of rotation. See [`super::occupancy`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Superseded {
+    /// The id of the newer record.
+    pub by: String,
+    /// One TTL after the record was superseded. If it is still registered by then, something renews its lease.
+    pub until: Instant,
+    /// Whether the same service has a newer record at this URL now. If so, `until` does not apply.
+    pub is_duplicate: bool,
 }
 
 /// The record, health and probe schedule of one endpoint.
@@ -105,27 +127,32 @@ pub struct EndpointState {
     pub probe_running: Option<u64>,
     /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
     pub expires_at: Option<Instant>,
+    /// How often the catalog had been reset to empty when the record was last received.
+    pub epoch: u64,
+    pub superseded: Option<Superseded>,
+    /// When this incarnation last refused a connection.
+    pub refused_at: Option<Instant>,
+    /// When this incarnation registered, if the balancer saw that and no probe has passed since.
+    pub starting_since: Option<Instant>,
+    /// Whether a probe of this incarnation has passed. `verdict` may still be that of the previous one.
+    pub is_verified: bool,
+    /// Describes the last probe if it failed, as the reason for an unconfirmed ready barrier.
+    pub probe_failure: Option<String>,
+    /// Set while the endpoint is draining and keeps its sticky sessions.
+    pub sessions: Option<KeptSessions>,
 }
 
 impl EndpointState {
     /// Creates the state of an instance that has not been probed yet.
     pub fn new(
-        key: u64,
+        endpoint: Endpoint,
         record: Record,
-        protocol: Protocol,
-        pending_queue: &Arc<PendingQueue>,
+        unusable: Option<String>,
         policy: &Policy,
         now: Instant,
     ) -> EndpointState {
-        let (address, unusable) = match Address::parse(&record.url) {
-            Ok(address) => (address, None),
-            Err(e) => {
-                (Address { host: String::new(), port: 0, base_path: String::new() }, Some(e.to_string()))
-            }
-        };
-        let endpoint = Endpoint::new(key, &record.id, &record.service, address);
         EndpointState {
-            endpoint: Arc::new(endpoint.with_protocol(protocol).with_queue(pending_queue.clone())),
+            endpoint: Arc::new(endpoint),
             zone: record.zone.as_str().into(),
             record,
             unusable,
@@ -145,7 +172,52 @@ impl EndpointState {
             probe_not_before: now,
             probe_running: None,
             expires_at: None,
+            epoch: 0,
+            superseded: None,
+            refused_at: None,
+            starting_since: None,
+            is_verified: false,
+            probe_failure: None,
+            sessions: None,
         }
+    }
+
+    /// Orders records from oldest to newest. A registry that has lost its data counts revisions from 1 again.
+    pub fn age_rank(&self) -> AgeRank {
+        (self.epoch, self.record.incarnation)
+    }
+
+    /// Switches to `endpoint`, which leads to the new addresses of the same host, and returns the previous one.
+    pub fn replace_endpoint(&mut self, endpoint: Endpoint) -> Arc<Endpoint> {
+        (self.contacts_seen, self.responses_seen, self.served_seen) = (0, 0, 0);
+        (self.connect_failures, self.consecutive_failures, self.first_reset) = (0, 0, None);
+        std::mem::replace(&mut self.endpoint, Arc::new(endpoint))
+    }
+
+    /// Probes the endpoint again at once, because its host has other addresses. One success restores it.
+    pub fn recheck(&mut self, now: Instant) {
+        if self.outlier.uneject() || matches!(self.verdict, Verdict::Down | Verdict::Failing) {
+            self.set_verdict(Verdict::Unproven, "the host has a new address, not probed yet".into(), now);
+        }
+        self.probe_due = now;
+        self.probe_running = None;
+    }
+
+    /// Requests a new lookup of the host name, because the instance may have moved.
+    pub fn refresh_host(&self) {
+        if let Some(host) = &self.endpoint.host {
+            host.refresh.notify_one();
+        }
+    }
+
+    /// Takes the record out of rotation or, with `None`, lets it return once it passes a probe.
+    pub fn set_superseded(&mut self, superseded: Option<Superseded>, now: Instant) {
+        if superseded.is_some() != self.superseded.is_some() {
+            self.set_verdict(Verdict::Unproven, "no longer superseded, not probed yet".into(), now);
+            (self.probe_due, self.probe_running, self.probe_failure) = (now, None, None);
+            (self.refused_at, self.sessions) = (None, None);
+        }
+        self.superseded = superseded;
     }
 
     /// Whether `record` and `protocol` describe the same endpoint, so that its health state remains valid.
@@ -161,14 +233,18 @@ impl EndpointState {
     pub fn update(&mut self, record: Record, now: Instant) {
         let was_probed = self.is_probed();
         let is_new_incarnation = record.incarnation != self.record.incarnation;
-        let probe_changed = (record.health_path != self.record.health_path)
-            || (record.probe, &record.probe_service) != (self.record.probe, &self.record.probe_service);
+        let probe_changed = !record.has_same_probe(&self.record);
         if *self.zone != *record.zone {
             self.zone = record.zone.as_str().into();
         }
         self.record = record;
         self.expires_at = None;
+        if is_new_incarnation || self.record.intent != InstanceStatus::Drain {
+            self.sessions = None;
+        }
         if is_new_incarnation {
+            self.refresh_host();
+            (self.superseded, self.refused_at) = (None, None);
             self.consecutive_failures = 0;
             if self.outlier.uneject() && self.verdict == Verdict::Up {
                 self.set_verdict(Verdict::Unproven, "registered again, not probed yet".into(), now);
@@ -178,6 +254,7 @@ impl EndpointState {
             self.set_verdict(Verdict::Unproven, "back in service, not probed yet".into(), now);
         }
         if is_new_incarnation || probe_changed || !was_probed {
+            (self.is_verified, self.probe_failure) = (false, None);
             self.probe_due = now;
             self.probe_running = None;
         }
@@ -190,6 +267,7 @@ impl EndpointState {
         Entry {
             ramp: self.ramp,
             zone: self.zone.clone(),
+            keeps_sessions: self.sessions.is_some(),
             ..Entry::new(self.endpoint.clone(), weight, health, why)
         }
     }
@@ -209,16 +287,40 @@ impl EndpointState {
         (self.ramp < RAMP_FULL).then(|| self.since + window * u32::from(self.ramp + 1) / u32::from(RAMP_FULL))
     }
 
-    /// Whether the endpoint is health-checked: its record is valid and it is in service.
+    /// Whether the endpoint is health-checked: its record is valid and current, and it is in service.
     pub fn is_probed(&self) -> bool {
-        self.unusable.is_none() && self.record.intent == InstanceStatus::Serve
+        self.unusable.is_none() && self.superseded.is_none() && self.record.intent == InstanceStatus::Serve
     }
 
-    /// Returns two deadlines: the next probe, and the next timer (end of ejection, removal as stale, or slow-start
-    /// step).
+    /// Whether any request may be sent to the endpoint, even as a fallback or for a sticky session.
+    pub fn takes_requests(&self) -> bool {
+        self.is_probed() || self.sessions.is_some()
+    }
+
+    /// Returns why an instance that is up in the registry does not count as ready, or `None` if it does.
+    pub fn not_ready_reason(&self) -> Option<String> {
+        if self.is_up() && self.is_verified {
+            return None;
+        }
+        Some(match (self.health(), &self.probe_failure) {
+            ((HealthStatus::Unusable | HealthStatus::Superseded | HealthStatus::Ejected, why), _) => why,
+            (_, Some(failure)) => failure.clone(),
+            ((HealthStatus::Up | HealthStatus::Unproven, _), None) => "waiting for a health check".into(),
+            ((_, why), None) => format!("waiting for more health checks after {why}"),
+        })
+    }
+
+    /// Returns two deadlines: the next probe, and the next timer (end of ejection, removal as stale, slow-start step,
+    /// return of a superseded record, or check for idle sessions).
     pub fn due(&self, slow_start: Duration) -> [Option<Instant>; 2] {
         let awaits_probe = self.is_probed() && self.probe_running.is_none();
-        let timers = [self.outlier.ejected_until(), self.expires_at, self.next_ramp(slow_start)];
+        let timers = [
+            self.outlier.ejected_until(),
+            self.expires_at,
+            self.next_ramp(slow_start),
+            self.superseded.as_ref().filter(|s| !s.is_duplicate).map(|s| s.until),
+            self.sessions.map(|sessions| sessions.check_at),
+        ];
         [awaits_probe.then(|| self.probe_due.max(self.probe_not_before)), timers.into_iter().flatten().min()]
     }
 
@@ -238,7 +340,14 @@ impl EndpointState {
         if let Some(why) = &self.unusable {
             return (HealthStatus::Unusable, why.clone());
         }
+        if let Some(Superseded { by, .. }) = &self.superseded {
+            return (HealthStatus::Superseded, format!("the newer instance {by} has taken its address"));
+        }
         match self.record.intent {
+            InstanceStatus::Drain if self.sessions.is_some() => {
+                let why = "marked as draining in the registry; keeps its sticky sessions";
+                return (HealthStatus::Draining, why.into());
+            }
             InstanceStatus::Drain => {
                 return (HealthStatus::Draining, "marked as draining in the registry".into());
             }
@@ -264,33 +373,49 @@ impl EndpointState {
 
     /// Applies a probe result.
     pub fn apply_probe(&mut self, result: ProbeResult, policy: &Policy, now: Instant) {
-        match (result, self.verdict) {
-            (ProbeResult::Healthy, Verdict::Up) => {
+        let failure = match result {
+            ProbeResult::Healthy => return self.probe_passed(policy, now),
+            ProbeResult::Unhealthy(why) => {
+                self.probe_failed(&why, policy, now);
+                format!("health check failed: {why}")
+            }
+            ProbeResult::BadStatus { path, status } => {
+                self.probe_failed(&format!("{path} returned {status}"), policy, now);
+                format!("health check got {status}")
+            }
+            ProbeResult::Refused => {
+                self.refused_at = Some(now);
                 self.contrary_probes = 0;
-                self.connect_failures = 0;
-                self.first_reset = None;
-            }
-            (ProbeResult::Healthy, verdict) => {
-                self.contrary_probes += 1;
-                if verdict == Verdict::Unproven || self.contrary_probes >= policy.rise {
-                    self.set_verdict(Verdict::Up, "probe passed".into(), now);
+                if self.verdict != Verdict::Down {
+                    self.set_verdict(Verdict::Down, "probe: connection refused".into(), now);
                 }
+                "health check failed: connection refused".into()
             }
-            (ProbeResult::Refused, Verdict::Down) => self.contrary_probes = 0,
-            (ProbeResult::Refused, _) => {
-                self.set_verdict(Verdict::Down, "probe: connection refused".into(), now);
-            }
-            (ProbeResult::Unhealthy(why), Verdict::Up) => {
-                self.contrary_probes += 1;
-                if self.contrary_probes >= policy.fall {
-                    self.set_verdict(Verdict::Failing, format!("probe: {why}"), now);
-                }
-            }
-            (ProbeResult::Unhealthy(why), Verdict::Failing) => {
+        };
+        self.probe_failure = Some(failure);
+        self.refresh_host();
+    }
+
+    fn probe_passed(&mut self, policy: &Policy, now: Instant) {
+        (self.is_verified, self.probe_failure, self.starting_since) = (true, None, None);
+        if self.verdict == Verdict::Up {
+            (self.contrary_probes, self.connect_failures, self.first_reset) = (0, 0, None);
+            return;
+        }
+        self.contrary_probes += 1;
+        if self.verdict == Verdict::Unproven || self.contrary_probes >= policy.rise {
+            self.set_verdict(Verdict::Up, "probe passed".into(), now);
+        }
+    }
+
+    fn probe_failed(&mut self, why: &str, policy: &Policy, now: Instant) {
+        match self.verdict {
+            Verdict::Up if self.contrary_probes + 1 < policy.fall => self.contrary_probes += 1,
+            Verdict::Failing => {
                 self.contrary_probes = 0;
                 self.why = format!("probe: {why}");
             }
-            (ProbeResult::Unhealthy(why), Verdict::Unproven | Verdict::Down) => {
+            Verdict::Up | Verdict::Unproven | Verdict::Down => {
                 self.set_verdict(Verdict::Failing, format!("probe: {why}"), now);
             }
         }
@@ -299,8 +424,13 @@ impl EndpointState {
     /// Applies the report of a failed request.
     pub fn apply_report(&mut self, report: Report, policy: &Policy, now: Instant) {
         match report.failure {
-            Failure::Refused => self.mark_down("request: connection refused", now),
+            Failure::Refused => {
+                self.refresh_host();
+                self.refused_at = Some(now);
+                self.mark_down("request: connection refused", now);
+            }
             Failure::Unreachable => {
+                self.refresh_host();
                 self.count_failure(report.answered, now);
                 self.count_connect_failure(report.reached);
                 if self.connect_failures >= policy.connect_failures_max {
@@ -347,6 +477,7 @@ impl EndpointState {
     fn mark_down(&mut self, why: &str, now: Instant) {
         if self.verdict != Verdict::Down {
             self.set_verdict(Verdict::Down, why.to_owned(), now);
+            self.sessions = None;
             self.probe_due = now;
             self.probe_running = None;
         }

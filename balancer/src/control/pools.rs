@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
-use crate::pool::Pool;
+use super::record::Traffic;
+use crate::pool::{Pool, Split, Splits, Version};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
@@ -29,6 +30,10 @@ pub struct Pools {
     /// Caches, by selector index, whether one more endpoint may be ejected. `None` stands for a pool with a single
     /// endpoint. Cleared on every change.
     ejectable: BTreeMap<usize, Option<bool>>,
+    /// The `traffic` settings.
+    traffic: Traffic,
+    /// The splits of the last table: one for each service that has both a setting and endpoints.
+    splits: Splits,
 }
 
 impl Pools {
@@ -40,6 +45,8 @@ impl Pools {
             touched: BTreeSet::new(),
             former_until: None,
             ejectable: BTreeMap::new(),
+            traffic: Traffic::new(),
+            splits: Splits::new(),
         }
     }
 
@@ -57,6 +64,21 @@ impl Pools {
         self.former_until = Some(now + FORMER_POOL_LIFETIME);
         self.is_current = false;
         self.ejectable.clear();
+    }
+
+    /// Returns the `traffic` settings.
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
+    /// Replaces the `traffic` settings with those of the settings revision `revision`.
+    pub fn set_traffic(&mut self, traffic: Traffic, revision: u64) {
+        let services = self.traffic.keys().chain(traffic.keys());
+        let changed = services.filter(|service| self.traffic.get(*service) != traffic.get(*service));
+        self.touched.extend(changed.map(|service| Arc::from(service.as_str())));
+        self.traffic = traffic;
+        self.table.settings_revision = revision;
+        self.is_current = false;
     }
 
     /// Drops the pools of the previous routes once they have expired.
@@ -81,9 +103,35 @@ impl Pools {
     /// Returns the table at `revision`, rebuilding only the pools that have changed.
     pub fn table(&mut self, endpoints: &EndpointSet, policy: &Policy, revision: u64) -> Table {
         let touched = std::mem::take(&mut self.touched);
-        let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
+        let plain = |selector: &Selector, before: Option<&Pool>| {
             let entries = endpoints.matching(selector).map(EndpointState::entry).collect();
-            Arc::new(Pool::with_rules(&policy.rules, revision, entries, before.map(|pool| &**pool)))
+            Pool::with_rules(&policy.rules, revision, entries, before)
+        };
+        for service in &touched {
+            let before = self.splits.remove(service);
+            let Some(shares) = self.traffic.get(&**service) else { continue };
+            let selector = |version| Selector { service: Some(service.clone()), version };
+            let version = |(name, &percent): (&String, &u32)| {
+                let before = before.iter().flat_map(|split| &split.versions).find(|v| v.name == *name);
+                let pool = plain(&selector(Some(name.as_str().into())), before.map(|version| &version.pool));
+                Version::new(name.clone(), percent, pool)
+            };
+            let endpoints = endpoints.matching(&selector(None)).count();
+            if endpoints > 0 {
+                let split = Split { versions: shares.iter().map(version).collect(), endpoints };
+                self.splits.insert(service.clone(), Arc::new(split));
+            }
+        }
+        let splits = &self.splits;
+        let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
+            let splits = match selector {
+                Selector { version: Some(_), .. } => Splits::new(),
+                Selector { service: None, .. } => splits.clone(),
+                Selector { service: Some(service), .. } => {
+                    splits.get(service).map(|split| (service.clone(), split.clone())).into_iter().collect()
+                }
+            };
+            Arc::new(plain(selector, before.map(|pool| &**pool)).with_splits(splits))
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {

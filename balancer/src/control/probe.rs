@@ -1,7 +1,7 @@
 //! Sends one health probe: an HTTP GET, a bare TCP connection or a gRPC health check.
 //!
 //! Each probe opens a new connection, so that it also tests that the endpoint accepts connections. It only ever
-//! contacts the instance's own address, and does not follow redirects.
+//! contacts the instance's own host, and does not follow redirects.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -17,8 +17,11 @@ use tokio::task::JoinSet;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
+use super::discovery::{HEALTH_CHECK_HOST, HEALTH_CHECK_PORT};
 use super::record::Probe;
 use super::state::{ProbeOrder, ProbeResult};
+use crate::dial;
+use crate::pool::Address;
 
 #[cfg(test)]
 mod tests;
@@ -44,14 +47,49 @@ pub struct Prober {
 
 enum ProbeError {
     Refused,
+    Status(u16),
     Other(String),
+}
+
+/// The destination of a probe.
+struct Target {
+    port: u16,
+    /// The value of `Host` or `:authority`.
+    authority: String,
+}
+
+impl Target {
+    /// Applies the instance's metadata to its address. Fails if a value is invalid.
+    fn of(order: &ProbeOrder) -> Result<Target, ProbeError> {
+        let invalid = |key: &str, value: &str, fix: &str| {
+            ProbeError::Other(format!("metadata {key} has the invalid value {value:?}; write {fix}"))
+        };
+        let address = &order.endpoint.address;
+        let port = match (order.port.as_str(), order.port.parse()) {
+            ("", _) => address.port,
+            (_, Ok(port @ 1..)) => port,
+            (text, _) => return Err(invalid(HEALTH_CHECK_PORT, text, "a number from 1 to 65535")),
+        };
+        let authority = match order.host.as_str() {
+            "" => Address { port, ..address.clone() }.authority(),
+            host if !host.contains('@') && host.parse::<http::uri::Authority>().is_ok() => host.to_owned(),
+            host => return Err(invalid(HEALTH_CHECK_HOST, host, "a host name such as shop.example")),
+        };
+        Ok(Target { port, authority })
+    }
 }
 
 impl Prober {
     /// Runs the probe that `order` describes.
     pub async fn probe(&self, order: &ProbeOrder) -> ProbeResult {
         match tokio::time::timeout(self.timeout, self.send(order)).await {
-            Err(_) => ProbeResult::Unhealthy(format!("no response within {}", human(self.timeout))),
+            Err(_) => ProbeResult::Unhealthy(match order.endpoint.host.as_ref().filter(|h| h.is_pending()) {
+                Some(host) => format!("cannot resolve {}: no answer yet", host.name),
+                None => format!("no response within {}", human(self.timeout)),
+            }),
+            Ok(Err(ProbeError::Status(status))) => {
+                ProbeResult::BadStatus { path: order.path.clone(), status }
+            }
             Ok(Err(ProbeError::Refused)) => ProbeResult::Refused,
             Ok(Err(ProbeError::Other(why))) => ProbeResult::Unhealthy(why),
             Ok(Ok(())) => ProbeResult::Healthy,
@@ -59,42 +97,49 @@ impl Prober {
     }
 
     async fn send(&self, order: &ProbeOrder) -> Result<(), ProbeError> {
-        let stream = connect(order).await?;
+        let target = Target::of(order)?;
+        let stream = connect(order, target.port).await?;
         match order.method.unwrap_or(self.method) {
             Probe::Tcp => Ok(()),
             Probe::Http => {
-                let status = get(order, stream).await?;
+                let status = get(order, &target, stream).await?;
                 match self.statuses.contains(&status) {
                     true => Ok(()),
-                    false => Err(ProbeError::Other(format!("{} returned {status}", order.path))),
+                    false => Err(ProbeError::Status(status)),
                 }
             }
-            Probe::Grpc => check(order, stream).await,
+            Probe::Grpc => check(order, &target, stream).await,
         }
     }
 }
 
-async fn connect(order: &ProbeOrder) -> Result<TcpStream, ProbeError> {
-    let address = &order.endpoint.address;
-    TcpStream::connect((address.host.as_str(), address.port)).await.map_err(|e| {
-        if e.kind() == ErrorKind::ConnectionRefused {
-            ProbeError::Refused
-        } else {
-            ProbeError::Other(format!("cannot connect: {e}"))
-        }
-    })
+/// Connects to `port`. The endpoint's main port must accept a connection too, because a process may open a separate
+/// health port first.
+async fn connect(order: &ProbeOrder, port: u16) -> Result<TcpStream, ProbeError> {
+    let endpoint = &order.endpoint;
+    let stream = dial::connect(endpoint, endpoint.address.port).await.map_err(|e| match e.kind() {
+        ErrorKind::ConnectionRefused => ProbeError::Refused,
+        _ => ProbeError::Other(format!("cannot connect: {e}")),
+    })?;
+    if port == endpoint.address.port {
+        return Ok(stream);
+    }
+    drop(stream);
+    let connected = dial::connect(endpoint, port).await;
+    connected.map_err(|e| ProbeError::Other(format!("cannot connect to the health check port {port}: {e}")))
 }
 
 /// Sends a GET and returns the response status.
-async fn get(order: &ProbeOrder, stream: TcpStream) -> Result<u16, ProbeError> {
+async fn get(order: &ProbeOrder, target: &Target, stream: TcpStream) -> Result<u16, ProbeError> {
     let request = Request::get(&order.path)
-        .header(http::header::HOST, &*order.endpoint.authority)
+        .header(http::header::HOST, &target.authority)
         .header(http::header::USER_AGENT, AGENT)
         .header(http::header::CONNECTION, "close")
         .body(Empty::<Bytes>::new())
         .map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
-    if order.endpoint.protocol.is_http2() {
-        return get_over_http2(order, request, stream).await;
+    // The instance's protocol describes only its main port. A separate health port is almost always HTTP/1.1.
+    if order.endpoint.protocol.is_http2() && target.port == order.endpoint.address.port {
+        return get_over_http2(order, target, request, stream).await;
     }
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(invalid_response)?;
     let response = sender.send_request(request);
@@ -111,10 +156,11 @@ async fn get(order: &ProbeOrder, stream: TcpStream) -> Result<u16, ProbeError> {
 /// Sends the GET over cleartext HTTP/2.
 async fn get_over_http2(
     order: &ProbeOrder,
+    target: &Target,
     mut request: Request<Empty<Bytes>>,
     stream: TcpStream,
 ) -> Result<u16, ProbeError> {
-    let uri = format!("http://{}{}", order.endpoint.authority, order.path);
+    let uri = format!("http://{}{}", target.authority, order.path);
     *request.uri_mut() =
         uri.parse().map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
     request.headers_mut().remove(http::header::HOST);
@@ -128,8 +174,8 @@ async fn get_over_http2(
 }
 
 /// Calls `grpc.health.v1.Health/Check` over HTTP/2 without TLS; see the gRPC health checking protocol.
-async fn check(order: &ProbeOrder, stream: TcpStream) -> Result<(), ProbeError> {
-    let uri = format!("http://{}/grpc.health.v1.Health/Check", order.endpoint.authority);
+async fn check(order: &ProbeOrder, target: &Target, stream: TcpStream) -> Result<(), ProbeError> {
+    let uri = format!("http://{}/grpc.health.v1.Health/Check", target.authority);
     let message = HealthCheckRequest { service: order.grpc_service.clone() };
     let request = Request::post(uri)
         .header(http::header::USER_AGENT, AGENT)

@@ -1,6 +1,15 @@
 //! The parts of the catalog that the balancer uses. Records are saved to disk, so fields may only be added.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use crate::pool::Protocol;
+
+/// The TTL of records that were saved without one: the registry's default.
+pub const TTL_MS_DEFAULT: u64 = 10_000;
+
+/// The `traffic` settings: percentages by service and version.
+pub type Traffic = BTreeMap<String, BTreeMap<String, u32>>;
 
 /// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -27,6 +36,12 @@ pub struct Record {
     /// The service name for a gRPC probe, or empty for the whole server.
     #[serde(default)]
     pub probe_service: String,
+    /// The `Host` header of a probe, or empty for the probed host and port. Not validated.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe_host: String,
+    /// The port of a probe, or empty for the port in the URL. Not validated.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe_port: String,
     /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
     /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,6 +50,22 @@ pub struct Record {
     pub intent: InstanceStatus,
     /// Changes each time the instance registers again.
     pub incarnation: u64,
+    /// The lease TTL in milliseconds, unless it is [`TTL_MS_DEFAULT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+}
+
+impl Record {
+    /// Returns the lease TTL.
+    pub fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms.unwrap_or(TTL_MS_DEFAULT))
+    }
+
+    /// Whether `other` is probed in the same way.
+    pub fn has_same_probe(&self, other: &Record) -> bool {
+        (&self.health_path, self.probe, &self.probe_service, &self.probe_host, &self.probe_port)
+            == (&other.health_path, other.probe, &other.probe_service, &other.probe_host, &other.probe_port)
+    }
 }
 
 /// The status of an instance in the registry.
@@ -108,6 +139,7 @@ pub enum Change {
 
 /// One event of a [`Change::Events`].
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "events are applied at once, and most are puts")]
 pub enum Event {
     /// An instance was registered or updated.
     Put(Record),

@@ -4,25 +4,31 @@
 //! # Invariants
 //! - At most one probe per endpoint is valid. A second one starts only if newer information makes the running one
 //!   obsolete, and the obsolete result is then ignored.
-//! - An instance keeps its [`Endpoint`], with its load and key, while its id, URL and protocol stay the same.
+//! - An instance keeps its [`Endpoint`], with its load and key, while its id, URL and protocol stay the same and its
+//!   host name loses no address. A new key makes the workers open new connections.
 //! - An instance that the registry removes leaves the pool immediately. The exception is a reset to an empty catalog,
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::mpsc;
+
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Verdict};
+use super::hosts::Hosts;
+use super::obstacles::{Obstacle, Obstacles};
+use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Event, Probe, Record};
-use crate::pool::{Endpoint, HealthStatus, PendingQueue, Protocol};
+use super::record::{Change, Event, Probe, Record, Traffic};
+use crate::pool::{Endpoint, HealthStatus, PendingQueue};
 use crate::report::Report;
-use crate::route::Routes;
 use crate::table::Table;
 
 pub use super::endpoint_state::{Policy, ProbeResult};
+
+mod records;
 
 #[cfg(test)]
 mod tests;
@@ -46,6 +52,10 @@ pub struct ProbeOrder {
     pub path: String,
     /// The service name for a gRPC health check.
     pub grpc_service: String,
+    /// See [`Record::probe_host`].
+    pub host: String,
+    /// See [`Record::probe_port`].
+    pub port: String,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -75,6 +85,11 @@ pub struct State {
     /// When requests were last counted.
     counted: Option<Instant>,
     pools: Pools,
+    hosts: Hosts,
+    occupancy: Occupancy,
+    obstacles: Obstacles,
+    /// How often the catalog has been reset to empty.
+    epoch: u64,
     pending_queue: Arc<PendingQueue>,
     revision: u64,
     next_key: u64,
@@ -89,6 +104,10 @@ impl State {
         State {
             endpoints: EndpointSet::new(policy.slow_start),
             pools: Pools::new(),
+            hosts: Hosts::default(),
+            occupancy: Occupancy::default(),
+            obstacles: Obstacles::new(mpsc::channel(1).0),
+            epoch: 0,
             policy,
             counted: None,
             pending_queue: Arc::default(),
@@ -105,18 +124,9 @@ impl State {
         State { pending_queue, ..self }
     }
 
-    /// Replaces the routes. Endpoints whose configured protocol changes are recreated.
-    pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
-        self.pools.set_routes(routes, now);
-        let differs = |m: &&EndpointState| m.endpoint.protocol != self.protocol(&m.record);
-        let changed =
-            self.endpoints.by_id().values().filter(differs).map(|m| (m.record.clone(), m.expires_at));
-        for (record, expires_at) in changed.collect::<Vec<_>>() {
-            let id = record.id.clone();
-            self.put(record, now);
-            // A protocol change does not confirm the registration, so a stale endpoint stays stale.
-            self.endpoints.change(&id, |member| member.expires_at = expires_at);
-        }
+    /// Sets the channel whose messages the caller passes to [`State::became_idle`].
+    pub fn with_idle_channel(self, idle: mpsc::Sender<Arc<str>>) -> State {
+        State { obstacles: Obstacles::new(idle), ..self }
     }
 
     /// Applies a change of the catalog.
@@ -128,8 +138,8 @@ impl State {
             }
             Change::Events { revision, events } => {
                 events.into_iter().for_each(|event| match event {
-                    Event::Put(record) => self.put(record, now),
-                    Event::Gone(id) => self.remove(&id),
+                    Event::Put(record) => self.put(record, Some(now), now),
+                    Event::Gone(id) => self.remove(&id, now),
                 });
                 revision
             }
@@ -153,6 +163,7 @@ impl State {
             member.probe_running = None;
             let before = member.verdict;
             member.apply_probe(result, policy, now);
+            self.occupancy.note_refusal(member);
             let settled = member.verdict == Verdict::Up && member.contrary_probes == 0;
             let interval = if settled { policy.interval } else { policy.interval.min(policy.fast_interval) };
             member.probe_due = now + jittered(interval, rng);
@@ -164,10 +175,11 @@ impl State {
             Some(changed)
         });
         let Some(changed) = changed.flatten() else { return };
+        self.obstacles.touch(&ticket.id);
         if changed {
             self.record_health_change(&ticket.id);
         }
-        self.remove_stale(&ticket.id);
+        self.remove_stale(&ticket.id, now);
     }
 
     /// Applies a worker's failure report.
@@ -179,13 +191,14 @@ impl State {
             }
             let before = member.verdict;
             member.apply_report(report, &self.policy, now);
+            self.occupancy.note_refusal(member);
             Some(before != member.verdict)
         });
         let Some(changed) = changed.flatten() else { return };
         if changed {
             self.record_health_change(&id);
         }
-        self.remove_stale(&id);
+        self.remove_stale(&id, now);
         self.consider_ejection(&id, now);
     }
 
@@ -196,18 +209,25 @@ impl State {
             self.endpoints.count_requests(now);
         }
         self.pools.tick(now);
+        self.hosts.sweep(now, |name| self.occupancy.on_host(name).next().is_some());
         for id in self.endpoints.due_timers(now).cloned().collect::<Vec<_>>() {
             if self.endpoints.by_id().get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
-                self.remove(&id);
+                self.remove(&id, now);
                 continue;
             }
+            self.settle(&id, now);
             let changed = self.endpoints.change(&id, |member| {
+                let before = (member.ramp, member.outlier.ejected_until(), member.sessions.is_some());
                 member.ramp = member.ramp_at(self.policy.slow_start, now);
-                member.readmit(now)
+                member.sessions = member.sessions.and_then(|sessions| sessions.check(&member.endpoint, now));
+                let is_readmitted = member.readmit(now);
+                let after = (member.ramp, member.outlier.ejected_until(), member.sessions.is_some());
+                (is_readmitted, before != after)
             });
             match changed {
-                Some(true) => self.record_health_change(&id),
-                _ => self.touch(&id),
+                Some((true, _)) => self.record_health_change(&id),
+                Some((_, true)) => self.touch(&id),
+                _ => {}
             }
         }
     }
@@ -229,6 +249,8 @@ impl State {
                     method: member.probe(),
                     path: member.probe_path(&self.policy.health_path),
                     grpc_service: member.record.probe_service.clone(),
+                    host: member.record.probe_host.clone(),
+                    port: member.record.probe_port.clone(),
                 }
             })
         });
@@ -249,6 +271,37 @@ impl State {
     /// Returns the table if it has changed since the last call.
     pub fn take_table(&mut self) -> Option<Table> {
         self.has_changes().then(|| self.table())
+    }
+
+    /// Closes the endpoints that have left the last table, and returns the obstacles that have changed. Call it after
+    /// publishing that table. Returns `None` while the state is ahead of it.
+    pub fn take_obstacles(&mut self, now: Instant) -> Option<Vec<(String, Option<Obstacle>)>> {
+        (!self.has_changes()).then(|| self.obstacles.update(&self.endpoints, self.pools.routes(), now))
+    }
+
+    /// When [`State::take_obstacles`] next has something to do, if nothing changes.
+    pub fn next_recount(&self) -> Option<Instant> {
+        self.obstacles.next_deadline()
+    }
+
+    /// Records that the last request at a closed endpoint of `id` has ended.
+    pub fn became_idle(&mut self, id: &str) {
+        self.obstacles.touch(id);
+    }
+
+    /// Returns the host names in use.
+    pub fn hosts(&mut self) -> &mut Hosts {
+        &mut self.hosts
+    }
+
+    /// Returns the `traffic` settings.
+    pub fn traffic(&self) -> &Traffic {
+        self.pools.traffic()
+    }
+
+    /// Replaces the `traffic` settings with those of the settings revision `revision`.
+    pub fn set_traffic(&mut self, traffic: Traffic, revision: u64) {
+        self.pools.set_traffic(traffic, revision);
     }
 
     /// Returns the health changes since the last call.
@@ -272,60 +325,25 @@ impl State {
     }
 
     fn table(&mut self) -> Table {
+        self.obstacles.reopen(&self.endpoints);
         self.pools.table(&self.endpoints, &self.policy, self.revision)
     }
 
-    /// Marks the pools that contain `id` for rebuilding.
+    /// Marks the pools that contain `id` for rebuilding, and its obstacle for review.
     fn touch(&mut self, id: &str) {
+        self.obstacles.touch(id);
         if let Some(member) = self.endpoints.by_id().get(id) {
             self.pools.touch(member);
         }
     }
 
-    fn reset(&mut self, records: Vec<Record>, now: Instant) {
-        if records.is_empty() {
-            let at = now + self.policy.hold;
-            return self.endpoints.change_all(|m| m.expires_at = m.expires_at.or(Some(at)));
-        }
-        let kept: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
-        let gone: Vec<String> =
-            self.endpoints.by_id().keys().filter(|id| !kept.contains(id.as_str())).cloned().collect();
-        gone.iter().for_each(|id| self.remove(id));
-        records.into_iter().for_each(|record| self.put(record, now));
-    }
-
-    /// Returns the instance's own protocol, or else the one configured for its service.
-    fn protocol(&self, record: &Record) -> Protocol {
-        record.protocol.unwrap_or_else(|| self.pools.routes().protocol(&record.service))
-    }
-
-    fn put(&mut self, record: Record, now: Instant) {
-        let (id, protocol) = (record.id.clone(), self.protocol(&record));
-        if self.endpoints.by_id().get(&id).is_some_and(|m| m.is_same_endpoint(&record, protocol)) {
-            self.endpoints.change(&id, |member| member.update(record, now));
-        } else {
-            self.remove(&id);
-            let member =
-                EndpointState::new(self.next_key, record, protocol, &self.pending_queue, &self.policy, now);
-            self.next_key += 1;
-            self.endpoints.insert(member);
-        }
-        self.touch(&id);
-    }
-
-    fn remove(&mut self, id: &str) {
-        if let Some(member) = self.endpoints.remove(id) {
-            self.pools.touch(&member);
-        }
-    }
-
     /// Removes a stale endpoint once it also fails its health check.
-    fn remove_stale(&mut self, id: &str) {
+    fn remove_stale(&mut self, id: &str, now: Instant) {
         let dead = |m: &EndpointState| {
             m.expires_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing)
         };
         if self.endpoints.by_id().get(id).is_some_and(dead) {
-            self.remove(id);
+            self.remove(id, now);
         }
     }
 
@@ -342,6 +360,7 @@ impl State {
         self.endpoints.change(id, |member| {
             let until = member.outlier.eject(&self.policy.outlier, now);
             let rest = until.saturating_duration_since(now).as_secs();
+            member.sessions = None;
             member.why = format!("{why}; ejected for {rest} s");
         });
         self.ejections += 1;
@@ -352,7 +371,7 @@ impl State {
         let Some(member) = self.endpoints.by_id().get(id) else { return };
         let (health, why) = member.health();
         let authority = member.endpoint.authority.clone();
-        self.pools.touch(member);
+        self.touch(id);
         self.health_changes.push(HealthChange { id: id.to_owned(), authority, health, why });
     }
 }

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::record::Record;
+use super::hosts::KnownAddresses;
+use super::record::{Record, Traffic};
 use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
@@ -25,6 +26,12 @@ pub struct Saved {
     pub revision: u64,
     /// All records.
     pub records: Vec<Record>,
+    /// The traffic shares of the services that have any.
+    #[serde(default, skip_serializing_if = "Traffic::is_empty")]
+    pub traffic: Traffic,
+    /// The last addresses of the host names in `records`.
+    #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
+    pub addresses: KnownAddresses,
 }
 
 impl Saved {
@@ -32,7 +39,15 @@ impl Saved {
     pub fn new(revision: u64, records: Vec<Record>) -> Saved {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let saved_at_ms = now.as_millis() as u64;
-        Saved { version: VERSION, saved_at_ms, protocols_are_named: true, revision, records }
+        Saved {
+            version: VERSION,
+            saved_at_ms,
+            protocols_are_named: true,
+            revision,
+            records,
+            traffic: Traffic::new(),
+            addresses: KnownAddresses::new(),
+        }
     }
 
     /// How long ago it was saved, by the wall clock.

@@ -9,6 +9,7 @@ fn control(store: Option<Store>) -> Control {
         policy: Policy::default(),
         watch: flux::Client::connect(["http://127.0.0.1:1"]).unwrap().watch(None),
         reports,
+        resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
         prober: Prober { timeout: Duration::from_secs(60), method: record::Probe::Tcp, statuses: Vec::new() },
         store,
         table: Arc::new(ArcSwap::from_pointee(Table::default())),
@@ -20,8 +21,8 @@ fn control(store: Option<Store>) -> Control {
 
 /// Returns an update that replaces the catalog with these instances.
 fn reset(revision: u64, ids: &[&str]) -> flux::Update {
-    let instance = |id: &&str| Arc::new(flux::Instance::new("web", "127.0.0.1", 1).id(*id));
-    flux::Update::Reset { revision, instances: ids.iter().map(instance).collect() }
+    let instance = |(id, port): (&&str, u16)| Arc::new(flux::Instance::new("web", "127.0.0.1", port).id(*id));
+    flux::Update::Reset { revision, instances: ids.iter().zip(1..).map(instance).collect() }
 }
 
 /// The next process may start while the registry is down.

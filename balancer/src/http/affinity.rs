@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::headers;
-use crate::picker::{HashOn, Key, Signer, Strategy};
+use crate::picker::{self, HashOn, Key, Signer, Strategy};
 use crate::pool::{Entry, Pool};
 use crate::route::Route;
 use balancer_http1::Request;
@@ -41,6 +41,19 @@ impl Affinity {
         self.cookie.as_deref()
     }
 
+    /// Whether the key is that of an unsigned cookie which this request is about to set.
+    pub fn is_new_unsigned(&self) -> bool {
+        matches!(self.key, Some(Key::Hash(_))) && self.cookie.is_some()
+    }
+
+    /// Replaces the cookie of a new unsigned session, and returns its hash.
+    pub fn redraw(&mut self) -> u64 {
+        let fresh = format!("{:032x}", fastrand::u128(..));
+        let key = picker::mix(picker::hash(fresh.as_bytes()));
+        (self.key, self.cookie) = (Some(Key::Hash(key)), Some(format!("{SESSION}={fresh}")));
+        key
+    }
+
     /// Issues a signed session for the picked `entry` if the client has none or its endpoint has left service. A
     /// session whose endpoint is only down or overloaded is kept.
     pub fn update_session(&mut self, route: &Route, pool: &Pool, entry: &Entry) {
@@ -52,7 +65,7 @@ impl Affinity {
             Some(Key::Sticky(session)) => pool.index_of(session.endpoint).map(|i| &pool.entries()[i]),
             _ => None,
         };
-        if home.is_none_or(|home| home.health.tier().is_none()) {
+        if home.is_none_or(|home| home.health.tier().is_none() && !home.keeps_sessions) {
             self.cookie = Some(format!("{}={}", route.session, signer.issue(entry.endpoint.id_hash, now())));
         }
     }

@@ -182,8 +182,9 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         // A signed session prefers the target that contains its endpoint.
         selectors.sort_by_key(|&n| table.pools[n].index_of(session.endpoint).is_none());
     }
-    let mut picks =
-        selectors.iter().map(|&n| (n, picker::pick(load_balancing, &table.pools[n], &ask(&table.pools[n]))));
+    let mut picks = selectors.iter().map(|&n| {
+        (n, picker::pick_with_splits(load_balancing, &table.pools[n], &ask(&table.pools[n]), &Pool::turn))
+    });
     let picked = picks.find(|(_, picked)| !matches!(picked, Err(PickError::NoEndpoint)));
     let spare = || {
         let spare = |&n: &usize| {
@@ -219,6 +220,9 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
             }
         },
     };
+    if let Some(shares) = picked.and_then(|entry| version_shares(&table.pools[target], entry)) {
+        why = format!("{shares}; within the selected version: {why}");
+    }
     if route.is_split() {
         let takes = named(&table.routes.selectors()[target]);
         let is_drawn = key.is_none() || affinity.cookie().is_some();
@@ -249,6 +253,15 @@ impl Explanation {
     fn without_endpoint(table: &Table, outcome: Outcome, why: String) -> Explanation {
         Explanation { outcome, why, ..Explanation::of(table) }
     }
+}
+
+/// Describes the traffic shares that `pool` applies to the service of `entry`, if it applies any.
+fn version_shares(pool: &Pool, entry: &Entry) -> Option<String> {
+    let service = &entry.endpoint.service;
+    let split = pool.splits().get(service)?;
+    let shares: Vec<String> =
+        split.active().map(|v| format!("{} {:.0} %", v.name, split.fraction(v) * 100.0)).collect();
+    (!shares.is_empty()).then(|| format!("the traffic setting of {service} gives {}", shares.join(", ")))
 }
 
 /// Describes why the strategy picked `entry`.
@@ -293,6 +306,7 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
 /// Computes the verdict for each endpoint.
 struct Evaluator<'a> {
     here: HashMap<u64, f64>,
+    pool: &'a Pool,
     known: HashMap<u64, &'a Entry>,
     standby_keys: Vec<u64>,
     fallback_keys: Vec<u64>,
@@ -314,6 +328,7 @@ impl<'a> Evaluator<'a> {
     ) -> Evaluator<'a> {
         Evaluator {
             here: pool.shares().map(|(entry, share)| (entry.endpoint.key, share)).collect(),
+            pool,
             known: pool.entries().iter().map(|entry| (entry.endpoint.key, entry)).collect(),
             standby_keys: pool.standbys().map(|entry| entry.endpoint.key).collect(),
             fallback_keys: pool.fallbacks().map(|entry| entry.endpoint.key).collect(),
@@ -363,6 +378,10 @@ impl<'a> Evaluator<'a> {
                 HealthStatus::Up => (Verdict::Candidate, "in rotation".to_owned()),
                 _ => (Verdict::Candidate, format!("{health}; in rotation because no endpoint is healthier")),
             };
+        }
+        let split = self.pool.splits().get(&entry.endpoint.service);
+        if split.is_some_and(|split| split.leaves_out(&entry.endpoint)) && entry.health == HealthStatus::Up {
+            return (Verdict::Spare, "the service's traffic setting gives its version no share".to_owned());
         }
         if self.standby_keys.contains(&key) {
             let why = format!("in zone {:?}; the local zone has enough endpoints", entry.zone);

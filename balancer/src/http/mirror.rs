@@ -55,7 +55,8 @@ fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, 
     let (latest, draw) = (context.worker.table.latest(), fastrand::u64(..));
     let request =
         PickRequest { turn: draw as usize, draw, now: context.metrics.started(), key: None, tried: &[] };
-    let entry = picker::pick(&settings, context.local.table.pool(selector, &latest.table), &request)?;
+    let pool = context.local.table.pool(selector, &latest.table);
+    let entry = picker::pick_with_splits(&settings, pool, &request, &|_| 0)?;
     entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Every pick uses the latest pools of the request's route, so a retry sees changes made since the first attempt.
 
+use std::borrow::Cow;
 use std::time::Instant;
 
 use super::context::RequestContext;
@@ -13,17 +14,51 @@ use crate::table::Table;
 /// How often one pick is repeated when another worker takes the last slot of the picked endpoint first.
 const RACES_MAX: usize = 64;
 
+/// How often a new unsigned session draws another cookie because its cookie maps to a draining endpoint.
+const REDRAWS_MAX: usize = 256;
+
+/// Why a pool did not yield an endpoint.
+enum Miss {
+    /// The picker found none.
+    Pick(PickError),
+    /// The endpoint with this key was closed after the table was read.
+    Closed(u64),
+    /// The cookie of a new session maps to a draining endpoint.
+    Draining,
+}
+
 /// Picks an endpoint whose key is not in `tried`, from the drawn target or else from the next target that has one.
 pub fn endpoint(context: &mut RequestContext, tried: &[u64]) -> Result<InFlight, PickError> {
+    let (mut excluded, mut redraws) = (Cow::Borrowed(tried), 0);
+    loop {
+        match from_latest_table(context, &excluded, redraws < REDRAWS_MAX) {
+            Ok(in_flight) => return Ok(in_flight),
+            Err(Miss::Pick(error)) => return Err(error),
+            // Exclude it as well, because the pool of a route that was replaced long ago is no longer updated.
+            Err(Miss::Closed(key)) => excluded.to_mut().push(key),
+            Err(Miss::Draining) => {
+                redraws += 1;
+                let key = context.affinity.redraw();
+                context.target_draw = context.route().draw(key);
+            }
+        }
+    }
+}
+
+fn from_latest_table(
+    context: &mut RequestContext,
+    tried: &[u64],
+    may_redraw: bool,
+) -> Result<InFlight, Miss> {
     let (local, latest) = (context.local.clone(), context.worker.table.latest());
     let route = local.table.routes.get(context.route_index);
     for selector in selectors(context, route, &latest.table) {
-        match from_pool(context, tried, route, local.table.pool(selector, &latest.table)) {
-            Err(PickError::NoEndpoint) => {}
+        match from_pool(context, tried, route, local.table.pool(selector, &latest.table), may_redraw) {
+            Err(Miss::Pick(PickError::NoEndpoint)) => {}
             picked => return picked,
         }
     }
-    Err(PickError::NoEndpoint)
+    Err(Miss::Pick(PickError::NoEndpoint))
 }
 
 fn from_pool(
@@ -31,25 +66,32 @@ fn from_pool(
     tried: &[u64],
     route: &Route,
     pool: &Pool,
-) -> Result<InFlight, PickError> {
+    may_redraw: bool,
+) -> Result<InFlight, Miss> {
     let settings = &route.load_balancing;
     let now = match settings.strategy {
         Strategy::PeakEwma => Instant::now(),
         // The other strategies ignore the time.
         _ => context.metrics.started(),
     };
+    // A retry does not advance the round robin. Otherwise the next request would go to the endpoint that just failed.
+    let turn_of = |pool: &Pool| if tried.is_empty() { pool.take_turn() } else { fastrand::usize(..) };
     for _ in 0..RACES_MAX {
-        let draw = fastrand::u64(..);
-        // A retry does not advance the round robin. Otherwise the next request would go to the endpoint that just failed.
-        let turn = if tried.is_empty() { pool.take_turn() } else { draw as usize };
+        let (turn, draw) = (turn_of(pool), fastrand::u64(..));
         let request = PickRequest { turn, draw, now, key: context.affinity.key(), tried };
-        let entry = picker::pick(settings, pool, &request)?;
+        let entry = picker::pick_with_splits(settings, pool, &request, &turn_of).map_err(Miss::Pick)?;
+        if entry.keeps_sessions && context.affinity.is_new_unsigned() {
+            return Err(if may_redraw { Miss::Draining } else { Miss::Pick(PickError::NoEndpoint) });
+        }
         if let Some(in_flight) = entry.endpoint.try_begin(settings.requests_max) {
             context.affinity.update_session(route, pool, entry);
             return Ok(in_flight);
         }
+        if entry.endpoint.is_closed() {
+            return Err(Miss::Closed(entry.endpoint.key));
+        }
     }
-    Err(PickError::Full)
+    Err(Miss::Pick(PickError::Full))
 }
 
 /// Picks an endpoint outside the rotation, for a request that has failed at every endpoint in it.

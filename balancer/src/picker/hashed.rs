@@ -4,7 +4,7 @@
 //! key is rehashed until one fits. All balancers therefore choose the same replacement, the keys of one endpoint spread
 //! over all others, and no other key moves.
 
-use super::{Filter, Session, mix};
+use super::{Filter, Session, Settings, Strategy, mix};
 use crate::pool::{Entry, LoadBound, Pool};
 
 /// Maximum hashes per key before falling back to a linear scan. With half of the endpoints unavailable, one key in
@@ -40,6 +40,24 @@ pub fn pick<'a>(
     }
 }
 
+/// Returns the endpoint that owns the unsigned session `key`, if it is draining and keeps its sessions.
+pub fn draining_owner<'a>(
+    settings: &Settings,
+    pool: &'a Pool,
+    key: u64,
+    filter: &Filter<'_>,
+) -> Option<&'a Entry> {
+    // With a signer, a request that has only a hash key is about to start a new session.
+    if settings.sticky_drain.is_none()
+        || settings.strategy != Strategy::StickySessions
+        || settings.signer.is_some()
+    {
+        return None;
+    }
+    let owner = &pool.entries()[pool.owner(key)?];
+    (owner.keeps_sessions && filter.admits(&owner.endpoint)).then_some(owner)
+}
+
 /// Returns the session's endpoint if it is available, or else the endpoint that the session hashes to.
 pub fn pick_sticky<'a>(
     pool: &'a Pool,
@@ -47,7 +65,8 @@ pub fn pick_sticky<'a>(
     bound: Option<LoadBound>,
     filter: &Filter<'_>,
 ) -> Option<&'a Entry> {
-    let sticky = pool.index_of(session.endpoint).filter(|&index| pool.is_eligible(index));
+    let sticky = pool.index_of(session.endpoint);
+    let sticky = sticky.filter(|&index| pool.is_eligible(index) || pool.entries()[index].keeps_sessions);
     let sticky = sticky.map(|index| &pool.entries()[index]);
     let sticky = sticky.filter(|entry| filter.admits(&entry.endpoint) && !is_overloaded(entry, bound));
     sticky.or_else(|| pick(pool, session.key(), bound, filter))

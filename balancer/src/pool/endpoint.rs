@@ -3,19 +3,23 @@
 //! Workers count requests in flight. When a request ends, its slot is offered to the pending queue.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc;
 
 use super::address::Address;
 use super::hashing::{hash, mix};
+use super::host::Host;
 use super::latency::Latency;
 use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
 
 /// One instance at one upstream address.
 ///
-/// Consecutive pools share the same value while the id and URL stay the same, so its counters are continuous.
+/// Consecutive pools share the same value while the id, the URL and the host's addresses stay the same, so its counters
+/// are continuous.
 pub struct Endpoint {
     /// A number that is unique within this process and never reused.
     pub key: u64,
@@ -31,6 +35,14 @@ pub struct Endpoint {
     pub authority: Arc<str>,
     /// A hash of `id` that is the same on every balancer. Signed session cookies contain it.
     pub id_hash: u64,
+    /// The host name and its addresses, or `None` if the URL has an IP address.
+    pub host: Option<Arc<Host>>,
+    /// The index of the host's address that last accepted a connection.
+    pub preferred_address: AtomicUsize,
+    /// See [`Endpoint::close`].
+    closed: AtomicBool,
+    /// Receives the id when the endpoint is closed and its last request ends.
+    idle: OnceLock<mpsc::Sender<Arc<str>>>,
     load: Load,
     pending_queue: Arc<PendingQueue>,
 }
@@ -60,6 +72,10 @@ impl Endpoint {
             protocol: Protocol::default(),
             authority,
             id_hash: mix(hash(id.as_bytes())),
+            host: None,
+            preferred_address: AtomicUsize::new(0),
+            closed: AtomicBool::new(false),
+            idle: OnceLock::new(),
             load: Load::default(),
             pending_queue: Arc::default(),
         }
@@ -73,6 +89,30 @@ impl Endpoint {
     /// Sets the upstream protocol.
     pub fn with_protocol(self, protocol: Protocol) -> Endpoint {
         Endpoint { protocol, ..self }
+    }
+
+    /// Sets the source of the addresses of a URL with a host name.
+    pub fn with_host(self, host: Option<Arc<Host>>) -> Endpoint {
+        Endpoint { host, ..self }
+    }
+
+    /// Makes [`Endpoint::try_begin`] fail, and returns the number of requests in flight. That number includes every
+    /// request that will ever start before [`Endpoint::reopen`]. When the last one ends, the id is sent to `idle`.
+    pub fn close(&self, idle: &mpsc::Sender<Arc<str>>) -> u32 {
+        self.idle.get_or_init(|| idle.clone());
+        // `try_begin` writes the count and then reads the flag. With `SeqCst`, one side sees the other's write.
+        self.closed.store(true, Ordering::SeqCst);
+        self.load.in_flight.load(Ordering::SeqCst)
+    }
+
+    /// Lets requests start again.
+    pub fn reopen(&self) {
+        self.closed.store(false, Ordering::SeqCst);
+    }
+
+    /// Whether the endpoint takes no new requests. If so, the latest table does not offer it.
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
     }
 
     /// Returns the number of requests whose response has not ended, including upgraded connections.
@@ -129,22 +169,26 @@ impl Endpoint {
         self.load.latency.observe_abandoned(took, clock_ms(now));
     }
 
-    /// Counts a request as in flight until the returned guard is dropped.
+    /// Like [`Endpoint::try_begin`] without a limit, for tests and benchmarks. Panics if the endpoint is closed.
     pub fn begin(self: &Arc<Self>) -> InFlight {
-        self.load.in_flight.fetch_add(1, Ordering::Relaxed);
-        self.load.served.fetch_add(1, Ordering::Relaxed);
-        InFlight(self.clone())
+        self.try_begin(u32::MAX).expect("the endpoint is open")
     }
 
-    /// Like [`Endpoint::begin`], but returns `None` if `limit` requests are in flight. The check is atomic.
+    /// Counts a request as in flight until the returned guard is dropped. Returns `None` if `limit` requests are in
+    /// flight or the endpoint is closed. Both checks are atomic.
     pub fn try_begin(self: &Arc<Self>, limit: u32) -> Option<InFlight> {
         if limit == u32::MAX {
-            return Some(self.begin());
+            self.load.in_flight.fetch_add(1, Ordering::SeqCst);
+        } else {
+            let room = |n: u32| (n < limit).then_some(n + 1);
+            self.load.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
         }
-        let room = |n: u32| (n < limit).then_some(n + 1);
-        self.load.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
+        let in_flight = InFlight(self.clone());
+        if self.is_closed() {
+            return None;
+        }
         self.load.served.fetch_add(1, Ordering::Relaxed);
-        Some(InFlight(self.clone()))
+        Some(in_flight)
     }
 }
 
@@ -178,5 +222,12 @@ impl Drop for InFlight {
         let before = self.0.load.in_flight.fetch_sub(1, Ordering::SeqCst);
         assert!(before > 0, "in-flight count of {:?} fell below zero", self.0);
         self.0.pending_queue.slot_freed(self.0.key);
+        if before == 1
+            && self.0.is_closed()
+            && let Some(idle) = self.0.idle.get()
+        {
+            // If the channel is full, the control task notices at its next recount.
+            let _ = idle.try_send(self.0.id.clone());
+        }
     }
 }

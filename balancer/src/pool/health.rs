@@ -19,11 +19,13 @@ pub enum HealthStatus {
     Maintenance,
     /// The record is invalid, for example because its URL has an unsupported scheme.
     Unusable,
+    /// A newer record has taken the instance's address.
+    Superseded,
 }
 
 impl HealthStatus {
     /// All statuses.
-    pub const ALL: [HealthStatus; 8] = [
+    pub const ALL: [HealthStatus; 9] = [
         HealthStatus::Up,
         HealthStatus::Unproven,
         HealthStatus::Ejected,
@@ -32,6 +34,7 @@ impl HealthStatus {
         HealthStatus::Draining,
         HealthStatus::Maintenance,
         HealthStatus::Unusable,
+        HealthStatus::Superseded,
     ];
 
     /// The name used in metrics, logs and the admin API.
@@ -45,6 +48,7 @@ impl HealthStatus {
             HealthStatus::Draining => "draining",
             HealthStatus::Maintenance => "maintenance",
             HealthStatus::Unusable => "unusable",
+            HealthStatus::Superseded => "superseded",
         }
     }
 
@@ -55,7 +59,10 @@ impl HealthStatus {
             HealthStatus::Unproven => Some(1),
             HealthStatus::Ejected | HealthStatus::Failing => Some(2),
             HealthStatus::Down => Some(3),
-            HealthStatus::Draining | HealthStatus::Maintenance | HealthStatus::Unusable => None,
+            HealthStatus::Draining
+            | HealthStatus::Maintenance
+            | HealthStatus::Unusable
+            | HealthStatus::Superseded => None,
         }
     }
 }

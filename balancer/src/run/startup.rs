@@ -19,6 +19,7 @@ use super::workers::Workers;
 use crate::admin::{self, Admin};
 use crate::config::{Config, Limits, Loaded};
 use crate::control::probe::Prober;
+use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
 use crate::control::{Control, DiscoveryStatus, Parts};
 use crate::http::Shared;
@@ -137,6 +138,7 @@ fn build_control(
         policy: config.health.clone(),
         watch: client.watch(None),
         reports,
+        resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
         prober: Prober {
             timeout: config.probe_timeout,
             method: config.probe_method,

@@ -181,8 +181,7 @@ impl ConnectionPool {
 }
 
 async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectError> {
-    let address = (endpoint.address.host.as_str(), endpoint.address.port);
-    let connected = tokio::time::timeout(limit, TcpStream::connect(address));
+    let connected = tokio::time::timeout(limit, crate::dial::connect(endpoint, endpoint.address.port));
     let stream = connected.await.map_err(|_| ConnectError::Timeout(limit))?.map_err(classify)?;
     endpoint.record_connect();
     // A failure to disable Nagle's algorithm only adds latency.

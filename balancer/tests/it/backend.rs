@@ -52,6 +52,11 @@ impl Backend {
         Backend::on(id, unique_address(), Arc::default())
     }
 
+    /// Starts a backend on `address`.
+    pub fn at(id: &str, address: SocketAddr) -> Backend {
+        Backend::on(id, address, Arc::default())
+    }
+
     fn on(id: &str, address: SocketAddr, seen: Arc<BackendState>) -> Backend {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

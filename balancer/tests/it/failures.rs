@@ -336,8 +336,11 @@ async fn retry_budget_is_per_route() {
 routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
     let (registry, _backends, lb) = routes::system(&["w web"], routes).await;
     let breaker = ClosingBackend::start().await;
-    for (id, service) in [("l0", "lost"), ("l1", "lost"), ("broken", "web")] {
-        registry.register_as(id, &breaker.url(), &json!({"service": service}));
+    let second = ClosingBackend::start().await;
+    for (id, service, backend) in
+        [("l0", "lost", &breaker), ("l1", "lost", &second), ("broken", "web", &breaker)]
+    {
+        registry.register_as(id, &backend.url(), &json!({"service": service}));
     }
     lb.wait_for_rotation(&["broken", "l0", "l1", "w"]).await;
     let mut connection = Client::connect(lb.http).await.unwrap();

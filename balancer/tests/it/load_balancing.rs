@@ -385,7 +385,7 @@ async fn instance_metadata_selects_the_health_check_type() {
     let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", mute.local_addr().unwrap());
     registry.register_as("by-tcp", &url, &json!({"metadata": {"health-check": "tcp"}}));
-    registry.register("by-http", &url);
+    registry.register_as("by-http", &url, &json!({"service": "other"}));
     let lb = start_balancer(&registry, "healthCheckTimeout: 100ms\n", &["by-tcp"]).await;
     eventually("the HTTP health check fails", async || lb.endpoint("by-http", "state").await == "failing")
         .await;

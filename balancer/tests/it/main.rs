@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap fails the test.
 
 mod access_log;
+mod addresses;
 mod admin;
 mod backend;
 mod balancer;
 mod bodies;
 mod client;
+mod draining_sessions;
 mod failures;
 mod h2c;
 mod http2;
@@ -15,6 +17,7 @@ mod limits;
 mod listeners;
 mod load_balancing;
 mod mirror;
+mod name_server;
 mod operation;
 mod protocol;
 mod registry;

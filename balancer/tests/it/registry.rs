@@ -77,10 +77,13 @@ impl Registry {
         self.put(id, url, "UP");
     }
 
+    /// Registers the instance. Any status but `UP` is a status change, which keeps the existing registration.
     pub fn put(&self, id: &str, url: &str, status: &str) {
+        let known = self.inner.catalog.lock().unwrap().instances.get(id).map(|known| known["regRev"].clone());
+        let kept = known.filter(|_| status != "UP");
         self.change(id, "PUT", |revision| {
             json!({"id": id, "service": "web", "url": url, "healthPath": "/health", "ttlMs": 30000,
-                   "weight": 100, "status": status, "regRev": revision.to_string(),
+                   "weight": 100, "status": status, "regRev": kept.unwrap_or(json!(revision.to_string())),
                    "modRev": revision.to_string()})
         });
     }

@@ -66,6 +66,8 @@ bugs! {
     OlderSnapshotAccepted = "older-snapshot-accepted",
     /// The balancer retries a request regardless of its method.
     PostRetried = "post-retried",
+    /// The balancer acknowledges a drain but keeps sending requests to the instance.
+    EarlyDrainAck = "early-drain-ack",
 }
 
 impl Display for Bug {

@@ -27,7 +27,11 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
         // These bugs are in sled's files, the watch client or the balancer.
-        Bug::SkipFdatasync | Bug::RevisionAdvances | Bug::OlderSnapshotAccepted | Bug::PostRetried => {
+        Bug::SkipFdatasync
+        | Bug::RevisionAdvances
+        | Bug::OlderSnapshotAccepted
+        | Bug::PostRetried
+        | Bug::EarlyDrainAck => {
             return None;
         }
     };

@@ -26,6 +26,9 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         protocol: None,
         intent: InstanceStatus::Serve,
         incarnation: 1,
+        probe_host: String::new(),
+        probe_port: String::new(),
+        ttl_ms: None,
     };
     let mut state = State::new(Policy::default());
     let now = std::time::Instant::now();

@@ -7,10 +7,14 @@ use super::*;
 use crate::control::outlier;
 use crate::control::pools::FORMER_POOL_LIFETIME;
 use crate::control::record::InstanceStatus;
-use crate::pool::{Entry, Pool, RAMP_FULL};
+use crate::pool::{Entry, Pool, Protocol, RAMP_FULL};
 use crate::report::Failure;
-use crate::route::Selector;
+use crate::route::{Routes, Selector};
 use crate::table::Services;
+
+mod barriers;
+mod same_address;
+mod traffic;
 
 /// Drives a [`State`] with a script. Each line is `AT_MS COMMAND ...`, and the output shows the pool after each line.
 ///
@@ -52,6 +56,9 @@ fn record(id: &str, url: Option<&str>) -> Record {
         protocol: None,
         intent: InstanceStatus::Serve,
         incarnation: 1,
+        probe_host: String::new(),
+        probe_port: String::new(),
+        ttl_ms: None,
     }
 }
 

@@ -20,6 +20,9 @@ fn record() -> Record {
         protocol: Some(Protocol::H2c),
         intent: InstanceStatus::Drain,
         incarnation: 9,
+        probe_host: String::new(),
+        probe_port: String::new(),
+        ttl_ms: None,
     }
 }
 

@@ -1,0 +1,124 @@
+//! Reads the hosts file and resolv.conf, and detects changes to them.
+
+use std::collections::HashMap;
+use std::io::Read;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use super::dns::Dns;
+
+/// Maximum bytes that are read from a file. Hosts files that block advertising have a few megabytes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// File times are coarse, so a file that was modified this recently may change again and keep its time.
+const MODIFIED_RESOLUTION: Duration = Duration::from_secs(2);
+
+/// Where host names are looked up.
+#[derive(Clone, Debug)]
+pub struct ResolverSettings {
+    /// The path of the hosts file.
+    pub hosts_file: PathBuf,
+    /// The path of resolv.conf.
+    pub resolv_conf: PathBuf,
+    /// If not empty, the only name servers to ask. The C library is then not used.
+    pub name_servers: Vec<SocketAddr>,
+}
+
+impl ResolverSettings {
+    /// Uses the system's files, and `name_servers` if there are any.
+    pub fn system(name_servers: Vec<SocketAddr>) -> ResolverSettings {
+        ResolverSettings {
+            hosts_file: "/etc/hosts".into(),
+            resolv_conf: "/etc/resolv.conf".into(),
+            name_servers,
+        }
+    }
+}
+
+/// The sources of addresses, in the order in which they are asked.
+pub struct Sources {
+    /// The entries of the hosts file, by lower-case name.
+    pub hosts: HashMap<String, Vec<SocketAddr>>,
+    /// The DNS client, or the reason that there is none.
+    pub dns: Result<Dns, String>,
+    /// Whether the C library may be asked.
+    pub use_system: bool,
+}
+
+/// The files from which [`Sources`] are built.
+pub struct SourceFiles {
+    hosts: WatchedFile,
+    resolv_conf: WatchedFile,
+    name_servers: Vec<SocketAddr>,
+}
+
+impl SourceFiles {
+    pub fn new(settings: ResolverSettings) -> SourceFiles {
+        let file = |path| WatchedFile { path, stamp: None, text: None };
+        SourceFiles {
+            hosts: file(settings.hosts_file),
+            resolv_conf: file(settings.resolv_conf),
+            name_servers: settings.name_servers,
+        }
+    }
+
+    /// Returns the sources on the first call, and whenever a file has changed.
+    pub fn read_if_changed(&mut self) -> Option<Sources> {
+        (self.hosts.refresh() | self.resolv_conf.refresh()).then(|| Sources {
+            hosts: parse_hosts(self.hosts.text.as_deref().unwrap_or_default()),
+            dns: Dns::new(self.resolv_conf.text.as_deref().unwrap_or_default(), &self.name_servers),
+            use_system: self.name_servers.is_empty(),
+        })
+    }
+}
+
+struct WatchedFile {
+    path: PathBuf,
+    /// The inode, length and modification time that `text` belongs to, if they are reliable.
+    stamp: Option<(u64, u64, SystemTime)>,
+    /// `None` before the first read. A missing file is empty.
+    text: Option<String>,
+}
+
+impl WatchedFile {
+    /// Reads the file if it may have changed. Returns whether its text has.
+    fn refresh(&mut self) -> bool {
+        let stamp = std::fs::metadata(&self.path).ok().and_then(|metadata| {
+            let modified = metadata.modified().ok()?;
+            let is_recent = modified.elapsed().is_ok_and(|age| age < MODIFIED_RESOLUTION);
+            (!is_recent).then_some((metadata.ino(), metadata.len(), modified))
+        });
+        if stamp.is_some() && stamp == self.stamp {
+            return false;
+        }
+        let mut bytes = Vec::new();
+        let read = std::fs::File::open(&self.path)
+            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
+        match read {
+            Ok(_) => self.stamp = stamp,
+            // The process may be out of file descriptors. Keep the text and try again at the next poll.
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound && self.text.is_some() => {
+                return false;
+            }
+            Err(_) => self.stamp = None,
+        }
+        let text = Some(String::from_utf8_lossy(&bytes).into_owned());
+        std::mem::replace(&mut self.text, text) != self.text
+    }
+}
+
+/// Parses the format of hosts(5). Like the C library, it skips lines that do not start with an address.
+fn parse_hosts(text: &str) -> HashMap<String, Vec<SocketAddr>> {
+    let mut hosts: HashMap<String, Vec<SocketAddr>> = HashMap::new();
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        let Some(Ok(ip)) = words.next().map(str::parse) else { continue };
+        for name in words {
+            let name = name.trim_end_matches('.').to_ascii_lowercase();
+            hosts.entry(name).or_default().push(SocketAddr::new(ip, 0));
+        }
+    }
+    hosts
+}

@@ -1,0 +1,208 @@
+//! Adds, updates and removes the endpoints of a [`State`] as records, routes and host addresses change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::State;
+use crate::control::endpoint_state::{EndpointState, Superseded, Verdict};
+use crate::control::occupancy::{self, Place};
+use crate::control::record::{InstanceStatus, Record};
+use crate::control::sessions::{self, KeptSessions};
+use crate::pool::{Address, Endpoint, Protocol};
+use crate::route::Routes;
+
+impl State {
+    /// Replaces the routes. Endpoints whose configured protocol changes are recreated.
+    pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
+        self.pools.set_routes(routes.clone(), now);
+        for id in self.endpoints.by_id().keys().cloned().collect::<Vec<_>>() {
+            // The new routes may select other instances.
+            self.obstacles.touch(&id);
+            let member = &self.endpoints.by_id()[&id];
+            if member.endpoint.protocol != self.protocol(&member.record) {
+                self.recreate(&id, now);
+            } else if let Some(kept) = member.sessions {
+                let timeout = sessions::idle_timeout(&routes, &member.record);
+                if timeout != Some(kept.idle_timeout) {
+                    self.keep_sessions(&id, now);
+                    self.touch(&id);
+                }
+            }
+        }
+    }
+
+    /// Handles new addresses of the host `name`. `is_move` tells whether it has lost an address.
+    pub fn addresses_changed(&mut self, name: &str, is_move: bool, now: Instant) {
+        for id in self.occupancy.on_host(name).cloned().collect::<Vec<_>>() {
+            if is_move {
+                let Some(mut member) = self.endpoints.remove(&id) else { continue };
+                let (endpoint, _) = self.new_endpoint(&member.record);
+                self.obstacles.retire(member.replace_endpoint(endpoint));
+                self.endpoints.insert(member);
+            } else if matches!(self.endpoints.by_id()[&id].verdict, Verdict::Up | Verdict::Unproven) {
+                continue;
+            }
+            self.endpoints.change(&id, |member| member.recheck(now));
+            self.touch(&id);
+        }
+    }
+
+    pub(super) fn reset(&mut self, records: Vec<Record>, now: Instant) {
+        if records.is_empty() {
+            self.epoch += 1;
+            let at = now + self.policy.hold;
+            return self.endpoints.change_all(|member| {
+                member.expires_at = member.expires_at.or(Some(at));
+                self.obstacles.touch(&member.record.id);
+            });
+        }
+        let kept: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
+        let gone: Vec<String> =
+            self.endpoints.by_id().keys().filter(|id| !kept.contains(id.as_str())).cloned().collect();
+        gone.iter().for_each(|id| self.remove(id, now));
+        records.into_iter().for_each(|record| self.put(record, None, now));
+    }
+
+    /// Adds or updates a record. `written_at` is `None` if it comes from a snapshot, and may therefore be of any age.
+    pub(super) fn put(&mut self, record: Record, written_at: Option<Instant>, now: Instant) {
+        let (id, protocol, epoch) = (record.id.clone(), self.protocol(&record), self.epoch);
+        let before = self.endpoints.by_id().get(&id);
+        let is_new_here = before.is_none_or(|member| member.record.url != record.url);
+        let is_registration =
+            is_new_here || before.is_some_and(|m| m.record.incarnation != record.incarnation);
+        let starts_draining =
+            record.intent == InstanceStatus::Drain && before.is_none_or(EndpointState::is_probed);
+        if let Some(member) = before.filter(|member| member.is_same_endpoint(&record, protocol)) {
+            self.occupancy.remove(member);
+            self.endpoints.change(&id, |member| member.update(record, now));
+        } else {
+            self.remove(&id, now);
+            let member = self.new_member(record, now);
+            // The host name may have moved to the new instance.
+            member
+                .endpoint
+                .host
+                .iter()
+                .filter(|host| !host.is_pending())
+                .for_each(|h| h.refresh.notify_one());
+            self.endpoints.insert(member);
+        }
+        self.endpoints.change(&id, |member| {
+            member.epoch = epoch;
+            if is_registration {
+                member.starting_since = written_at;
+            }
+        });
+        self.touch(&id);
+        let member = &self.endpoints.by_id()[&id];
+        let Some(place) = Place::of(member) else { return };
+        let previous = self.occupancy.newest(&place).cloned();
+        self.occupancy.insert(member);
+        previous.iter().chain([&id]).for_each(|id| self.settle(id, now));
+        if is_registration {
+            self.supersede_refusing(&id, &place, is_new_here, now);
+        }
+        if starts_draining {
+            self.keep_sessions(&id, now);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: &str, now: Instant) {
+        let Some(member) = self.endpoints.remove(id) else { return };
+        self.pools.touch(&member);
+        self.occupancy.remove(&member);
+        let newest = Place::of(&member).and_then(|place| self.occupancy.newest(&place).cloned());
+        self.obstacles.retire(member.endpoint);
+        if let Some(newest) = newest {
+            self.settle(&newest, now);
+        }
+    }
+
+    /// Decides whether `id` is superseded, given the other records of its service at its URL.
+    pub(super) fn settle(&mut self, id: &str, now: Instant) {
+        let members = self.endpoints.by_id();
+        let Some(member) = members.get(id) else { return };
+        let place = Place::of(member);
+        let Some(newest) = place.as_ref().and_then(|place| self.occupancy.newest(place)) else { return };
+        let is_here = |other: &str| members.get(other).is_some_and(|other| Place::of(other) == place);
+        let superseded = occupancy::within_service(member, newest, is_here, now);
+        if superseded != member.superseded {
+            self.set_superseded(id, superseded, now);
+        }
+    }
+
+    /// Supersedes the records that were refusing connections when `id` registered at their host and port.
+    fn supersede_refusing(&mut self, id: &str, place: &Place, is_new_here: bool, now: Instant) {
+        for other in self.occupancy.take_refusing(place) {
+            let members = self.endpoints.by_id();
+            let Some(member) = members.get(&other) else { continue };
+            match occupancy::across_services(member, &members[id], is_new_here, now) {
+                None => self.occupancy.note_refusal(member),
+                superseded => self.set_superseded(&other, superseded, now),
+            }
+        }
+    }
+
+    fn set_superseded(&mut self, id: &str, superseded: Option<Superseded>, now: Instant) {
+        let is_news = self.endpoints.change(id, |member| {
+            let is_news = superseded.is_some() && member.superseded.is_none();
+            member.set_superseded(superseded, now);
+            is_news
+        });
+        match is_news {
+            Some(true) => self.record_health_change(id),
+            _ => self.touch(id),
+        }
+    }
+
+    /// Lets the draining endpoint `id` keep its sticky sessions, if the routes ask for that and it can serve them.
+    fn keep_sessions(&mut self, id: &str, now: Instant) {
+        let routes = self.pools.routes();
+        self.endpoints.change(id, |member| {
+            let can_serve = matches!(member.verdict, Verdict::Up | Verdict::Unproven)
+                && member.outlier.ejected_until().is_none()
+                && member.superseded.is_none();
+            let timeout = sessions::idle_timeout(routes, &member.record).filter(|_| can_serve);
+            member.sessions = timeout.map(|timeout| KeptSessions::new(&member.endpoint, timeout, now));
+        });
+    }
+
+    /// Replaces the endpoint of `id` and forgets its health. What is known about its record stays.
+    fn recreate(&mut self, id: &str, now: Instant) {
+        let Some(old) = self.endpoints.remove(id) else { return };
+        let EndpointState { record, endpoint, expires_at, epoch, superseded, .. } = old;
+        self.obstacles.retire(endpoint);
+        let member = EndpointState { expires_at, epoch, superseded, ..self.new_member(record, now) };
+        self.endpoints.insert(member);
+        self.touch(id);
+    }
+
+    fn new_member(&mut self, record: Record, now: Instant) -> EndpointState {
+        let (endpoint, unusable) = self.new_endpoint(&record);
+        EndpointState::new(endpoint, record, unusable, &self.policy, now)
+    }
+
+    /// Creates an endpoint with a new key. Also returns the reason why the URL is invalid, if it is.
+    fn new_endpoint(&mut self, record: &Record) -> (Endpoint, Option<String>) {
+        let (host, address, unusable) = match Address::parse(&record.url) {
+            Ok(address) => (self.hosts.get(&address.host), address, None),
+            Err(error) => (
+                None,
+                Address { host: String::new(), port: 0, base_path: String::new() },
+                Some(error.to_string()),
+            ),
+        };
+        let endpoint = Endpoint::new(self.next_key, &record.id, &record.service, address)
+            .with_host(host)
+            .with_protocol(self.protocol(record))
+            .with_queue(self.pending_queue.clone());
+        self.next_key += 1;
+        (endpoint, unusable)
+    }
+
+    /// Returns the instance's own protocol, or else the one configured for its service.
+    fn protocol(&self, record: &Record) -> Protocol {
+        record.protocol.unwrap_or_else(|| self.pools.routes().protocol(&record.service))
+    }
+}

@@ -1,0 +1,68 @@
+//! The division of one service's traffic among its versions, from the `traffic` setting in the registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Endpoint, HealthStatus, Pool};
+
+/// Splits by service name.
+pub type Splits = BTreeMap<Arc<str>, Arc<Split>>;
+
+/// The versions of a service that the setting names.
+#[derive(Debug)]
+pub struct Split {
+    /// Ordered by name, so that all balancers map a key to the same version.
+    pub versions: Vec<Version>,
+    /// The number of the service's endpoints, of any version.
+    pub endpoints: usize,
+}
+
+/// One version with its share of the traffic.
+#[derive(Debug)]
+pub struct Version {
+    /// The version that instances register with.
+    pub name: String,
+    /// The configured share.
+    pub percent: u32,
+    /// The configured share, or 0 while no endpoint is up.
+    pub active_percent: u32,
+    /// The endpoints of this version.
+    pub pool: Pool,
+}
+
+impl Version {
+    /// Creates a version whose endpoints are `pool`.
+    pub fn new(name: String, percent: u32, pool: Pool) -> Version {
+        let is_healthy = pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
+        Version { name, percent, active_percent: if is_healthy { percent } else { 0 }, pool }
+    }
+}
+
+impl Split {
+    /// Iterates over the versions that get traffic. If there are none, the split does not apply.
+    pub fn active(&self) -> impl Iterator<Item = &Version> {
+        self.versions.iter().filter(|version| version.active_percent > 0)
+    }
+
+    /// Whether the split applies and gives no traffic to the version of `endpoint`.
+    pub fn leaves_out(&self, endpoint: &Endpoint) -> bool {
+        self.active().next().is_some() && self.active().all(|v| v.pool.index_of(endpoint.id_hash).is_none())
+    }
+
+    /// Returns the fraction of the service's traffic that `version` gets.
+    pub fn fraction(&self, version: &Version) -> f64 {
+        let total: f64 = self.active().map(|version| f64::from(version.active_percent)).sum();
+        f64::from(version.active_percent) / total.max(1.0)
+    }
+
+    /// Maps the uniform number `draw` to a version, in proportion to `share`. Returns `None` if all shares are 0.
+    pub fn drawn(&self, draw: u64, share: impl Fn(&Version) -> u32) -> Option<&Version> {
+        let total: u64 = self.versions.iter().map(|version| u64::from(share(version))).sum();
+        let point = ((u128::from(draw) * u128::from(total)) >> 64) as u64;
+        let mut end = 0;
+        self.versions.iter().find(|version| {
+            end += u64::from(share(version));
+            point < end
+        })
+    }
+}
