@@ -5,13 +5,21 @@
 //! `pipeline` does the same for a stream of calls, and `watch` streams changes. `health` and `scrape` serve probes and
 //! metrics. `observe` is the middleware around every request, `serve` runs connections, `overload` rejects excess
 //! connections and streams, and `slow_consumer` disconnects clients that stop reading.
+//!
+//! `input` reads the fields of a REST request, `url` and `suspicious` check a registration, and `paging` splits lists.
+//! `observe` applies `origin` to each request, and `warnings`, `event_source` and `compression` to its response.
 
+mod compression;
 mod convert;
+mod event_source;
 mod grpc;
 mod health;
+mod input;
 mod legacy;
 mod observe;
+mod origin;
 mod overload;
+mod paging;
 mod pipeline;
 mod reply;
 mod request;
@@ -19,8 +27,11 @@ mod rest;
 mod scrape;
 mod serve;
 mod slow_consumer;
+mod suspicious;
 #[cfg(test)]
 mod tests;
+mod url;
+mod warnings;
 mod watch;
 
 use std::{ops::Deref, sync::Arc};

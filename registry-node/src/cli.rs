@@ -126,6 +126,9 @@ pub struct LimitArgs {
     /// Maximum record size in bytes, counted as the length of its strings plus 8 bytes per string
     #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = clap::value_parser!(u64).range(1_024..=24 << 10))]
     pub record_bytes_max: u64,
+    /// Omit `service_registry_instance_alive`, which has one series per instance, from /metrics
+    #[arg(long, env = "REGISTRY_NO_INSTANCE_METRICS", value_parser = clap::builder::BoolishValueParser::new())]
+    pub no_instance_metrics: bool,
 }
 
 fn at_least(min: u64) -> clap::builder::RangedU64ValueParser {
@@ -295,6 +298,7 @@ impl Args {
             head_timeout: Duration::from_millis(args.head_timeout_ms),
             body_timeout: Duration::from_millis(args.body_timeout_ms),
             stall_timeout: Duration::from_millis(args.stall_timeout_ms),
+            instance_metrics: !args.no_instance_metrics,
             ..Limits::default()
         }
     }

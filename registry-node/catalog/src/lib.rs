@@ -122,6 +122,24 @@ impl Catalog {
         }
     }
 
+    /// Like [`Catalog::list`], but returns only the first `limit` records whose id follows `after`.
+    pub fn list_after(
+        &self,
+        service: Option<&ServiceName>,
+        after: Option<&InstanceId>,
+        limit: usize,
+    ) -> Vec<Arc<Record>> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let range = (after.map_or(Unbounded, Excluded), Unbounded);
+        let Some(service) = service else {
+            let records = self.records.range::<InstanceId, _>(range);
+            return records.take(limit).map(|(_, kept)| kept.record.clone()).collect();
+        };
+        let members = self.services.get(service).into_iter();
+        let ids = members.flat_map(|members| members.ids.range::<InstanceId, _>(range));
+        ids.take(limit).filter_map(|id| self.get(id).cloned()).collect()
+    }
+
     /// Returns every service that has an instance, sorted by name.
     pub fn services(&self) -> Vec<ServiceSummary> {
         let summaries = self.services.iter().map(|(name, members)| ServiceSummary {

@@ -149,6 +149,8 @@ pub struct Limits {
     pub stall_timeout: Duration,
     /// How long a call waits for a leader. Below the 5 s timeout of legacy clients.
     pub call_timeout: Duration,
+    /// Whether `/metrics` has a series for each instance. 100,000 instances make a scrape of 8 MB.
+    pub instance_metrics: bool,
 }
 
 impl Limits {
@@ -180,6 +182,7 @@ impl Default for Limits {
             body_timeout: Duration::from_secs(10),
             stall_timeout: Duration::from_secs(60),
             call_timeout: Duration::from_secs(4),
+            instance_metrics: true,
         }
     }
 }

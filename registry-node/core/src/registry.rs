@@ -8,6 +8,7 @@ mod admin;
 mod backup;
 mod blocking;
 mod error;
+mod pages;
 mod pipeline;
 mod quota;
 mod reads;
@@ -24,6 +25,7 @@ use self::quota::ClientQuota;
 pub use self::{
     backup::{Backup, RestoreMode, Restored},
     error::Error,
+    pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
     watches::Watcher,
     writes::Caller,
@@ -96,7 +98,14 @@ impl Registry {
     async fn fresh(&self, consistency: Consistency, min_revision: u64) -> Result<(), Error> {
         let deadline = Instant::now() + self.limits.call_timeout;
         match consistency {
-            Consistency::Linearizable => self.consensus.wait_for_read_index(deadline).await?,
+            Consistency::Linearizable => match self.consensus.wait_for_read_index(deadline).await {
+                // A read changes nothing, so its outcome is never in doubt.
+                Err(consensus::Error::Unknown { why }) => {
+                    let why = format!("the leader did not confirm the read: {why}");
+                    return Err(consensus::Error::NotReady { why }.into());
+                }
+                confirmed => confirmed?,
+            },
             Consistency::Stale => self.consensus.caught_up()?,
         }
         self.watchable.reached(min_revision, deadline).await.map_err(|at| consensus::Error::NotReady {

@@ -24,6 +24,8 @@ use registry_core::{
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
+use super::url;
+
 /// Default and maximum number of changes in a history response. The maximum normally fits the message size limit.
 const HISTORY_DEFAULT: usize = 100;
 const HISTORY_MAX: usize = 1_000;
@@ -108,13 +110,20 @@ pub fn call_error(error: &Error) -> pb::CallError {
 
 /// Converts and validates the instance in a request, ignoring fields that the registry sets.
 pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Error> {
-    let instance = instance.ok_or_else(|| invalid("instance", "is missing"))?;
+    let spec = stored_spec(instance.ok_or_else(|| invalid("instance", "is missing"))?, limits)?;
+    url::check("url", &spec.url)?;
+    Ok(spec)
+}
+
+/// Converts an instance with only the checks that every stored record has passed.
+fn stored_spec(instance: pb::Instance, limits: &Limits) -> Result<Spec, Error> {
     let status = instance_status(instance.status)?;
     let spec = Spec {
         id: InstanceId::new(instance.id)?,
         service: ServiceName::new(instance.service)?,
         host: instance.host.into(),
-        port: u16::try_from(instance.port).map_err(|_| invalid("port", "must not exceed 65535"))?,
+        port: u16::try_from(instance.port)
+            .map_err(|_| invalid("port", format!("is {}; it must not exceed 65535", instance.port)))?,
         url: instance.url.into(),
         health_path: instance.health_path.into(),
         ttl_ms: or_default(instance.ttl_ms, limits.ttl_default.as_millis() as u32),
@@ -129,14 +138,24 @@ pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Err
     Ok(spec)
 }
 
-/// Converts an instance status. The default is `Up`.
-pub fn instance_status(status: i32) -> Result<Status, Error> {
+/// Converts the status of a status change. It has no default, because a misspelt drain would then set `Up`.
+pub fn new_status(status: i32) -> Result<Status, Error> {
+    match pb::instance::Status::try_from(status) {
+        Ok(pb::instance::Status::Unspecified) => {
+            Err(invalid("status", "a status is required; use UP, DRAINING or MAINTENANCE"))
+        }
+        _ => instance_status(status),
+    }
+}
+
+/// Converts the status of a registration. The default is `Up`.
+fn instance_status(status: i32) -> Result<Status, Error> {
     use pb::instance::Status as Wire;
     match Wire::try_from(status) {
         Ok(Wire::Unspecified | Wire::Up) => Ok(Status::Up),
         Ok(Wire::Draining) => Ok(Status::Draining),
         Ok(Wire::Maintenance) => Ok(Status::Maintenance),
-        Err(_) => Err(invalid("status", "must be UP, DRAINING or MAINTENANCE")),
+        Err(_) => Err(invalid("status", format!("is {status}; it must be UP, DRAINING or MAINTENANCE"))),
     }
 }
 
@@ -153,7 +172,7 @@ pub fn consistency(consistency: i32) -> Result<Consistency, Error> {
     match pb::Consistency::try_from(consistency) {
         Ok(pb::Consistency::Unspecified | pb::Consistency::Linearizable) => Ok(Consistency::Linearizable),
         Ok(pb::Consistency::Stale) => Ok(Consistency::Stale),
-        Err(_) => Err(invalid("consistency", "must be LINEARIZABLE or STALE")),
+        Err(_) => Err(invalid("consistency", format!("is {consistency}; it must be LINEARIZABLE or STALE"))),
     }
 }
 
@@ -203,7 +222,7 @@ pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Sp
             }
         }
         let id = instance.id.clone();
-        let spec = spec(Some(instance), limits).map_err(|error| match error {
+        let spec = stored_spec(instance, limits).map_err(|error| match error {
             Error::Invalid { field, why } => invalid(&format!("{field} of {id:?}"), why),
             other => other,
         })?;
@@ -219,7 +238,7 @@ pub fn restore_mode(mode: i32) -> Result<RestoreMode, Error> {
         Ok(Mode::Unspecified) => Ok(RestoreMode::IntoEmpty),
         Ok(Mode::Keep) => Ok(RestoreMode::Keep),
         Ok(Mode::Replace) => Ok(RestoreMode::Replace),
-        Err(_) => Err(invalid("mode", "must be KEEP or REPLACE")),
+        Err(_) => Err(invalid("mode", format!("is {mode}; it must be KEEP or REPLACE"))),
     }
 }
 
@@ -264,6 +283,9 @@ pub fn new_member(member: Option<pb::Member>) -> Result<Member, Error> {
     let pb::Member { id, name, peer, grpc, rest, .. } = member;
     let address = Address { name, peer, grpc, rest };
     address.validate()?;
+    for (field, address) in [("peer", &address.peer), ("grpc", &address.grpc), ("rest", &address.rest)] {
+        url::check(field, address)?;
+    }
     Ok(Member::new(id, address, Role::Learner))
 }
 

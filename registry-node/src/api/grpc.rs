@@ -8,16 +8,17 @@ use proto::registry::{
     v1 as pb,
     v1::{
         admin_server::{Admin, AdminServer},
+        catalog_server::{Catalog, CatalogServer},
         registry_server::{Registry, RegistryServer},
     },
 };
 use registry_catalog::InstanceId;
 use registry_core::registry::{Error, Member};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding::Gzip};
 use tower::util::MapRequest;
 
 use super::{
-    Api, convert, legacy, pipeline,
+    Api, convert, legacy, paging, pipeline,
     request::{Connection, default_by, within},
     rest, watch,
 };
@@ -28,14 +29,18 @@ type Reply<T> = Result<Response<T>, Status>;
 /// `Pipeline`.
 pub fn routes(api: &Api) -> Router<Api> {
     let bytes_max = api.limits.message_bytes_max;
-    let registry = RegistryServer::new(api.clone()).max_decoding_message_size(bytes_max);
-    let admin = AdminServer::new(api.clone()).max_decoding_message_size(bytes_max);
+    let registry =
+        RegistryServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
+    let admin = AdminServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
+    let catalog =
+        CatalogServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
     let limit = api.limits.body_timeout;
     let timed = move |request: extract::Request| request.map(|body| within(limit, body));
     Router::new()
         .route("/registry.v1.Registry/Watch", post(watch::serve))
         .route_service("/registry.v1.Registry/Pipeline", registry.clone())
         .route_service("/registry.v1.Registry/{*call}", MapRequest::new(registry, timed))
+        .route_service("/registry.v1.Catalog/{*call}", MapRequest::new(catalog, timed))
         .route_service("/registry.v1.Admin/{*call}", MapRequest::new(admin, timed))
         .route_service("/serviceregistry.ServiceRegistry/{*call}", MapRequest::new(legacy::grpc(api), timed))
 }
@@ -76,7 +81,7 @@ impl Registry for Api {
         let by = caller_of(&request);
         let pb::SetStatusRequest { id, status, reg_rev, by: named, why, client, seq } = request.into_inner();
         let id = InstanceId::new(id).map_err(|invalid| self.status(invalid))?;
-        let status = convert::instance_status(status).map_err(|error| self.status(error))?;
+        let status = convert::new_status(status).map_err(|error| self.status(error))?;
         let caller = convert::caller(named, why, client, seq, by).map_err(|error| self.status(error))?;
         let answer = self.registry.set_status(id, status, convert::reg_rev(reg_rev), caller).await;
         let answer = answer.map_err(|error| self.status(error))?;
@@ -144,6 +149,17 @@ impl Registry for Api {
     /// Unreachable: `watch::serve` handles this method and sends pre-encoded messages.
     async fn watch(&self, _: Request<Streaming<pb::WatchRequest>>) -> Reply<Self::WatchStream> {
         Err(Status::unimplemented("Watch is served by a separate route"))
+    }
+}
+
+#[tonic::async_trait]
+impl Catalog for Api {
+    async fn list_instances(
+        &self,
+        request: Request<pb::ListInstancesRequest>,
+    ) -> Reply<pb::ListInstancesResponse> {
+        let page = paging::list(self, request.into_inner(), Response::new).await;
+        page.map_err(|error| Api::status(self, error))
     }
 }
 

@@ -20,15 +20,17 @@ use proto::{
 use registry_catalog::{InstanceId, Record, ServiceName, Spec, Status};
 use registry_core::{
     config::Limits,
+    consensus,
     registry::{Answer, Caller, Consistency, Error},
 };
-use serde::{Deserialize, Serialize};
-use tonic::{Request, Response, Status as GrpcStatus};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+use tonic::{Request, Response, Status as GrpcStatus, codec::CompressionEncoding};
 
 use super::{
     Api, convert,
     reply::Problem,
-    request::{Connection, Message, RestConnection, Segment, default_by},
+    request::{Connection, LegacyMessage, Params, RestConnection, Segment, default_by},
+    suspicious, url, warnings,
 };
 
 /// Routes under `/api/v1/services`.
@@ -44,7 +46,9 @@ pub fn routes() -> Router<Api> {
 
 /// Builds the legacy gRPC service.
 pub fn grpc(api: &Api) -> ServiceRegistryServer<Api> {
-    ServiceRegistryServer::new(api.clone()).max_decoding_message_size(api.limits.message_bytes_max)
+    ServiceRegistryServer::new(api.clone())
+        .max_decoding_message_size(api.limits.message_bytes_max)
+        .accept_compressed(CompressionEncoding::Gzip)
 }
 
 /// An instance in a request. Every field is optional so that validation, unlike the parser, can name a missing or null
@@ -58,6 +62,14 @@ struct Registration {
     port: Option<i64>,
     url: Option<String>,
     health_path: Option<String>,
+}
+
+/// The fields of a listed instance that the registry sets. Clients send them back, so they cause no warning.
+#[derive(Deserialize)]
+#[expect(dead_code, reason = "the values are ignored")]
+struct ReadOnly {
+    last_heartbeat: Option<IgnoredAny>,
+    alive: Option<IgnoredAny>,
 }
 
 /// An instance in a response, with the eight keys of the legacy API.
@@ -78,15 +90,21 @@ struct Listed {
 async fn register(
     State(api): State<Api>,
     via: RestConnection,
-    Message(registration): Message<Registration>,
+    LegacyMessage((registration, _)): LegacyMessage<(Registration, ReadOnly)>,
 ) -> Result<(StatusCode, Json<Listed>), Problem> {
     let spec = spec(registration, &api.limits).map_err(|error| api.problem(error))?;
+    warnings::add(suspicious::values(&spec));
     let answer = api.registry.register(spec, None, caller(via.by("legacy rest"))).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok((StatusCode::CREATED, Json(listed(&answer.value))))
 }
 
-async fn heartbeat(State(api): State<Api>, Segment(id): Segment) -> Result<StatusCode, Problem> {
+/// Here and in `deregister`, `Params` rejects a fencing token, which the legacy API would not check.
+async fn heartbeat(
+    State(api): State<Api>,
+    Segment(id): Segment,
+    _: Params<()>,
+) -> Result<StatusCode, Problem> {
     match renew(&api, id.clone()).await.map_err(|error| api.problem(error))? {
         true => Ok(StatusCode::OK),
         false => Err(Problem::lease_lost(&id)),
@@ -96,6 +114,7 @@ async fn heartbeat(State(api): State<Api>, Segment(id): Segment) -> Result<Statu
 async fn deregister(
     State(api): State<Api>,
     Segment(id): Segment,
+    _: Params<()>,
     via: RestConnection,
 ) -> Result<StatusCode, Problem> {
     let done = remove_instance(&api, id, via.by("legacy rest")).await;
@@ -166,8 +185,15 @@ impl ServiceRegistry for Api {
 /// other result.
 async fn renew(api: &Api, id: String) -> Result<bool, Error> {
     let Ok(id) = InstanceId::new(id) else { return Ok(false) };
-    let answer = api.registry.heartbeat(vec![(id, None)]).await?;
-    Ok(answer.value == [true])
+    match api.registry.heartbeat(vec![(id, None)]).await {
+        Ok(answer) => Ok(answer.value == [true]),
+        // Legacy clients expect 503 without a quorum. An unconfirmed heartbeat changes no record.
+        Err(Error::Consensus(consensus::Error::Unknown { why })) => {
+            let why = format!("the leader did not confirm the heartbeat: {why}");
+            Err(consensus::Error::NotReady { why }.into())
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Deregisters an instance. An invalid id is treated as already deregistered.
@@ -205,15 +231,17 @@ fn spec(registration: Registration, limits: &Limits) -> Result<Spec, Error> {
     let service = required("serviceName", registration.service_name)?;
     let url = required("url", registration.url)?;
     let health_path = required("healthPath", registration.health_path)?;
-    let port = u16::try_from(registration.port.unwrap_or(0));
+    let port = registration.port.unwrap_or(0);
+    let invalid_port = |_| convert::invalid("port", format!("is {port}; it must be between 0 and 65535"));
     let spec = Spec {
         host: registration.host.unwrap_or_default().into(),
-        port: port.map_err(|_| convert::invalid("port", "must be between 0 and 65535"))?,
+        port: u16::try_from(port).map_err(invalid_port)?,
         health_path: health_path.into(),
         ttl_ms: limits.ttl_default.as_millis() as u32,
         ..Spec::new(InstanceId::new(id)?, ServiceName::new(service)?, url)
     };
     spec.validate(&limits.spec())?;
+    url::check_legacy(&spec.url)?;
     Ok(spec)
 }
 

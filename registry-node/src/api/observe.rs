@@ -1,4 +1,5 @@
-//! Request middleware: records metrics per operation, enforces the stream limit and catches panics.
+//! Request middleware: checks the origin and the stream limit, finishes the response, records metrics per operation
+//! and catches panics.
 
 use std::{panic::AssertUnwindSafe, time::Instant};
 
@@ -10,15 +11,21 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
-use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
+use tokio::{
+    sync::{OwnedSemaphorePermit, TryAcquireError},
+    time::timeout,
+};
 use tonic::Code;
 
 use super::{
     Api,
+    compression::Encoding,
+    event_source::Reconnect,
+    origin,
     overload::{self, Limit},
     reply::{self, Problem},
-    request::{Connection, is_grpc},
-    slow_consumer,
+    request::{Connection, discard, is_grpc},
+    slow_consumer, warnings,
 };
 
 /// Runs a request. A panic fails only that request, even if others share its connection.
@@ -28,18 +35,24 @@ pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Re
     let call = operation(&request);
     let streams = matches!(call, Some(("pipeline" | "watch", _)));
     let permit = streams.then(|| permit(&request)).flatten();
+    let grpc_list = grpc && matches!(call, Some(("list" | "list_services" | "history", _)));
+    let (encoding, reconnect) = (Encoding::of(&request, grpc_list), Reconnect::of(&request));
     let served = async {
+        if let Err(problem) = origin::check(&request) {
+            let _ = Box::pin(timeout(api.limits.body_timeout, discard(request.into_body()))).await; // refused either way
+            return refuse(grpc, Code::PermissionDenied, problem);
+        }
         let Ok(permit) = permit.transpose() else {
             let max = api.limits.streams_per_connection_max as usize;
             api.refusals.note(Limit::Streams, max);
             return overload::refuse(grpc, Limit::Streams, max);
         };
-        let response = next.run(request).await;
+        let response = encoding.apply(warnings::report(next.run(request)).await).await;
         let response = if is_long(call) { response.map(slow_consumer::in_chunks) } else { response };
         if let Some(permit) = permit { overload::hold_permit(permit, response) } else { response }
     };
     let response = match AssertUnwindSafe(served).catch_unwind().await {
-        Ok(response) => response,
+        Ok(response) => reconnect.apply(response),
         Err(_) => {
             tracing::error!(operation = call.map(|(operation, _)| operation), "a request panicked");
             refuse(grpc, Code::Internal, Problem::internal("a bug on this node"))
@@ -114,7 +127,7 @@ fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
         "Registry/Deregister" => "deregister",
         "Registry/History" => "history",
         "Registry/SetStatus" => "set_status",
-        "Registry/List" => "list",
+        "Registry/List" | "Catalog/ListInstances" => "list",
         "Registry/Get" => "get",
         "Registry/ListServices" => "list_services",
         "Registry/Pipeline" => "pipeline",

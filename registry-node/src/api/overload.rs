@@ -26,7 +26,9 @@ use tower::ServiceExt as _;
 use tracing::warn;
 
 use super::{
-    convert, health,
+    convert,
+    event_source::Reconnect,
+    health,
     reply::Problem,
     request::{Connection, discard, is_grpc},
 };
@@ -127,7 +129,7 @@ pub fn too_many_connections(max: usize, router: Router) -> Router {
             return response;
         }
         let grpc = is_grpc(request.headers());
-        let mut response = refuse(grpc, Limit::Connections, max);
+        let mut response = Reconnect::of(&request).apply(refuse(grpc, Limit::Connections, max));
         if request.version() < Version::HTTP_2 {
             // Closing a connection with an unread body resets it, and the client would lose the response.
             discard(request.into_body()).await;

@@ -131,7 +131,7 @@ impl PipelineState {
     fn set_status(&mut self, seq: u64, call: pb::SetStatusRequest) -> Result<(), Error> {
         let pb::SetStatusRequest { id, status, reg_rev, by, why, client, seq: number } = call;
         let caller = self.caller(by, why, client, number)?;
-        let status = convert::instance_status(status)?;
+        let status = convert::new_status(status)?;
         self.calls.set_status(seq, InstanceId::new(id)?, status, convert::reg_rev(reg_rev), caller);
         Ok(())
     }

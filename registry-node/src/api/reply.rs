@@ -8,7 +8,7 @@ use axum::{
 use registry_core::registry::{Error, Member};
 use serde::Serialize;
 
-use super::{Api, convert};
+use super::{Api, convert, event_source::TemporaryError, input};
 
 /// A problem's code, stored in the response extensions for the request metrics.
 #[derive(Clone, Copy)]
@@ -62,6 +62,11 @@ impl Problem {
         Problem::refused(StatusCode::BAD_REQUEST, "MALFORMED", "malformed request", detail.into())
     }
 
+    /// A browser sent a state-changing request for another site's page.
+    pub fn cross_origin(detail: String) -> Problem {
+        Problem::refused(StatusCode::FORBIDDEN, "CROSS_ORIGIN", "cross-origin request rejected", detail)
+    }
+
     /// The request body exceeds the size limit.
     pub fn too_large(bytes_max: usize) -> Problem {
         let detail = format!("the request body exceeds the limit of {bytes_max} bytes");
@@ -106,14 +111,26 @@ impl Problem {
     }
 }
 
+impl From<input::Error> for Problem {
+    fn from(error: input::Error) -> Problem {
+        match error {
+            input::Error::Malformed(detail) => Problem::malformed(detail),
+            input::Error::Invalid { field, why } => Problem::of(&Error::Invalid { field, why }, None),
+        }
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).expect("the value came from a StatusCode");
         let retry = (self.retryable && matches!(self.status, 429 | 503 | 507))
             .then_some(convert::RETRY_AFTER.as_secs());
         let code = Code(self.code);
-        let mut response = (status, Json(self)).into_response();
+        let mut response = (status, Json(&self)).into_response();
         response.extensions_mut().insert(code);
+        if retry.is_some() {
+            response.extensions_mut().insert(TemporaryError(self.detail));
+        }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         if let Some(seconds) = retry {

@@ -1,4 +1,7 @@
 //! Request extractors. Each rejects malformed input with a problem response.
+//!
+//! A route reads all of its fields with exactly one of [`Params`], [`Input`] and [`Message`]. Each fills `T` from the
+//! path parameters, the query and the body as `input` describes, and adds its warnings to the response.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -11,7 +14,7 @@ use std::{
 use axum::{
     BoxError,
     body::{Body, HttpBody},
-    extract::{FromRequest, FromRequestParts, Path, Query, Request},
+    extract::{FromRequest, FromRequestParts, Path, RawPathParams, Request},
     http::{Extensions, HeaderMap, header, request::Parts},
 };
 use bytes::{Bytes, BytesMut};
@@ -24,7 +27,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Api, reply::Problem};
+use super::{Api, input, reply::Problem, warnings};
 
 /// Returns whether the request is gRPC, which determines the format of an error response.
 pub fn is_grpc(headers: &HeaderMap) -> bool {
@@ -97,39 +100,89 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Segment, Problem> {
         match Path::from_request_parts(parts, state).await {
             Ok(Path(segment)) => Ok(Segment(segment)),
-            Err(rejection) => Err(Problem::malformed(rejection.body_text())),
+            Err(_) => Err(invalid_path(parts)),
         }
     }
 }
 
-/// The query string, parsed as `T`.
+fn invalid_path(parts: &Parts) -> Problem {
+    let path = input::quote(parts.uri.path());
+    Problem::malformed(format!("the path {path} is not percent-encoded UTF-8; write % as %25"))
+}
+
+/// The fields of a request whose body is not read.
 pub struct Params<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Params<T>, Problem> {
-        match Query::try_from_uri(&parts.uri) {
-            Ok(Query(params)) => Ok(Params(params)),
-            Err(rejection) => Err(Problem::malformed(rejection.body_text())),
-        }
+        fields(parts, input::Body::Optional(&[])).await.map(Params)
     }
 }
 
-/// A JSON body. The content type is ignored.
+/// The fields of a request that may have a body.
+pub struct Input<T>(pub T);
+
+impl<T: DeserializeOwned> FromRequest<Api> for Input<T> {
+    type Rejection = Problem;
+    async fn from_request(request: Request, api: &Api) -> Result<Input<T>, Problem> {
+        let (mut parts, body) = with_body(request, api).await?;
+        fields(&mut parts, input::Body::Optional(&body)).await.map(Input)
+    }
+}
+
+/// The fields of a request that must have a JSON body. The content type is ignored.
 pub struct Message<T>(pub T);
 
 impl<T: DeserializeOwned> FromRequest<Api> for Message<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, api: &Api) -> Result<Message<T>, Problem> {
-        let late = |_| Problem::malformed("timed out reading the request body");
-        let body = timeout(api.limits.body_timeout, read(request, api.limits.message_bytes_max))
-            .await
-            .map_err(late)??;
-        match serde_json::from_slice(&body) {
-            Ok(message) => Ok(Message(message)),
-            Err(error) => Err(Problem::malformed(format!("invalid request body: {error}"))),
+        let (mut parts, body) = with_body(request, api).await?;
+        fields(&mut parts, input::Body::Required(&body)).await.map(Message)
+    }
+}
+
+/// The JSON body of a legacy request. The query is ignored, as it is by the original registry.
+pub struct LegacyMessage<T>(pub T);
+
+impl<T: DeserializeOwned> FromRequest<Api> for LegacyMessage<T> {
+    type Rejection = Problem;
+    async fn from_request(request: Request, api: &Api) -> Result<LegacyMessage<T>, Problem> {
+        let (_, body) = with_body(request, api).await?;
+        read_fields(input::Request { path: &[], query: "", body: input::Body::Legacy(&body) })
+            .map(LegacyMessage)
+    }
+}
+
+async fn fields<T: DeserializeOwned>(parts: &mut Parts, body: input::Body<'_>) -> Result<T, Problem> {
+    let path = RawPathParams::from_request_parts(parts, &()).await.map_err(|_| invalid_path(parts))?;
+    let path: Vec<_> = path.iter().collect();
+    read_fields(input::Request { path: &path, query: parts.uri.query().unwrap_or_default(), body })
+}
+
+fn read_fields<T: DeserializeOwned>(request: input::Request<'_>) -> Result<T, Problem> {
+    let (message, ignored) = input::read(request);
+    warnings::add(ignored);
+    Ok(message?)
+}
+
+/// Reads the whole body of a write, within the limits on its size and time.
+async fn with_body(request: Request, api: &Api) -> Result<(Parts, Bytes), Problem> {
+    let (parts, body) = request.into_parts();
+    // The API has no entity tags. Ignoring these headers would allow the write that the client meant to prevent.
+    for name in ["if-match", "if-none-match"] {
+        if parts.headers.contains_key(name) {
+            let why = "is not supported; use the parameter expected_revision or reg_rev".to_owned();
+            return Err(input::Error::Invalid { field: name.to_owned(), why }.into());
         }
     }
+    if body.is_end_stream() {
+        return Ok((parts, Bytes::new()));
+    }
+    let late = |_| Problem::malformed("timed out reading the request body");
+    let read = read(&parts.headers, body, api.limits.message_bytes_max);
+    let body = timeout(api.limits.body_timeout, read).await.map_err(late)??;
+    Ok((parts, body))
 }
 
 /// Wraps a body so that it fails if it is incomplete `limit` after the first wait for it. tonic has no such timeout.
@@ -171,11 +224,10 @@ impl HttpBody for Timed {
     }
 }
 
-async fn read(request: Request, bytes_max: usize) -> Result<Bytes, Problem> {
-    let content_length = request.headers().get(header::CONTENT_LENGTH);
+async fn read(headers: &HeaderMap, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+    let content_length = headers.get(header::CONTENT_LENGTH);
     let content_length =
         content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
-    let mut body = request.into_body();
     if content_length > bytes_max {
         return Err(refuse(body, bytes_max).await);
     }

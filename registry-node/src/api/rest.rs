@@ -3,10 +3,10 @@
 use std::{convert::Infallible, io, time::Duration};
 
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::Body,
     extract::State,
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode, Uri, header},
     response::{
         IntoResponse, Response,
         sse::{self, Sse},
@@ -17,34 +17,39 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use proto::registry::v1 as pb;
 use registry_catalog::InstanceId;
-use registry_core::registry::{Consistency, Error, Update, Watcher};
+use registry_core::registry::{Caller, Consistency, Error, Update, Watcher};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Api, convert,
+    Api,
+    compression::LargeStream,
+    convert, event_source, input, paging,
     reply::Problem,
-    request::{Message, Params, RestConnection, Segment},
-    slow_consumer,
+    request::{Input, Message, Params, RestConnection},
+    slow_consumer, suspicious, warnings,
 };
 
 /// Default and maximum duration of a long poll. Proxies commonly time out after one minute.
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const WAIT_MAX: Duration = Duration::from_secs(55);
 
+/// Smallest snapshot whose long poll is compressed, in instances. This many take about 4 KiB.
+const COMPRESSED_RESET_MIN: usize = 20;
+
 type Reply<T> = Result<Json<T>, Problem>;
 
 /// Routes under `/v1`.
 pub fn routes() -> Router<Api> {
     Router::new()
-        .route("/v1/instances", get(list_all))
+        .route("/v1/instances", get(list))
         .route("/v1/instances/{id}", put(register).get(get_instance).delete(deregister))
         .route("/v1/instances/{id}/heartbeat", post(heartbeat))
         .route("/v1/instances/{id}/history", get(history))
         .route("/v1/instances/{id}/status", put(set_status))
         .route("/v1/services", get(services))
-        .route("/v1/services/{service}", get(list_service))
+        .route("/v1/services/{service}", get(list))
         .route("/v1/watch", get(watch))
         .route("/v1/status", get(status))
         .route("/v1/members", get(members).post(add_learner))
@@ -58,40 +63,38 @@ pub fn routes() -> Router<Api> {
 
 // ---- writes ----
 
-/// Query parameters of writes.
-#[derive(Deserialize)]
-struct WriteQuery {
-    /// Applies only to registrations.
+/// The fields of a registration that are not part of the instance.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RegisterOptions {
     expected_revision: Option<u64>,
-    /// Applies to all other writes.
-    #[serde(default)]
-    reg_rev: u64,
-    #[serde(default)]
     by: String,
-    #[serde(default)]
     why: String,
-    #[serde(default)]
     client: String,
-    #[serde(default)]
     seq: u64,
+    /// The instance's weight, which is read here too to distinguish 0 from an absent value.
+    weight: Option<u32>,
 }
 
 async fn register(
     State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<WriteQuery>,
+    uri: Uri,
     via: RestConnection,
-    Message(mut instance): Message<pb::Instance>,
+    Message((instance, options)): Message<(pb::Instance, RegisterOptions)>,
 ) -> Result<(StatusCode, Json<pb::RegisterResponse>), Problem> {
-    if instance.id.is_empty() {
-        instance.id = id;
-    } else if instance.id != id {
-        return Err(api.problem(convert::invalid("id", "in the body does not match the path")));
+    let RegisterOptions { expected_revision, by, why, client, seq, weight } = options;
+    let fix = "use expected_revision for a conditional registration";
+    input::reject_parameters(uri.query().unwrap_or_default(), &["reg_rev", "mod_rev"], fix)?;
+    // A client may send back a record that it has read, so these fields are not an error in the body.
+    if expected_revision.is_none() && (instance.reg_rev != 0 || instance.mod_rev != 0) {
+        warnings::add([format!("regRev, modRev: are set by the registry and were ignored; {fix}")]);
+    }
+    if weight == Some(0) {
+        warnings::add(["weight: is 0, which selects the default; set a status to stop traffic".to_owned()]);
     }
     let spec = convert::spec(Some(instance), &api.limits).map_err(|error| api.problem(error))?;
-    let WriteQuery { expected_revision, reg_rev, by, why, client, seq } = query;
-    reject_parameter(&api, reg_rev != 0, "reg_rev")?;
-    let caller = convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))?;
+    warnings::add(suspicious::values(&spec));
+    let caller = caller(&api, &via, [by, why, client], seq)?;
     let answer =
         api.registry.register(spec, expected_revision, caller).await.map_err(|error| api.problem(error))?;
     let instance = Some(convert::instance(&answer.value));
@@ -101,108 +104,94 @@ async fn register(
 
 async fn deregister(
     State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<WriteQuery>,
     via: RestConnection,
+    Input(request): Input<pb::DeregisterRequest>,
 ) -> Reply<pb::DeregisterResponse> {
+    let pb::DeregisterRequest { id, reg_rev, by, why, client, seq } = request;
     let id = instance_id(&api, id)?;
-    let WriteQuery { expected_revision, reg_rev, by, why, client, seq } = query;
-    reject_parameter(&api, expected_revision.is_some(), "expected_revision")?;
-    let caller = convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))?;
+    let caller = caller(&api, &via, [by, why, client], seq)?;
     let answer = api.registry.deregister(id, convert::reg_rev(reg_rev), caller).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok(Json(pb::DeregisterResponse { header: Some(convert::header(&answer.header)), found: answer.value }))
 }
 
-async fn heartbeat(
-    State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<WriteQuery>,
-) -> Reply<pb::HeartbeatResponse> {
-    let beat = (instance_id(&api, id.clone())?, convert::reg_rev(query.reg_rev));
-    reject_parameter(&api, query.expected_revision.is_some(), "expected_revision")?;
+async fn heartbeat(State(api): State<Api>, Input(request): Input<pb::Beat>) -> Reply<pb::HeartbeatResponse> {
+    let beat = (instance_id(&api, request.id.clone())?, convert::reg_rev(request.reg_rev));
     let answer = api.registry.heartbeat(vec![beat]).await.map_err(|error| api.problem(error))?;
     match answer.value[..] {
         [true] => Ok(Json(convert::heartbeat(answer))),
-        _ => Err(Problem::lease_lost(&id)),
+        _ => Err(Problem::lease_lost(&request.id)),
     }
 }
 
 async fn set_status(
     State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<WriteQuery>,
     via: RestConnection,
-    Message(body): Message<pb::SetStatusRequest>,
+    Input(request): Input<pb::SetStatusRequest>,
 ) -> Reply<pb::SetStatusResponse> {
-    if !body.id.is_empty() && body.id != id {
-        return Err(api.problem(convert::invalid("id", "in the body does not match the path")));
-    }
+    let pb::SetStatusRequest { id, status, reg_rev, by, why, client, seq } = request;
     let id = instance_id(&api, id)?;
-    reject_parameter(&api, query.expected_revision.is_some(), "expected_revision")?;
-    let status = convert::instance_status(body.status).map_err(|error| api.problem(error))?;
-    // Fields that are unset in the body fall back to the query parameters.
-    let or = |field: String, query: String| if field.is_empty() { query } else { field };
-    let reg_rev = convert::reg_rev(if body.reg_rev == 0 { query.reg_rev } else { body.reg_rev });
-    let seq = if body.client.is_empty() { query.seq } else { body.seq };
-    let (by, why, client) = (or(body.by, query.by), or(body.why, query.why), or(body.client, query.client));
-    let caller = convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))?;
-    let answer = api.registry.set_status(id, status, reg_rev, caller).await;
+    let status = convert::new_status(status).map_err(|error| api.problem(error))?;
+    let caller = caller(&api, &via, [by, why, client], seq)?;
+    let answer = api.registry.set_status(id, status, convert::reg_rev(reg_rev), caller).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     let instance = Some(convert::instance(&answer.value));
     Ok(Json(pb::SetStatusResponse { header: Some(convert::header(&answer.header)), instance }))
 }
 
+fn caller(
+    api: &Api,
+    via: &RestConnection,
+    [by, why, client]: [String; 3],
+    seq: u64,
+) -> Result<Caller, Problem> {
+    if client.is_empty() && seq != 0 {
+        warnings::add([format!(
+            "seq: is {seq}, but has no effect without client; send both to make a retry safe"
+        )]);
+    }
+    convert::caller(by, why, client, seq, via.by("rest")).map_err(|error| api.problem(error))
+}
+
 // ---- reads ----
 
-/// Query parameters of reads.
-#[derive(Deserialize)]
-struct ReadQuery {
-    #[serde(default)]
-    consistency: Freshness,
-    #[serde(default)]
+/// The parameters of a list of instances.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListQuery {
+    service: Option<String>,
+    consistency: pb::Consistency,
     min_revision: u64,
     /// Lists instances as of this revision. 0 selects the current state.
-    #[serde(default)]
+    #[serde(alias = "at_revision")]
     at: u64,
-    /// Applies only to history requests.
-    #[serde(default)]
-    limit: u32,
+    page_size: Option<u32>,
+    page_token: Option<String>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Freshness {
-    #[default]
-    Linearizable,
-    Stale,
-}
-
-impl From<Freshness> for Consistency {
-    fn from(freshness: Freshness) -> Consistency {
-        match freshness {
-            Freshness::Linearizable => Consistency::Linearizable,
-            Freshness::Stale => Consistency::Stale,
-        }
-    }
-}
-
-async fn list_all(State(api): State<Api>, Params(query): Params<ReadQuery>) -> Result<Response, Problem> {
-    list(&api, String::new(), query).await
-}
-
-async fn list_service(
+async fn list(
     State(api): State<Api>,
-    Segment(service): Segment,
-    Params(query): Params<ReadQuery>,
+    uri: Uri,
+    Params(query): Params<ListQuery>,
 ) -> Result<Response, Problem> {
-    list(&api, service, query).await
-}
-
-async fn list(api: &Api, service: String, query: ReadQuery) -> Result<Response, Problem> {
+    reject_filters(&uri)?;
+    let ListQuery { service, consistency, min_revision, at, page_size, page_token } = query;
+    let service = service_parameter(service);
+    if page_size.is_some() || page_token.is_some() {
+        let request = pb::ListInstancesRequest {
+            service,
+            consistency: consistency.into(),
+            min_revision,
+            at_revision: at,
+            page_size: page_size.unwrap_or_default(),
+            page_token: page_token.unwrap_or_default(),
+        };
+        let page = paging::list(&api, request, |page| Json(page).into_response()).await;
+        return page.map_err(|error| api.problem(error));
+    }
     let service = convert::service_filter(service).map_err(|error| api.problem(error))?;
-    let answer = match query.at {
-        0 => api.registry.list(service, query.consistency.into(), query.min_revision).await,
+    let answer = match at {
+        0 => api.registry.list(service, consistency_of(&api, consistency.into())?, min_revision).await,
         revision => api.registry.list_at(service, revision).await,
     };
     let answer = answer.map_err(|error| api.problem(error))?;
@@ -212,12 +201,11 @@ async fn list(api: &Api, service: String, query: ReadQuery) -> Result<Response, 
 
 async fn get_instance(
     State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<ReadQuery>,
+    Params(request): Params<pb::GetRequest>,
 ) -> Reply<pb::GetResponse> {
+    let pb::GetRequest { id, consistency, min_revision } = request;
     let id = instance_id(&api, id)?;
-    reject_parameter(&api, query.at != 0, "at")?;
-    let answer = api.registry.get(id.clone(), query.consistency.into(), query.min_revision).await;
+    let answer = api.registry.get(id.clone(), consistency_of(&api, consistency)?, min_revision).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     let Some(record) = answer.value else {
         return Err(api.problem(Error::NotFound { id: id.to_string() }));
@@ -228,23 +216,58 @@ async fn get_instance(
 
 async fn history(
     State(api): State<Api>,
-    Segment(id): Segment,
-    Params(query): Params<ReadQuery>,
+    Params(request): Params<pb::HistoryRequest>,
 ) -> Reply<pb::HistoryResponse> {
+    let pb::HistoryRequest { id, limit, consistency, min_revision } = request;
     let id = instance_id(&api, id)?;
-    reject_parameter(&api, query.at != 0, "at")?;
-    let limit = convert::history_limit(query.limit).map_err(|error| api.problem(error))?;
-    let answer = api.registry.history(id, limit, query.consistency.into(), query.min_revision).await;
+    let limit = convert::history_limit(limit).map_err(|error| api.problem(error))?;
+    let answer = api.registry.history(id, limit, consistency_of(&api, consistency)?, min_revision).await;
     answer.map(|answer| Json(convert::history(answer))).map_err(|error| api.problem(error))
+}
+
+#[derive(Deserialize)]
+struct ServiceFilter {
+    service: Option<String>,
 }
 
 async fn services(
     State(api): State<Api>,
-    Params(query): Params<ReadQuery>,
+    uri: Uri,
+    Params((request, filter)): Params<(pb::ListServicesRequest, ServiceFilter)>,
 ) -> Reply<pb::ListServicesResponse> {
-    reject_parameter(&api, query.at != 0, "at")?;
-    let answer = api.registry.services(query.consistency.into(), query.min_revision).await;
-    answer.map(|answer| Json(convert::services(answer))).map_err(|error| api.problem(error))
+    reject_filters(&uri)?;
+    let fix = "only lists of instances have pages";
+    input::reject_parameters(uri.query().unwrap_or_default(), &["page_size", "page_token"], fix)?;
+    let only =
+        convert::service_filter(service_parameter(filter.service)).map_err(|error| api.problem(error))?;
+    let answer =
+        api.registry.services(consistency_of(&api, request.consistency)?, request.min_revision).await;
+    let mut answer = answer.map_err(|error| api.problem(error))?;
+    answer.value.retain(|service| only.as_ref().is_none_or(|only| service.name == *only));
+    Ok(Json(convert::services(answer)))
+}
+
+/// Rejects the filters that a client could expect. It would otherwise take the whole list for the matching instances.
+fn reject_filters(uri: &Uri) -> Result<(), input::Error> {
+    let filters = ["id", "status", "healthy", "passing", "zone", "version", "tag", "tags", "host", "filter"];
+    input::reject_parameters(uri.query().unwrap_or_default(), &filters, "the only filter is service")
+}
+
+/// Returns the service to list, and warns about a value that probably selects something else than intended.
+fn service_parameter(service: Option<String>) -> String {
+    match service.as_deref() {
+        Some("") => warnings::add(["service: is empty, which selects all services".to_owned()]),
+        Some(name) if name.trim() != name => {
+            let why = "the surrounding white space is part of the name. In a query, write + as %2B";
+            warnings::add([format!("service: is {}; {why}", input::quote(name))]);
+        }
+        _ => {}
+    }
+    service.unwrap_or_default()
+}
+
+fn consistency_of(api: &Api, consistency: i32) -> Result<Consistency, Problem> {
+    convert::consistency(consistency).map_err(|error| api.problem(error))
 }
 
 // ---- watch ----
@@ -256,6 +279,7 @@ struct WatchQuery {
     service: String,
     #[serde(default)]
     cluster_id: String,
+    #[serde(alias = "after_revision")]
     since: Option<u64>,
     #[serde(default)]
     min_revision: u64,
@@ -264,10 +288,12 @@ struct WatchQuery {
 
 async fn watch(
     State(api): State<Api>,
+    uri: Uri,
     Params(query): Params<WatchQuery>,
     headers: HeaderMap,
     via: RestConnection,
 ) -> Result<Response, Problem> {
+    reject_filters(&uri)?;
     let wait = wait(query.wait.as_deref()).map_err(|error| api.problem(error))?;
     let service = convert::service_filter(query.service).map_err(|error| api.problem(error))?;
     let WatchQuery { cluster_id, since, min_revision, .. } = query;
@@ -282,15 +308,17 @@ async fn watch(
     };
     let watcher = api.registry.watch(service, &cluster_id, since, min_revision, via.peer()).await;
     let watcher = watcher.map_err(|error| api.problem(error))?;
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-    if accept.contains("text/event-stream") {
+    if event_source::accepts_events(&headers) {
         let events = server_sent(api, watcher, via.stop()).await?;
         return Ok(Sse::new(slow_consumer::track_reads(events)).into_response());
     }
     let update = long_poll(watcher, Instant::now() + wait, via.stop()).await;
     let update = update.map_err(|error| api.problem(error))?;
+    let large =
+        matches!(&update, Update::Reset { snapshot, .. } if snapshot.part(0).len() >= COMPRESSED_RESET_MIN);
     let body = Body::from_stream(slow_consumer::track_reads(polled(messages(&api, update))));
-    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    let large = large.then_some(Extension(LargeStream));
+    Ok(([(header::CONTENT_TYPE, "application/json")], large, body).into_response())
 }
 
 /// Waits for the next change or snapshot. At the deadline or at shutdown, returns a progress update instead.
@@ -372,7 +400,10 @@ fn wait(text: Option<&str>) -> Result<Duration, Error> {
     match humantime::parse_duration(text) {
         Ok(wait) => Ok(wait.min(WAIT_MAX)),
         Err(_) if text == "0" => Ok(Duration::ZERO),
-        Err(_) => Err(convert::invalid("wait", "must be a duration such as 30s")),
+        Err(_) => Err(convert::invalid(
+            "wait",
+            format!("is {}; it must be a duration such as 30s", input::quote(text)),
+        )),
     }
 }
 
@@ -396,41 +427,46 @@ async fn add_learner(
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
-async fn promote(State(api): State<Api>, Segment(id): Segment) -> Reply<pb::MembersResponse> {
+#[derive(Deserialize)]
+struct MemberId {
+    id: String,
+}
+
+async fn promote(
+    State(api): State<Api>,
+    Input(MemberId { id }): Input<MemberId>,
+) -> Reply<pb::MembersResponse> {
     let id = node_id(&api, &id)?;
     let answer = api.registry.promote(id).await;
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
-async fn remove_member(State(api): State<Api>, Segment(id): Segment) -> Reply<pb::MembersResponse> {
+async fn remove_member(
+    State(api): State<Api>,
+    Input(MemberId { id }): Input<MemberId>,
+) -> Reply<pb::MembersResponse> {
     let id = node_id(&api, &id)?;
     let answer = api.registry.remove_member(id).await;
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
-#[derive(Deserialize)]
-struct TransferQuery {
-    #[serde(default)]
-    to: u64,
-}
-
 async fn transfer(
     State(api): State<Api>,
-    Params(query): Params<TransferQuery>,
+    Input(pb::TransferLeadershipRequest { to }): Input<pb::TransferLeadershipRequest>,
 ) -> Reply<pb::TransferLeadershipResponse> {
-    let answer = api.registry.transfer((query.to != 0).then_some(query.to)).await;
+    let answer = api.registry.transfer((to != 0).then_some(to)).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok(Json(pb::TransferLeadershipResponse { header: Some(convert::header(&answer.header)) }))
 }
 
-async fn snapshot(State(api): State<Api>) -> Reply<pb::SnapshotResponse> {
+async fn snapshot(State(api): State<Api>, _: Input<()>) -> Reply<pb::SnapshotResponse> {
     let answer = api.registry.snapshot().await.map_err(|error| api.problem(error))?;
     let header = Some(convert::header(&answer.header));
     Ok(Json(pb::SnapshotResponse { header, snapshot_index: answer.value }))
 }
 
 /// Streams a backup file.
-async fn backup(State(api): State<Api>, via: RestConnection) -> Result<Response, Problem> {
+async fn backup(State(api): State<Api>, _: Params<()>, via: RestConnection) -> Result<Response, Problem> {
     let answer = api.registry.backup().await.map_err(|error| api.problem(error))?;
     let name = format!("attachment; filename=\"registry-{}.snapshot\"", answer.header.revision);
     let body = Body::from_stream(until_stopped(convert::backup(answer), via.stop()));
@@ -467,18 +503,9 @@ async fn restore(
     answer.map(|answer| Json(convert::restore(&answer))).map_err(|error| api.problem(error))
 }
 
-async fn release_leases(State(api): State<Api>) -> Reply<pb::ReleaseLeasesResponse> {
+async fn release_leases(State(api): State<Api>, _: Input<()>) -> Reply<pb::ReleaseLeasesResponse> {
     let answer = api.registry.release_leases();
     answer.map(|answer| Json(convert::released(answer))).map_err(|error| api.problem(error))
-}
-
-/// Rejects a parameter that belongs to other calls. Ignoring it like an unknown parameter would drop a condition that
-/// the client relies on.
-fn reject_parameter(api: &Api, is_set: bool, parameter: &str) -> Result<(), Problem> {
-    match is_set {
-        true => Err(api.problem(convert::invalid(parameter, "is not supported by this call"))),
-        false => Ok(()),
-    }
 }
 
 fn instance_id(api: &Api, id: String) -> Result<InstanceId, Problem> {
@@ -486,5 +513,6 @@ fn instance_id(api: &Api, id: String) -> Result<InstanceId, Problem> {
 }
 
 fn node_id(api: &Api, id: &str) -> Result<u64, Problem> {
-    id.parse().map_err(|_| api.problem(convert::invalid("id", "is not a valid node id")))
+    let why = || format!("is {}; a node id is a number, as listed by GET /v1/members", input::quote(id));
+    id.parse().map_err(|_| api.problem(convert::invalid("id", why())))
 }

@@ -16,10 +16,14 @@ pub async fn exposition(api: &Api) -> prometheus::Result<String> {
     api.metrics.note(&node_gauges(&api.registry));
     let own = TextEncoder::new().encode_to_string(&api.metrics.gather())?;
     let (registry, mut text) = (api.registry.clone(), own.clone());
+    let per_instance = api.limits.instance_metrics;
     let with_instances = move || {
         // Omit the legacy gauges until the node has caught up, so that instances do not appear to vanish.
         if let Ok(records) = registry.applied() {
-            write_legacy_gauges(&records, &mut text);
+            if per_instance {
+                write_instance_gauges(&records, &mut text);
+            }
+            write_count_gauges(records.len(), &mut text);
         }
         text
     };
@@ -60,11 +64,12 @@ fn node_gauges(registry: &Registry) -> NodeGauges {
     }
 }
 
-/// Writes the legacy gauges.
-fn write_legacy_gauges(records: &[Arc<Record>], out: &mut String) {
-    let gauge = |out: &mut String, name: &str, help: &str| {
-        out.extend(["# HELP ", name, " ", help, "\n# TYPE ", name, " gauge\n"]);
-    };
+fn gauge(out: &mut String, name: &str, help: &str) {
+    out.extend(["# HELP ", name, " ", help, "\n# TYPE ", name, " gauge\n"]);
+}
+
+/// Writes the legacy gauge that has one series per instance.
+fn write_instance_gauges(records: &[Arc<Record>], out: &mut String) {
     let help = "1 for an instance that takes requests, 0 for one that is draining or in maintenance";
     gauge(out, "service_registry_instance_alive", help);
     for Record { spec, .. } in records.iter().map(|record| &**record) {
@@ -74,9 +79,13 @@ fn write_legacy_gauges(records: &[Arc<Record>], out: &mut String) {
         escape(spec.service.as_str(), out);
         out.push_str(if spec.status == Status::Up { "\"} 1\n" } else { "\"} 0\n" });
     }
+}
+
+/// Writes the legacy gauges of the number of instances.
+fn write_count_gauges(count: usize, out: &mut String) {
     for name in ["service_registry_registered_services", "service_registry_registered_services_total"] {
         gauge(out, name, "Registered instances");
-        out.extend([name, " ", &records.len().to_string(), "\n"]);
+        out.extend([name, " ", &count.to_string(), "\n"]);
     }
 }
 
@@ -104,7 +113,8 @@ mod tests {
             Arc::new(Record { spec, reg_rev: 1, mod_rev: 1, changed: Arc::default() })
         };
         let mut out = String::new();
-        write_legacy_gauges(&[record(r"\\x\", Status::Up), record("y", Status::Draining)], &mut out);
+        write_instance_gauges(&[record(r"\\x\", Status::Up), record("y", Status::Draining)], &mut out);
+        write_count_gauges(2, &mut out);
         expect![[r##"
             # HELP service_registry_instance_alive 1 for an instance that takes requests, 0 for one that is draining or in maintenance
             # TYPE service_registry_instance_alive gauge

@@ -38,7 +38,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Status, Streaming,
-    codec::{BufferSettings, DecodeBuf, Decoder},
+    codec::{BufferSettings, CompressionEncoding, DecodeBuf, Decoder},
 };
 
 use super::{Api, convert, request::Connection, slow_consumer};
@@ -67,14 +67,17 @@ pub async fn serve(State(api): State<Api>, request: Request) -> Response {
 
 async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let (parts, body) = request.into_parts();
-    if let Some(encoding) = parts.headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") {
-        return Err(Status::unimplemented(format!(
-            "encoding {encoding:?} is not supported: send uncompressed messages"
-        )));
-    }
+    let encoding = match parts.headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") {
+        None => None,
+        Some(encoding) if encoding == "gzip" => Some(CompressionEncoding::Gzip),
+        Some(encoding) => {
+            let why = format!("encoding {encoding:?} is not supported: use gzip or no compression");
+            return Err(Status::unimplemented(why));
+        }
+    };
     let connection = Connection::of(&parts.extensions).cloned();
     drop(parts); // otherwise it would live as long as the watch
-    let mut inbound = Streaming::new_request(Requests, body, None, Some(api.limits.message_bytes_max));
+    let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));
     let open = timeout(OPEN_TIMEOUT, inbound.message()).await;
     let open = match open.map_err(|_| api.status(convert::invalid("open", "was not received in time")))?? {
         Some(pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) }) => open,

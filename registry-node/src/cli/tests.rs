@@ -51,6 +51,7 @@ fn default_flags_are_stable() {
                 body_timeout: 10s,
                 stall_timeout: 60s,
                 call_timeout: 4s,
+                instance_metrics: true,
             },
             disk_free_min: 67108864,
             ballast: 16777216,

@@ -129,9 +129,14 @@ async fn one_after_another(node: &str) {
         (beat("", 0), "INVALID"),
         (deregister("p-1", 1 << 40), "SUPERSEDED"),
         (
-            Call::SetStatus(pb::SetStatusRequest { id: "nobody".to_owned(), ..Default::default() }),
+            Call::SetStatus(pb::SetStatusRequest {
+                id: "nobody".to_owned(),
+                status: draining.into(),
+                ..Default::default()
+            }),
             "NOT_FOUND",
         ),
+        (Call::SetStatus(pb::SetStatusRequest { id: "p-1".to_owned(), ..Default::default() }), "INVALID"),
         (Call::Heartbeat(pb::HeartbeatRequest { beats: vec![pb::Beat::default(); 1_025] }), "INVALID"),
     ];
     for (call, code) in failures {

@@ -66,6 +66,20 @@ pub async fn call_as(method: &str, url: &str, accept: &str, http2: bool) -> Repl
     send(request, http2, CALL_TIMEOUT).await.expect("a response")
 }
 
+/// Like [`call`], with `headers` and optionally over HTTP/2.
+pub async fn call_with_headers(
+    method: &str,
+    url: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+    http2: bool,
+) -> Reply {
+    let request = Request::builder().method(method).uri(url);
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = request.body(Full::new(Bytes::copy_from_slice(body))).expect("valid");
+    send(request, http2, TEST_TIMEOUT).await.expect("a response")
+}
+
 /// Makes a unary gRPC call with the encoded request `message`. Returns the gRPC status and the response message, which
 /// may be empty.
 pub async fn grpc(base: &str, path: &str, message: &[u8]) -> (i32, Bytes) {

@@ -56,6 +56,32 @@ impl WatchableStore {
         Ok(records.filter(|record| service.is_none_or(|service| record.service() == service)).collect())
     }
 
+    /// Like [`WatchableStore::at`], but returns only the first `limit` records whose ID follows `after`. The time
+    /// depends on `limit` and on the changes since `revision`, not on the size of the catalog.
+    pub fn page_at(
+        &self,
+        service: Option<&ServiceName>,
+        revision: u64,
+        after: Option<&InstanceId>,
+        limit: usize,
+    ) -> Result<Vec<Arc<Record>>, u64> {
+        let (records, batches) = {
+            let state = self.state();
+            let batches: Vec<_> = match state.history.since(revision) {
+                Slice::Compacted { compact_revision } => return Err(compact_revision),
+                Slice::Batches(batches) => batches.cloned().collect(),
+            };
+            // Undoing an event removes at most one record, so `limit` of these remain.
+            let events: usize = batches.iter().map(|batch| batch.events.len()).sum();
+            (state.catalog.list_after(service, after, limit + events), batches)
+        };
+        let records = history::rewind(&records, &batches).into_values().filter(|record| {
+            after.is_none_or(|after| record.spec.id > *after)
+                && service.is_none_or(|service| record.service() == service)
+        });
+        Ok(records.take(limit).collect())
+    }
+
     /// Returns the latest `limit` events of `id`. Scans the whole history, so call it on a blocking thread.
     pub fn past(&self, id: &InstanceId, limit: usize) -> InstanceHistory {
         let (revision, record, batches) = {

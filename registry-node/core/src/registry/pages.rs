@@ -1,0 +1,44 @@
+//! Reads one page of the catalog at a fixed revision.
+
+use std::sync::Arc;
+
+use registry_catalog::{Catalog, InstanceId, Record, ServiceName};
+
+use super::{Answer, Consistency, Registry, error::Error};
+
+/// Selects a page of instances.
+#[derive(Debug, Clone)]
+pub struct PageRequest {
+    /// The service to list, or `None` for all.
+    pub service: Option<ServiceName>,
+    /// How fresh this node must be.
+    pub consistency: Consistency,
+    /// The revision that this node must have applied.
+    pub min_revision: u64,
+    /// The revision to list, or `None` for the current one.
+    pub revision: Option<u64>,
+    /// The page starts after this ID.
+    pub after: Option<InstanceId>,
+    /// The maximum number of records.
+    pub limit: usize,
+}
+
+impl Registry {
+    /// Lists a page of instances, sorted by ID. The header has the revision that the page shows.
+    pub async fn list_page(&self, request: PageRequest) -> Result<Answer<Vec<Arc<Record>>>, Error> {
+        let PageRequest { service, consistency, min_revision, revision, after, limit } = request;
+        self.fresh(consistency, min_revision).await?;
+        let now = self.watchable.read(Catalog::revision);
+        let revision = revision.unwrap_or(now);
+        if revision > now {
+            let why = format!("is {revision}: the catalog is at revision {now}");
+            return Err(Error::Invalid { field: "at_revision".into(), why });
+        }
+        let watchable = self.watchable.clone();
+        let page = move || watchable.page_at(service.as_ref(), revision, after.as_ref(), limit);
+        match self.run_blocking(page).await? {
+            Ok(records) => Ok(self.answer_at(revision, records)),
+            Err(oldest) => Err(Error::Compacted { asked: revision, oldest }),
+        }
+    }
+}

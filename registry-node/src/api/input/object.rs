@@ -1,0 +1,207 @@
+//! Matches the fields of a request or a nested object to a struct, and decides what to do about the other fields.
+
+use serde::{
+    Deserializer,
+    de::{DeserializeSeed, SeqAccess, Visitor},
+    forward_to_deserialize_any,
+};
+
+use super::{
+    Context, Entry, Error, Location, Source, Value,
+    field::{Failure, Members},
+    names::{self, Likely},
+    quote,
+};
+
+/// Conditions that a client may expect of any call. A call that lacks one rejects it, because ignoring it would allow
+/// what the client meant to prevent. `beats` holds the fencing tokens of a gRPC heartbeat.
+const CONDITIONS: [&str; 4] = ["reg_rev", "expected_revision", "dry_run", "beats"];
+
+/// Conditions of reads. They are checked only in the query.
+const READ_CONDITIONS: [&str; 2] = ["at", "at_revision"];
+
+/// Fields without which a call still succeeds, but does something else. A body that misspells one is rejected.
+const CRITICAL: [&str; 13] = [
+    "reg_rev",
+    "expected_revision",
+    "client",
+    "seq",
+    "to",
+    "mode",
+    "instances",
+    "force",
+    "deadline_ms",
+    "reachable_only",
+    "min_ready",
+    "traffic",
+    "clear_traffic",
+];
+
+/// Maximum unknown fields of a request that are compared with the known ones. It bounds the time for a large body.
+const UNKNOWN_MAX: usize = 64;
+
+/// The fields of a request or of a nested object.
+pub struct Object<'a> {
+    entries: Vec<Entry<'a>>,
+    /// The field names of each struct that has been read from this object.
+    structs: Vec<&'static [&'static str]>,
+    at: &'a Location<'a>,
+    context: &'a Context,
+}
+
+impl<'a> Object<'a> {
+    pub(super) fn new(entries: Vec<Entry<'a>>, at: &'a Location<'a>, context: &'a Context) -> Object<'a> {
+        Object { entries, structs: Vec::new(), at, context }
+    }
+
+    /// Warns about each field that no struct has read. Fails instead if ignoring the field could change the result.
+    pub fn check_unknown_fields(&self) -> Result<(), Error> {
+        let unknown = self.entries.iter().filter(|entry| !entry.known && entry.source != Source::Path);
+        let strict = matches!(self.at, Location::Root) && !self.context.legacy;
+        for entry in unknown.take(UNKNOWN_MAX) {
+            let fields = self.structs.concat();
+            if strict && !matches!(entry.value, Value::Null) {
+                self.check_ignorable(entry, &fields)?;
+            }
+            self.context.warn(|| {
+                let name = Location::Field(self.at, &entry.name);
+                let likely = names::likely(&entry.name, &fields);
+                let hint = likely.map(|likely| format!("; {}", suggestion(entry, likely)));
+                format!("{name}: unknown {} was ignored{}", noun(entry), hint.unwrap_or_default())
+            });
+        }
+        Ok(())
+    }
+
+    fn check_ignorable(&self, entry: &Entry<'_>, fields: &[&'static str]) -> Result<(), Error> {
+        let has = |field: &str| fields.iter().any(|known| names::same(known, field));
+        let invalid =
+            |why| Err(Error::Invalid { field: Location::Field(self.at, &entry.name).to_string(), why });
+        let likely = names::likely(&entry.name, fields);
+
+        let read_conditions = READ_CONDITIONS.iter().filter(|_| entry.source == Source::Query);
+        let mut conditions = CONDITIONS.iter().chain(read_conditions).filter(|_| likely.is_none());
+        if let Some(condition) = conditions.find(|field| !has(field) && names::resembles(&entry.name, field))
+        {
+            // Only `expected_revision` gives 0 a meaning.
+            if *condition != "expected_revision" && matches!(entry.value.text(), "0" | "false") {
+                return Ok(());
+            }
+            let other = ["expected_revision", "reg_rev"].into_iter().find(|field| has(field));
+            let fix = match other.filter(|_| matches!(*condition, "expected_revision" | "reg_rev" | "beats"))
+            {
+                Some(field) => format!("use {}", spell(entry, field)),
+                None => "remove it".to_owned(),
+            };
+            return invalid(format!("is {}, but is not supported by this call; {fix}", entry.value));
+        }
+
+        let Some(likely) = likely else { return Ok(()) };
+        let is_field = |name: &str| names::same(name, likely.field);
+        let is_critical = CRITICAL.into_iter().any(is_field);
+        let is_set =
+            self.entries.iter().any(|other| is_field(&other.name) && !matches!(other.value, Value::Null));
+        // A registration may carry fields of the client's own, such as `revision` or `clientVersion`.
+        let may_be_custom = has("url") && !likely.misspelt;
+        if entry.source == Source::Query || (is_critical && !is_set && !may_be_custom) {
+            return invalid(format!("unknown {}; {}", noun(entry), suggestion(entry, likely)));
+        }
+        Ok(())
+    }
+
+    /// Chooses between two entries for one field, and returns whether `second` replaces `first`.
+    fn replaces(&self, field: &str, first: &Entry<'_>, second: &Entry<'_>) -> Result<bool, Error> {
+        if first.value.text() == second.value.text() {
+            return Ok(false);
+        }
+        let name = Location::Field(self.at, &second.name);
+        if first.source != second.source {
+            // Clients that are generated from the proto file may send the default of a field that they left unset.
+            let zero_is_default = ["reg_rev", "seq"].iter().any(|other| names::same(other, field));
+            if second.value.text().is_empty() || (zero_is_default && second.value.text() == "0") {
+                return Ok(false);
+            }
+            if matches!(field, "by" | "why") {
+                self.context.warn(|| format!("{name}: the body overrides {} in the query", first.value));
+                return Ok(true);
+            }
+        }
+        let describe = |entry: &Entry<'_>| match first.name == second.name {
+            true => format!("{} in the {}", entry.value, entry.source.name()),
+            false => format!("{} as {} in the {}", entry.value, entry.name, entry.source.name()),
+        };
+        let why = format!("is {} and {}; send only one value", describe(first), describe(second));
+        Err(Error::Invalid { field: name.to_string(), why })
+    }
+}
+
+fn noun(entry: &Entry<'_>) -> &'static str {
+    if entry.source == Source::Query { "parameter" } else { "field" }
+}
+
+fn suggestion(entry: &Entry<'_>, likely: Likely) -> String {
+    format!("did you mean {}?", spell(entry, likely.field))
+}
+
+/// Quotes `field` in the style of the client's name. The default is the style of the documentation.
+fn spell(entry: &Entry<'_>, field: &str) -> String {
+    let has_capitals = entry.name.bytes().any(|byte| byte.is_ascii_uppercase());
+    let snake = entry.name.contains('_') || (entry.source == Source::Query && !has_capitals);
+    quote(&names::spell(field, snake))
+}
+
+impl<'de> Deserializer<'de> for &mut Object<'_> {
+    type Error = Failure;
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Failure> {
+        self.structs.push(fields);
+        let mut chosen: Vec<(&'static str, usize)> = Vec::with_capacity(fields.len().min(self.entries.len()));
+        for index in 0..self.entries.len() {
+            let entry = &mut self.entries[index];
+            let Some(field) = fields.iter().find(|field| names::same(field, &entry.name)) else { continue };
+            entry.known = true;
+            if matches!(entry.value, Value::Null) || (self.context.legacy && entry.value.text().is_empty()) {
+                continue;
+            }
+            match chosen.iter_mut().find(|(other, _)| other == field) {
+                None => chosen.push((field, index)),
+                Some((_, earlier)) => {
+                    match self.replaces(field, &self.entries[*earlier], &self.entries[index]) {
+                        Ok(true) => *earlier = index,
+                        Ok(false) => {}
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+            }
+        }
+        let members = chosen.into_iter().map(|(field, index)| (field, &self.entries[index]));
+        visitor.visit_map(Members::new(members, self.at, self.context))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Failure> {
+        visitor.visit_seq(self)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        visitor.visit_unit()
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple_struct map enum identifier ignored_any
+    }
+}
+
+/// Each element of a tuple reads the same fields.
+impl<'de> SeqAccess<'de> for Object<'_> {
+    type Error = Failure;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Failure> {
+        seed.deserialize(self).map(Some)
+    }
+}
