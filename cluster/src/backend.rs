@@ -1,8 +1,7 @@
 //! The sample backend: a small HTTP service for demos and tests that registers itself through `flux`.
 //!
 //! ```text
-//! backend.rs      arguments, startup and graceful shutdown
-//! serve.rs        the accept loop
+//! backend.rs      arguments and startup
 //! routes.rs       request handlers
 //! metrics.rs      Prometheus metrics
 //! request_log.rs  the log of received requests
@@ -11,7 +10,6 @@
 mod metrics;
 mod request_log;
 mod routes;
-mod serve;
 
 use std::{
     io,
@@ -23,24 +21,20 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use flux::{Client, Instance, Registration, ShutdownOptions, Status};
+use flux::{Client, Instance};
 use flux_runtime::Lines;
-use tokio::{
-    net::{TcpListener, lookup_host},
-    time::timeout,
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tracing::{info, warn};
+use tokio::net::{TcpListener, lookup_host};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
 
 use metrics::Metrics;
 use request_log::RequestLog;
 
-/// Time for balancers to see the draining status before the backend stops accepting connections.
-const DRAIN: Duration = Duration::from_millis(500);
+/// Time for balancers to confirm the drain. It is short, so that a demo with an open stream or a killed balancer stops
+/// promptly.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(3);
 /// Time for in-flight requests to finish before their connections are closed.
 const IN_FLIGHT_GRACE: Duration = Duration::from_secs(4);
-/// Timeout of each registry call during shutdown. If the registry is unreachable, the lease expires instead.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Arguments of the sample backend. The environment variables are the same as the SDK's.
 #[derive(Clone, Debug, clap::Parser)]
@@ -99,7 +93,7 @@ async fn run(args: Args) -> Result<()> {
     let client = Client::builder(&args.registry).name(&instance.id).metrics(&metrics.registry).build()?;
     info!(instance = instance.id, http = %http.local_addr()?, metrics = %scrape.local_addr()?, "listening");
 
-    let (tasks, stopping, ended) = (TaskTracker::new(), CancellationToken::new(), CancellationToken::new());
+    let (stopping, ended) = (CancellationToken::new(), CancellationToken::new());
     let received = args.received.as_deref().map(RequestLog::open).transpose()?;
     let state = routes::Shared {
         instance: instance.id.as_str().into(),
@@ -107,28 +101,25 @@ async fn run(args: Args) -> Result<()> {
         received: received.map(Arc::new),
         stopping: stopping.clone(),
     };
-    let serving =
-        tasks.spawn(serve::serve(http, routes::service(state.clone()), stopping.clone(), IN_FLIGHT_GRACE));
-    tasks.spawn(serve::serve(scrape, routes::scrape(state), ended.clone(), Duration::ZERO));
-    tasks.close();
-
-    let registration = tokio::select! {
-        registration = client.register(instance) => Some(registration.context("the registry rejected this instance")?),
-        _ = signals.next() => None,
-    };
-    if let Some(registration) = &registration {
-        signals.next().await;
-        start_draining(registration).await;
-    }
-    info!("stopping");
-    stopping.cancel();
-    // Keep the lease until all in-flight requests have finished.
-    serving.await.context("the server task failed")?;
-    if let Some(registration) = &registration {
-        deregister(registration).await;
-    }
+    let scraping = tokio::spawn(flux::serve_router(
+        scrape,
+        routes::scrape(state.clone()),
+        ended.clone(),
+        Duration::ZERO,
+    ));
+    client
+        .serve(instance, routes::service(state))
+        .listener(http)
+        .shutdown_on(async move {
+            signals.next().await;
+        })
+        .on_stop(move || stopping.cancel())
+        .deadline(DRAIN_DEADLINE)
+        .grace(IN_FLIGHT_GRACE)
+        .await
+        .context("the registry rejected this instance")?;
     ended.cancel();
-    tasks.wait().await;
+    scraping.await.context("the metrics server failed")?;
     info!("stopped");
     Ok(())
 }
@@ -150,20 +141,4 @@ async fn bind(host: &str, port: u16) -> Result<TcpListener> {
         .next()
         .with_context(|| format!("{host} has no address"))?;
     TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
-}
-
-async fn start_draining(registration: &Registration) {
-    match timeout(REGISTRY_TIMEOUT, registration.set_status(Status::Draining)).await {
-        Ok(Ok(())) => tokio::time::sleep(DRAIN).await,
-        Ok(Err(error)) => warn!(%error, "failed to set the status to draining"),
-        Err(_) => warn!("failed to set the status to draining: the registry call timed out"),
-    }
-}
-
-async fn deregister(registration: &Registration) {
-    match timeout(REGISTRY_TIMEOUT, registration.shutdown(ShutdownOptions::default())).await {
-        Ok(Ok(())) => info!("deregistered"),
-        Ok(Err(error)) => warn!(%error, "failed to deregister; the lease will expire instead"),
-        Err(_) => warn!("failed to deregister: the registry call timed out; the lease will expire instead"),
-    }
 }

@@ -3,22 +3,29 @@
 //! [`run`] takes the arguments and output streams as parameters, so that programs and tests can embed it. The commands
 //! and the JSON output are described in `docs/registryctl.md`.
 
+mod balancers;
+mod barriers;
 mod cluster;
+mod console;
 mod error;
+mod instance_flags;
 mod leases;
 mod output;
 mod read;
+mod run;
+mod service;
 mod snapshot;
 mod write;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio_util::sync::CancellationToken;
 
+use self::console::{Console, printable};
 use self::error::CliError;
 use self::output::Output;
 use crate::{Client, Error};
@@ -37,7 +44,7 @@ struct Args {
     )]
     endpoints: Vec<String>,
     /// Output format.
-    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    #[arg(short, long, global = true, value_enum, ignore_case = true, default_value = "table")]
     output: Format,
     /// Timeout for each call, in seconds. Membership changes are allowed at least 35 seconds.
     #[arg(long, global = true, default_value = "5", value_parser = clap::value_parser!(u64).range(1..=3600))]
@@ -72,19 +79,30 @@ enum Command {
     /// Register an instance. With --keep, renew its lease until interrupted.
     #[command(after_help = write::REGISTER_HELP)]
     Register(Box<write::Register>),
+    /// Run a program as an instance, and start, replace and stop it without dropping a request.
+    #[command(after_help = run::HELP)]
+    Run(Box<run::Run>),
+    /// Wait until an instance is in rotation at every balancer. Exits with 4 at the deadline.
+    Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
     Deregister(write::Deregister),
     /// Set the status of an instance to up, draining or maintenance.
     Status(write::SetStatus),
     /// Set an instance to draining: it finishes requests in flight and receives no new ones.
-    Drain(write::Target),
+    ///
+    /// With --wait, exit with 0 once it is safe to stop the instance, or with 4 at the deadline.
+    Drain(barriers::Drain),
     /// Set an instance to maintenance: it stays registered but receives no requests.
     ///
-    /// The status is part of the registration. If the lease expires, for example while the machine is off, the instance
-    /// registers again without it.
+    /// Maintenance lasts through restarts and expired leases, until `up` or a deregistration ends it.
     Maintenance(write::Target),
-    /// Set an instance to up, so that it receives requests.
+    /// Set an instance to up, so that it receives requests while its health check passes.
     Up(write::Target),
+    /// Show and change the settings of a service: minReady and traffic shares.
+    #[command(subcommand)]
+    Service(service::Command),
+    /// List the balancers that barriers wait for, with their state, revision and lag.
+    Balancers(balancers::Balancers),
     /// Manage leases.
     #[command(subcommand)]
     Leases(leases::Command),
@@ -105,7 +123,7 @@ struct Session<'a> {
     timeout: Duration,
     output: Output,
     out: &'a mut dyn Write,
-    err: &'a mut dyn Write,
+    console: Console<'a>,
     /// Cancelled by the first signal.
     stop: CancellationToken,
 }
@@ -125,6 +143,8 @@ struct Session<'a> {
 /// | 4 | The registry is unavailable, or the command timed out |
 /// | 6 | A conflict, or a refused operation such as restoring a corrupt backup |
 /// | 130 | Interrupted |
+///
+/// The `run` command otherwise returns the exit code of its program. It installs a handler for SIGHUP.
 pub async fn run<A>(
     args: impl IntoIterator<Item = A>,
     out: &mut dyn Write,
@@ -134,7 +154,7 @@ pub async fn run<A>(
 where
     A: Into<OsString> + Clone,
 {
-    let args = match Args::try_parse_from(args) {
+    let args = match parse(args) {
         Ok(args) => args,
         Err(error) => {
             let to: &mut dyn Write = if error.use_stderr() { err } else { out };
@@ -144,13 +164,29 @@ where
     };
     match dispatch(&args, out, err, stop).await {
         Ok(()) | Err(CliError::OutputClosed) => 0,
+        Err(CliError::Exit(code)) => code,
         Err(failed) => {
             let (code, message, hint) = failed.explain(&args.endpoints);
-            let hint = if hint.is_empty() { hint } else { format!("{hint}\n") };
+            let hint = if hint.is_empty() { hint } else { format!("{}\n", printable(&hint)) };
+            let message = printable(&message);
             let _ = write!(err, "registryctl: {message}\n{hint}"); // a failed write cannot be reported
             code
         }
     }
+}
+
+/// Returns whether `args` select the `run` command, which must finish its drain however many signals arrive.
+#[doc(hidden)]
+pub fn supervises_a_program(args: impl IntoIterator<Item = OsString>) -> bool {
+    parse(args).is_ok_and(|args| matches!(args.command, Command::Run(_)))
+}
+
+fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result<Args, clap::Error> {
+    let mut command = Args::command();
+    if std::env::var("REGISTRY_ENDPOINTS").is_ok_and(|value| crate::env::is_unset(&value)) {
+        command = command.mut_arg("endpoints", |arg| arg.env(None));
+    }
+    Args::from_arg_matches(&command.try_get_matches_from(args)?)
 }
 
 async fn dispatch(
@@ -163,18 +199,23 @@ async fn dispatch(
     let client =
         client(&args.endpoints, timeout).map_err(|error| CliError::call("invalid --endpoints", error))?;
     let output = Output { json: matches!(args.output, Format::Json) };
+    // A child of `run` shares the terminal, and its output would break a line that is being overwritten.
+    let console = Console::new(err, io::stderr().is_terminal() && !matches!(args.command, Command::Run(_)));
     let mut session =
-        Session { client, endpoints: &args.endpoints, timeout, output, out, err, stop: stop.clone() };
+        Session { client, endpoints: &args.endpoints, timeout, output, out, console, stop: stop.clone() };
     let session = &mut session;
-    match &args.command {
-        // These two commands handle cancellation themselves.
+    let result = match &args.command {
+        // These commands handle cancellation themselves.
         Command::Watch { service } => read::watch(session, service).await,
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
+        Command::Run(flags) => Box::pin(run::run(session, flags)).await,
         command => stop
-            .run_until_cancelled(run_command(session, command))
+            .run_until_cancelled(Box::pin(run_command(session, command)))
             .await
             .unwrap_or(Err(CliError::Interrupted)),
-    }
+    };
+    session.console.end_progress();
+    result
 }
 
 /// Runs a command that terminates without a signal.
@@ -188,7 +229,11 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Register(register) => write::register(session, register).await,
         Command::Deregister(what) => write::deregister(session, what).await,
         Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
-        Command::Drain(target) => write::set_status(session, target, Status::Draining).await,
+        Command::Run(flags) => Box::pin(run::run(session, flags)).await,
+        Command::Wait(what) => barriers::wait(session, what).await,
+        Command::Drain(what) => barriers::drain(session, what).await,
+        Command::Service(command) => service::run(session, command).await,
+        Command::Balancers(what) => balancers::run(session, what).await,
         Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
         Command::Up(target) => write::set_status(session, target, Status::Up).await,
         Command::Leases(command) => leases::run(session, command).await,
@@ -227,7 +272,7 @@ impl Session<'_> {
     }
 
     /// Writes a message to standard error.
-    fn log(&mut self, text: &str) {
-        let _ = writeln!(self.err, "registryctl: {text}"); // a failed write cannot be reported
+    fn log(&self, text: &str) {
+        self.console.log(text);
     }
 }

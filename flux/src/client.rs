@@ -2,6 +2,7 @@
 
 mod backup;
 mod builder;
+mod deploys;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use proto::registry::v1 as wire;
 
 pub use self::backup::Backup;
 pub use self::builder::Builder;
+pub use self::deploys::{ParticipantInfo, ParticipantState};
 #[cfg(doc)]
 use crate::Code;
 use crate::failover::Dispatcher;
@@ -36,7 +38,7 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 /// a write fails and [`Error::had_no_effect`] is false, it may or may not have been applied.
 #[derive(Clone, Debug)]
 pub struct Client {
-    dispatcher: Arc<Dispatcher>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     /// The reason recorded for writes that do not specify one. May be empty.
     why: Arc<str>,
 }
@@ -283,7 +285,7 @@ impl Client {
     /// If called outside a Tokio runtime.
     #[doc(alias = "subscribe")]
     pub fn watch(&self, service: Option<&str>) -> Watch {
-        Watch::begin(Arc::clone(&self.dispatcher), service.unwrap_or(""))
+        Watch::begin(Arc::clone(&self.dispatcher), service.unwrap_or(""), None)
     }
 
     /// Creates a [`Pipeline`], which multiplexes writes and heartbeats on one gRPC stream.

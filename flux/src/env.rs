@@ -42,6 +42,11 @@ impl Instance {
     }
 }
 
+/// Returns whether a variable's value counts as unset. Kubernetes defines `NAME_PORT=tcp://…` for each of its services.
+pub(crate) fn is_unset(value: &str) -> bool {
+    value.trim().is_empty() || value.starts_with("tcp://")
+}
+
 fn process(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
@@ -51,7 +56,7 @@ struct Env<F>(F);
 
 impl<F: Fn(&str) -> Option<String>> Env<F> {
     fn get(&self, name: &str) -> Option<String> {
-        (self.0)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+        (self.0)(name).map(|value| value.trim().to_owned()).filter(|value| !is_unset(value))
     }
 
     fn required(&self, name: &str, example: &str) -> Result<String, Error> {

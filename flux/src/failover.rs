@@ -298,7 +298,7 @@ impl Dispatcher {
         let transport = timeout_at(reached_by, self.transport_for(node)).await.unwrap_or_else(late)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let left = if call.is_idempotent() { left.min(per_attempt) } else { left };
-        self.connections.call(node, transport, call, left).await
+        self.connections.call(node, transport, call, left + call.server_wait()).await
     }
 
     fn next<C: Call>(&self, tried: &[Node]) -> Option<Node> {

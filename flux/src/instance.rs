@@ -269,6 +269,6 @@ impl From<Status> for wire::instance::Status {
     }
 }
 
-fn as_millis<S: serde::Serializer>(ttl: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn as_millis<S: serde::Serializer>(ttl: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }

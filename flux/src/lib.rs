@@ -48,7 +48,12 @@
 //! | Create a client | [`Client::connect`], [`Client::builder`], [`Client::from_env`] |
 //! | Describe an instance | [`Instance::new`], [`Instance::from_env`] |
 //! | Stay registered | [`Client::register`], [`Registration`] |
-//! | Shut down gracefully | [`asked_to_end`], [`Registration::shutdown`] |
+//! | Serve an axum router, from registration to drain | [`Client::serve`] |
+//! | Wait until balancers send requests | [`Registration::ready`] |
+//! | Shut down gracefully | [`asked_to_end`], [`Registration::shutdown_within`], [`Registration::shutdown`] |
+//! | Call a gRPC service | [`Client::channel`] |
+//! | Deploy other instances | [`Client::ready_barrier`], [`Client::drain`], [`Client::set_service_settings`] |
+//! | Take part in barriers | [`Client::participate`], [`Participant`] |
 //! | Look up instances | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
 //! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
 //! | Read past state | [`Client::history`], [`Client::list_at`] |
@@ -98,7 +103,8 @@
 //!
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
-//! `status`, `change_members`, `history`, `restore`, `snapshot` and `release_leases`.
+//! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier` and
+//! `settings`.
 //!
 //! Logs are emitted through [`tracing`].
 //!
@@ -111,6 +117,8 @@
 //!   enable it.
 
 mod backoff;
+mod barrier;
+mod channel;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod client;
@@ -120,10 +128,13 @@ mod failover;
 mod instance;
 mod leader_hint;
 mod metrics;
+mod participant;
 mod pipeline;
 mod protocol;
 mod registration;
 mod response;
+mod serve;
+mod settings;
 mod signal;
 mod transport;
 mod update;
@@ -131,13 +142,21 @@ mod view;
 mod watch;
 mod write_options;
 
-pub use client::{Backup, Builder, Client};
+pub use barrier::{Barrier, BarrierOutcome, BarrierReport, Budget, DEADLINE_DEFAULT, Unconfirmed};
+pub use channel::Channel;
+pub use client::{Backup, Builder, Client, ParticipantInfo, ParticipantState};
 pub use error::{Code, Error};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
+pub use participant::{Participant, Report};
 pub use pipeline::Pipeline;
 pub use protocol::Transport;
 pub use registration::{DRAIN_MIN, Registration, RegistrationState, ShutdownOptions};
 pub use response::{Answer, Change, History, Member, NodeStatus, Role, ServiceSummary};
+pub use serve::Serve;
+// The sample backend serves its metrics with this. It is not part of the stable API.
+#[doc(hidden)]
+pub use serve::accept::serve as serve_router;
+pub use settings::{ServiceSettings, Settings, SettingsChange, SettingsWatch};
 pub use signal::asked_to_end;
 pub use update::{Event, EventKind, Update};
 pub use view::View;

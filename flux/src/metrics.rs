@@ -41,6 +41,10 @@ pub(crate) enum Operation {
     Restore,
     Snapshot,
     ReleaseLeases,
+    Roster,
+    Acknowledge,
+    Barrier,
+    Settings,
 }
 
 /// Measures one attempt.
@@ -120,6 +124,10 @@ impl Operation {
             Operation::Restore => "restore",
             Operation::Snapshot => "snapshot",
             Operation::ReleaseLeases => "release_leases",
+            Operation::Roster => "roster",
+            Operation::Acknowledge => "acknowledge",
+            Operation::Barrier => "barrier",
+            Operation::Settings => "settings",
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The handle to a self-renewing registration.
 
+mod barriers;
 mod lease;
 mod task;
 
@@ -9,9 +10,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::failover::Dispatcher;
 use crate::{Code, Error, Instance, Status};
 
-/// The minimum and default drain time: 500 ms. Balancers need this long to stop sending requests to an instance.
+/// The minimum and default drain time: 500 ms. It covers the balancers and clients that take no part in barriers.
 pub const DRAIN_MIN: Duration = Duration::from_millis(500);
 
 /// The state of a [`Registration`].
@@ -36,7 +38,7 @@ pub enum RegistrationState {
 /// Options for [`Registration::shutdown`].
 #[derive(Clone, Copy, Debug)]
 pub struct ShutdownOptions {
-    /// The time between setting the status to draining and deregistering. The default and minimum is [`DRAIN_MIN`].
+    /// The least time between setting the status to draining and deregistering. The default and minimum is [`DRAIN_MIN`].
     pub drain: Duration,
 }
 
@@ -55,10 +57,12 @@ impl Default for ShutdownOptions {
 /// the same id with a different URL in the meantime, its record is left alone and the state stays
 /// [`RegistrationState::Lost`].
 ///
-/// Call [`Registration::shutdown`] to stop gracefully. Dropping the handle is the same as [`Registration::abandon`].
+/// Call [`Registration::ready`] to wait until the balancers send requests, and [`Registration::shutdown_within`] to stop
+/// gracefully. Dropping the handle is the same as [`Registration::abandon`].
 #[derive(Debug)]
 #[must_use = "dropping a registration lets it expire"]
 pub struct Registration {
+    dispatcher: Arc<Dispatcher>,
     commands: mpsc::Sender<Command>,
     instance: watch::Receiver<Arc<Instance>>,
     state: watch::Receiver<RegistrationState>,
@@ -76,7 +80,10 @@ impl Drop for Registration {
 #[derive(Debug)]
 enum Command {
     SetStatus(Status, oneshot::Sender<Result<(), Error>>),
+    /// Stop replacing a lost lease.
+    Retire(oneshot::Sender<Result<(), Error>>),
     Shutdown(ShutdownOptions),
+    Deregister,
 }
 
 impl Registration {
@@ -103,12 +110,13 @@ impl Registration {
     /// The errors of [`Client::set_status`](crate::Client::set_status), or [`Code::InvalidArgument`] once shutdown has
     /// started. After an error, re-registrations use the previous status.
     pub async fn set_status(&self, status: Status) -> Result<(), Error> {
-        let (answer, answered) = oneshot::channel();
-        self.commands.send(Command::SetStatus(status, answer)).await.map_err(|_| stopped())?;
-        answered.await.unwrap_or_else(|_| Err(stopped()))
+        self.request(|answer| Command::SetStatus(status, answer)).await
     }
 
     /// Sets the status to draining, waits for the drain time, and deregisters the instance.
+    ///
+    /// If the balancers have not confirmed the drain by then, it waits up to 2 s more for them. It ignores the service's
+    /// `min_ready`. [`Registration::shutdown_within`] has neither limit.
     ///
     /// Heartbeats continue during the drain. The call takes at most the drain time plus a few seconds, even if the
     /// registry is unreachable. Afterwards, let the server finish its requests in flight and then exit.
@@ -119,19 +127,33 @@ impl Registration {
     /// # Errors
     ///
     /// Any error means that the deregistration was not confirmed. The lease then expires after its TTL.
-    #[doc(alias = "drain", alias = "deregister")]
     pub async fn shutdown(&self, options: ShutdownOptions) -> Result<(), Error> {
+        self.end(Command::Shutdown(options)).await
+    }
+
+    /// Stops sending heartbeats without deregistering. The lease expires after its TTL.
+    pub fn abandon(self) {}
+
+    /// Sends a command to the task and waits for its result.
+    async fn request(
+        &self,
+        command: impl FnOnce(oneshot::Sender<Result<(), Error>>) -> Command,
+    ) -> Result<(), Error> {
+        let (answer, answered) = oneshot::channel();
+        self.commands.send(command(answer)).await.map_err(|_| stopped())?;
+        answered.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Sends a command that ends the task, unless it has already ended, and returns the task's result.
+    async fn end(&self, command: Command) -> Result<(), Error> {
         self.shutting_down.cancel();
-        let _ = self.commands.send(Command::Shutdown(options)).await;
+        let _ = self.commands.send(command).await;
         let mut end = self.end.clone();
         match end.wait_for(Option::is_some).await {
             Ok(end) => end.clone().unwrap_or(Ok(())),
             Err(_) => Err(Error::new(Code::Unavailable, "the runtime stopped before the shutdown completed")),
         }
     }
-
-    /// Stops sending heartbeats without deregistering. The lease expires after its TTL.
-    pub fn abandon(self) {}
 }
 
 fn stopped() -> Error {

@@ -7,6 +7,7 @@
 pub(crate) mod call;
 pub(crate) mod grpc;
 pub(crate) mod rest;
+pub(crate) mod rest_request;
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
@@ -53,6 +54,8 @@ pub(crate) struct Failure {
     pub(crate) error: Error,
     /// Whether the registry itself responded. If not, the node's protocol must be detected again.
     pub(crate) reached: bool,
+    /// Whether the server has no such method or route.
+    pub(crate) unknown_call: bool,
     /// The leader named in the error response.
     pub(crate) leader: Option<Node>,
 }
@@ -85,7 +88,14 @@ pub(crate) struct Detection {
 impl Failure {
     /// A failure without a response from the registry. `error` reports whether the request may have arrived.
     pub(crate) fn no_response(error: Error) -> Failure {
-        Failure { error, reached: false, leader: None }
+        Failure { error, reached: false, unknown_call: false, leader: None }
+    }
+
+    /// The failure of an optional call on a node that is too old to have it.
+    fn unsupported() -> Failure {
+        let error =
+            Error::new(Code::Unimplemented, "the registry is too old for this call: upgrade all its nodes");
+        Failure { error, reached: true, unknown_call: true, leader: None }
     }
 
     fn timed_out(waited: Duration) -> Failure {
@@ -140,6 +150,9 @@ impl Connections {
             }
         };
         let result = timeout(limit, attempt).await.unwrap_or_else(|_| Err(Failure::timed_out(limit)));
+        let result = result.map_err(|failure| {
+            if C::OPTIONAL && failure.unknown_call { Failure::unsupported() } else { failure }
+        });
         timer.done(result.is_ok());
         if result.as_ref().is_err_and(|failure| !failure.reached) {
             self.invalidate(node);

@@ -25,7 +25,7 @@ use crate::backoff::{Backoff, should_log};
 use crate::failover::{Dispatcher, is_exhausted, leader_of};
 use crate::leader_hint::Node;
 use crate::transport::{Failure, STREAM_IDLE_TIMEOUT, grpc};
-use crate::{Transport, Update};
+use crate::{Participant, Transport, Update, participant};
 
 /// How long a REST poll waits for changes. It matches the progress interval of a gRPC stream.
 const POLL_WAIT: Duration = Duration::from_secs(1);
@@ -96,7 +96,11 @@ impl Watch {
     }
 
     /// Starts watching `service`, or all services if it is empty.
-    pub(crate) fn begin(dispatcher: Arc<Dispatcher>, service: &str) -> Watch {
+    pub(crate) fn begin(
+        dispatcher: Arc<Dispatcher>,
+        service: &str,
+        participant: Option<Arc<participant::Shared>>,
+    ) -> Watch {
         dispatcher.start_member_refresh();
         let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
         let (status, seen) = watch::channel(WatchStatus {
@@ -114,9 +118,19 @@ impl Watch {
             status,
             last_leaderless_move: None,
             tried: Vec::new(),
+            participant,
         };
         let task = AbortOnDropHandle::new(tokio::spawn(watch_task.run()));
         Watch { updates: incoming, status: seen, _task: task }
+    }
+}
+
+impl Participant {
+    /// Watches the participant's service, or all services. Only the revisions of this watch can be acknowledged.
+    ///
+    /// The watch starts after the join, or after 1.5 s if the registry cannot record the join yet.
+    pub fn watch(&self) -> Watch {
+        Watch::begin(Arc::clone(&self.dispatcher), &self.shared.join.service, Some(Arc::clone(&self.shared)))
     }
 }
 
@@ -130,6 +144,8 @@ struct WatchTask {
     last_leaderless_move: Option<tokio::time::Instant>,
     /// The nodes disconnected from since the last message from a node with a leader, oldest first.
     tried: Vec<Node>,
+    /// The participant that acknowledges the updates.
+    participant: Option<Arc<participant::Shared>>,
 }
 
 /// The reason that a stream ended.
@@ -150,6 +166,9 @@ impl WatchTask {
         let mut rng = fastrand::Rng::new();
         let turn = rng.usize(..1024);
         let mut failures = 0;
+        if let Some(participant) = &self.participant {
+            participant.wait_for_join().await;
+        }
         loop {
             let node = self.choose(turn);
             let Err(why) = self.follow(&node).await;
@@ -262,6 +281,9 @@ impl WatchTask {
         }
         self.record_contact(&header);
         if let Action::Deliver(update) = action {
+            if let Some(participant) = &self.participant {
+                participant.report().received(&header.cluster_id, self.cursor.revision());
+            }
             self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
         }
         self.check_leader_contact(Duration::from_millis(header.age_ms))

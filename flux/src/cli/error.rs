@@ -20,6 +20,8 @@ pub(super) enum CliError {
     Interrupted,
     /// Standard output was closed, as by `| head`. This counts as success.
     OutputClosed,
+    /// `run` ends with this code, and has already logged why.
+    Exit(u8),
     /// Any other failure, such as a local I/O error.
     Other(String),
 }
@@ -55,6 +57,7 @@ impl CliError {
                 (130, "interrupted".to_owned(), hint.to_owned())
             }
             CliError::OutputClosed => (0, String::new(), String::new()),
+            CliError::Exit(code) => (code, String::new(), String::new()),
             CliError::Other(what) => (1, what, String::new()),
         }
     }

@@ -27,7 +27,8 @@ fn main() -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Cancels `stop` on the first signal, and exits immediately on the second.
+/// Cancels `stop` on the first signal, and exits immediately on the second, unless that would kill a program that is
+/// still draining.
 async fn stop_on_signal(stop: CancellationToken) {
     let (Ok(mut int), Ok(mut term)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
@@ -39,5 +40,7 @@ async fn stop_on_signal(stop: CancellationToken) {
             stop.cancel();
         }
     }
-    std::process::exit(INTERRUPTED);
+    if !flux::cli::supervises_a_program(std::env::args_os()) {
+        std::process::exit(INTERRUPTED);
+    }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use super::console::{printable, printable_json};
 use crate::{
     Answer, Change, Error, Event, EventKind, History, Instance, Member, NodeStatus, ServiceSummary, Status,
     Update,
@@ -348,16 +349,16 @@ fn member_json(m: &MemberStatus) -> Value {
     value
 }
 
-fn line(value: &Value) -> String {
-    format!("{value}\n")
+pub(super) fn line(value: &Value) -> String {
+    format!("{}\n", printable_json(&value.to_string()))
 }
 
 /// Formats a table whose columns fit their widest cell and are two spaces apart. Empty cells are shown as a dash.
-fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
+pub(super) fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut widths: Vec<usize> = header.iter().map(|cell| cell.len()).collect();
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(printable(cell).chars().count());
         }
     }
     let header = header.iter().map(|cell| (*cell).to_owned()).collect();
@@ -367,7 +368,7 @@ fn table(header: &[&str], rows: Vec<Vec<String>>) -> String {
 fn aligned(row: &[String], widths: &[usize]) -> String {
     let mut out = String::new();
     for (cell, width) in row.iter().zip(widths) {
-        let cell = if cell.is_empty() { "-" } else { cell };
+        let cell = if cell.is_empty() { "-".into() } else { printable(cell) };
         write!(out, "{cell:<width$}  ").expect("writing to a String cannot fail");
     }
     format!("{}\n", out.trim_end())

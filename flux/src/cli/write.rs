@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
-use http::Uri;
+use clap::Args;
 use tokio::time::sleep;
 
+use super::instance_flags::{InstanceFlags, Reason, StatusName};
 use super::{CliError, Session};
-use crate::{
-    Client, Code, Instance, RegistrationState, ShutdownOptions, Status, TTL_DEFAULT, WEIGHT_DEFAULT,
-    WriteOptions,
-};
+use crate::{Code, Instance, RegistrationState, ShutdownOptions, Status, TTL_DEFAULT, WriteOptions};
 
 /// The default TTL without --keep. It is longer than the SDK's default, because no heartbeats follow.
 const TTL_ONCE: Duration = Duration::from_secs(30);
@@ -24,55 +21,13 @@ pub(super) const REGISTER_HELP: &str = "Examples:
 
 Without --keep the lease is not renewed: the instance expires after --ttl unless it sends its own heartbeats.";
 
-/// The `--why` option.
-#[derive(Debug, Args)]
-pub(super) struct Reason {
-    /// Reason for the change, recorded in the history. At most 256 bytes.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    why: String,
-}
-
 #[derive(Debug, Args)]
 pub(super) struct Register {
-    /// Service name.
-    service: String,
-    /// Instance id, unique across all services. An existing record with this id is replaced [default:
-    /// SERVICE-HOST-PORT].
-    #[arg(long)]
-    id: Option<String>,
-    /// Host name or IP address [default: from --url].
-    #[arg(long)]
-    host: Option<String>,
+    #[command(flatten)]
+    instance: InstanceFlags,
     /// Port [default: from --url].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Base URL for requests [default: http://HOST:PORT].
-    #[arg(long)]
-    url: Option<String>,
-    /// Health check path [default: the balancer's setting].
-    #[arg(long, default_value = "", hide_default_value = true)]
-    health_path: String,
-    /// Lease TTL, from 3s to 1h [default: 30s, or 10s with --keep].
-    #[arg(long, value_parser = humantime::parse_duration)]
-    ttl: Option<Duration>,
-    /// Share of traffic relative to other instances, from 1 to 1000.
-    #[arg(long, default_value_t = WEIGHT_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    weight: u32,
-    /// Availability zone, for balancers that prefer their own zone.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    zone: String,
-    /// Software version of the instance.
-    #[arg(long, default_value = "", hide_default_value = true)]
-    version: String,
-    /// Tag for selecting instances. May be repeated.
-    #[arg(long = "tag", value_name = "TAG")]
-    tags: Vec<String>,
-    /// Metadata entry. May be repeated.
-    #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = key_value)]
-    metadata: Vec<(String, String)>,
-    /// Initial status.
-    #[arg(long, value_enum, default_value = "up")]
-    status: StatusName,
     /// Register only if the id is not registered. Otherwise exit with 6.
     #[arg(long, conflicts_with = "keep")]
     if_absent: bool,
@@ -82,8 +37,6 @@ pub(super) struct Register {
     /// With --keep, the time to drain before deregistering. At least 500ms.
     #[arg(long, default_value = "500ms", value_parser = humantime::parse_duration, requires = "keep")]
     drain: Duration,
-    #[command(flatten)]
-    reason: Reason,
 }
 
 #[derive(Debug, Args)]
@@ -97,7 +50,7 @@ pub(super) struct SetStatus {
     #[command(flatten)]
     pub(super) target: Target,
     /// New status.
-    #[arg(value_enum)]
+    #[arg(value_enum, ignore_case = true)]
     pub(super) status: StatusName,
 }
 
@@ -105,32 +58,12 @@ pub(super) struct SetStatus {
 #[derive(Debug, Args)]
 pub(super) struct Target {
     /// Instance id.
-    id: String,
+    pub(super) id: String,
     /// Act only on the registration created at this revision. Exits with 6 if it has been replaced.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
-    reg_rev: Option<u64>,
+    pub(super) reg_rev: Option<u64>,
     #[command(flatten)]
-    reason: Reason,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum StatusName {
-    /// Receives requests.
-    Up,
-    /// Finishes requests in flight and receives no new ones.
-    Draining,
-    /// Stays registered but receives no requests.
-    Maintenance,
-}
-
-impl From<StatusName> for Status {
-    fn from(name: StatusName) -> Status {
-        match name {
-            StatusName::Up => Status::Up,
-            StatusName::Draining => Status::Draining,
-            StatusName::Maintenance => Status::Maintenance,
-        }
-    }
+    pub(super) reason: Reason,
 }
 
 impl Register {
@@ -139,75 +72,29 @@ impl Register {
         self.keep
     }
 
-    /// Builds the instance, deriving the host and port from the URL or the URL from them.
-    fn instance(&self) -> Result<Instance, CliError> {
-        let usage = |what: String, hint: &str| CliError::Usage { what, hint: hint.to_owned() };
-        let url = self.url.as_deref().map(|url| {
-            let parsed = url.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some());
-            parsed.ok_or_else(|| {
-                usage(format!("--url {url:?} is not a valid URL"), "use a URL such as http://10.0.0.7:8082")
-            })
-        });
-        let url = url.transpose()?;
-        let host = self.host.as_deref().or_else(|| url.as_ref()?.host());
-        // The host field holds an IPv6 address without brackets.
-        let host = host.map(|host| host.trim_matches(['[', ']']).to_owned());
-        let port = self.port.or_else(|| port_of(url.as_ref()?));
-        let (Some(host), Some(port)) = (host, port) else {
-            return Err(usage(
-                "the instance has no address".to_owned(),
-                "give --host and --port, or --url http://HOST:PORT",
-            ));
-        };
-        let mut instance = Instance::new(&self.service, host, port);
-        instance.id = self.id.clone().unwrap_or(instance.id);
-        instance.url = self.url.clone().unwrap_or(instance.url);
-        instance.health_path.clone_from(&self.health_path);
-        instance.ttl = self.ttl.unwrap_or(if self.keep { TTL_DEFAULT } else { TTL_ONCE });
-        instance.weight = self.weight;
-        instance.zone.clone_from(&self.zone);
-        instance.version.clone_from(&self.version);
-        instance.tags.clone_from(&self.tags);
-        instance.metadata = self.metadata.iter().cloned().collect();
-        instance.status = self.status.into();
-        Ok(instance)
+    fn instance(&self, session: &Session<'_>) -> Result<Instance, CliError> {
+        self.instance.warn_about_spaces(session);
+        self.instance.build(None, self.port, if self.keep { TTL_DEFAULT } else { TTL_ONCE })
     }
-}
-
-fn port_of(url: &Uri) -> Option<u16> {
-    url.port_u16().or_else(|| match url.scheme_str() {
-        Some("http") => Some(80),
-        Some("https") => Some(443),
-        _ => None,
-    })
-}
-
-fn key_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("expected KEY=VALUE".to_owned()),
-    }
-}
-
-fn because(client: &Client, reason: &Reason) -> Client {
-    client.because(reason.why.as_str())
 }
 
 pub(super) async fn register(session: &mut Session<'_>, what: &Register) -> Result<(), CliError> {
-    let instance = what.instance()?;
+    let instance = what.instance(session)?;
     let options = WriteOptions { expected_revision: what.if_absent.then_some(0), ..Default::default() };
-    let answer = because(&session.client, &what.reason).put(&instance, options).await.map_err(|error| {
-        let failed = format!("cannot register {:?}", instance.id);
-        let hint = match error.code() {
-            Code::Precondition => format!(
-                "omit --if-absent to replace the existing instance; `registryctl instances {}` shows it",
-                instance.service
-            ),
-            _ => String::new(),
-        };
-        CliError::Call { what: failed, error, hint }
-    })?;
+    let answer =
+        what.instance.reason.apply(&session.client).put(&instance, options).await.map_err(|error| {
+            let failed = format!("cannot register {:?}", instance.id);
+            let hint = match error.code() {
+                Code::Precondition => format!(
+                    "omit --if-absent to replace the existing instance; `registryctl instances {}` shows it",
+                    instance.service
+                ),
+                _ => String::new(),
+            };
+            CliError::Call { what: failed, error, hint }
+        })?;
     session.print(&session.output.instance(&answer))?;
+    explain_readiness(session, &answer.value);
     let ttl = humantime::format_duration(answer.value.ttl);
     session.log(&format!(
         "{} expires in {ttl} unless it sends heartbeats; use --keep to send them",
@@ -216,12 +103,22 @@ pub(super) async fn register(session: &mut Session<'_>, what: &Register) -> Resu
     Ok(())
 }
 
+/// Points out that the status `up` does not mean that the instance takes requests yet.
+fn explain_readiness(session: &Session<'_>, instance: &Instance) {
+    if instance.status == Status::Up {
+        let id = &instance.id;
+        session.log(&format!(
+            "{id} takes requests once its health check passes; `registryctl wait {id}` waits for that"
+        ));
+    }
+}
+
 /// Keeps an instance registered until the command is interrupted, then drains and deregisters it.
 pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(), CliError> {
-    let instance = what.instance()?;
+    let instance = what.instance(session)?;
     let id = instance.id.clone();
     let stop = session.stop.clone();
-    let client = because(&session.client, &what.reason);
+    let client = what.instance.reason.apply(&session.client);
     let registering = client.register(instance);
     tokio::pin!(registering);
     let registration = loop {
@@ -236,6 +133,7 @@ pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
         }
     };
     session.print(&session.output.kept(&registration.instance()))?;
+    explain_readiness(session, &registration.instance());
     let mut states = registration.state();
     loop {
         let state = states.borrow_and_update().clone();
@@ -265,7 +163,7 @@ pub(super) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
 
 pub(super) async fn deregister(session: &mut Session<'_>, what: &Deregister) -> Result<(), CliError> {
     let Target { id, reg_rev, reason } = &what.target;
-    let answer = because(&session.client, reason).deregister(id, *reg_rev).await;
+    let answer = reason.apply(&session.client).deregister(id, *reg_rev).await;
     let answer = answer.map_err(|error| failed(format!("cannot deregister {id:?}"), error))?;
     if !answer.value {
         return Err(not_registered(id));
@@ -279,7 +177,7 @@ pub(super) async fn set_status(
     status: Status,
 ) -> Result<(), CliError> {
     let Target { id, reg_rev, reason } = target;
-    let answer = because(&session.client, reason).set_status(id, status, *reg_rev).await;
+    let answer = reason.apply(&session.client).set_status(id, status, *reg_rev).await;
     let answer = answer.map_err(|error| match error.code() {
         Code::NotFound => not_registered(id),
         _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
@@ -287,7 +185,7 @@ pub(super) async fn set_status(
     session.print(&session.output.instance(&answer))
 }
 
-fn not_registered(id: &str) -> CliError {
+pub(super) fn not_registered(id: &str) -> CliError {
     let hint = "list the registered instances with `registryctl instances`".to_owned();
     CliError::NotFound { what: format!("{id:?} is not registered"), hint }
 }

@@ -425,7 +425,7 @@ async fn open(dispatcher: &Dispatcher, node: &Node) -> Result<OpenStream, Failur
         if dispatcher.transport_for(node).await? == Transport::Rest {
             let why = format!("{}: unreachable over gRPC, which a pipeline requires", node.grpc);
             let error = Error::new(Code::Unavailable, why);
-            return Err(Failure { error, reached: true, leader: None });
+            return Err(Failure { error, reached: true, unknown_call: false, leader: None });
         }
         dispatcher.connections.grpc().pipeline(node, outbound).await
     };

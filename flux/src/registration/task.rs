@@ -9,19 +9,23 @@ use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
 use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, stopped};
 use crate::backoff::should_log;
+use crate::barrier::Subject;
 use crate::failover::{Dispatcher, final_error};
 use crate::transport::call::Call;
-use crate::{Answer, Code, Error, Instance, Status, WriteOptions};
+use crate::{Answer, Barrier, Code, Error, Instance, Status, WriteOptions};
 
-/// The timeout for setting the status to draining during shutdown.
+/// The timeout for setting the status to draining during shutdown. What is left of it extends the wait for balancers.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Caps the wait for the balancers, because adding `Duration::MAX` to an `Instant` would overflow.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The timeout for deregistering during shutdown. If it elapses, the lease is left to expire.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,7 +50,9 @@ impl Registration {
         loop {
             let sent_at = Instant::now();
             match register(&dispatcher, &instance, None, why).await {
-                Ok(record) => return Ok(Registration::spawn(dispatcher, record, sent_at, rng)),
+                Ok(record) => {
+                    return Ok(Registration::spawn(dispatcher, record, instance.status, sent_at, rng));
+                }
                 Err(error) if error.is_retryable() => {
                     failures += 1;
                     log_failure(failures, &instance.id, "registration failed, retrying", &error);
@@ -60,6 +66,7 @@ impl Registration {
     fn spawn(
         dispatcher: Arc<Dispatcher>,
         record: Instance,
+        requested_status: Status,
         sent_at: Instant,
         mut rng: fastrand::Rng,
     ) -> Registration {
@@ -71,6 +78,7 @@ impl Registration {
         let (commands, inbox) = mpsc::channel(8);
         let shutting_down = CancellationToken::new();
         let registration = Registration {
+            dispatcher: Arc::clone(&dispatcher),
             commands,
             instance: published.subscribe(),
             state: state.subscribe(),
@@ -80,6 +88,7 @@ impl Registration {
         let task = RegistrationTask {
             dispatcher,
             record,
+            requested_status,
             lease,
             outcome_unknown: None,
             rng,
@@ -99,6 +108,8 @@ struct RegistrationTask {
     dispatcher: Arc<Dispatcher>,
     /// The last acknowledged record, which is also used to re-register.
     record: Instance,
+    /// The status to re-register with. The record's status may be a maintenance that an operator has since ended.
+    requested_status: Status,
     lease: Lease,
     /// The send time of the first re-registration attempt that may have taken effect since the lease was lost.
     outcome_unknown: Option<Instant>,
@@ -133,6 +144,18 @@ impl RegistrationTask {
                     let result = self.shut_down(options).await;
                     return self.stop(result);
                 }
+                Event::Command(Some(Command::Retire(answer))) => {
+                    self.publish_state(RegistrationState::Draining);
+                    let _ = answer.send(Ok(()));
+                }
+                Event::Command(Some(Command::Deregister)) => {
+                    drop(inbox);
+                    let result = match self.find_registration().await {
+                        Ok(true) => self.deregister().await,
+                        other => other.map(drop),
+                    };
+                    return self.stop(result);
+                }
                 Event::Command(None) => return self.stop(Ok(())),
                 Event::HeartbeatDone(sent_at, result) => self.on_heartbeat(sent_at, result),
                 Event::RegisterDue => self.register_again().await,
@@ -144,6 +167,7 @@ impl RegistrationTask {
     /// function, because its outcome must be known.
     async fn next(&self, inbox: &mut mpsc::Receiver<Command>) -> Event {
         let (at, step) = self.lease.due();
+        let draining = *self.state.borrow() == RegistrationState::Draining;
         let due = async {
             sleep_until(at).await;
             match step {
@@ -151,6 +175,7 @@ impl RegistrationTask {
                     let (sent_at, result) = self.heartbeat(reg_rev).await;
                     Event::HeartbeatDone(sent_at, result)
                 }
+                Step::Register if draining => std::future::pending().await,
                 Step::Register => Event::RegisterDue,
             }
         };
@@ -214,8 +239,8 @@ impl RegistrationTask {
 
     /// Registers the instance again, unless another process has taken its id since the lease was lost.
     async fn reclaim_id(&self) -> Result<Instance, Error> {
-        let take =
-            async |expected| register(&self.dispatcher, &self.record, Some(expected), "lease lost").await;
+        let instance = self.record.clone().status(self.requested_status);
+        let take = async |expected| register(&self.dispatcher, &instance, Some(expected), "lease lost").await;
         let refused = match take(0).await {
             Err(error) if error.code() == Code::Precondition => error,
             taken => return taken,
@@ -267,15 +292,39 @@ impl RegistrationTask {
         };
         let answer = self.with_heartbeats(Box::pin(write(&dispatcher, limit, request))).await?;
         self.set_record(answer.instance(|reply| reply.instance)?.value);
+        self.requested_status = status;
         Ok(())
     }
 
     async fn shut_down(&mut self, options: ShutdownOptions) -> Result<(), Error> {
+        if !self.find_registration().await? {
+            return Ok(());
+        }
+        let (started, drain) = (Instant::now(), options.drain.max(DRAIN_MIN));
+        let announced = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await;
+        let Instance { id, reg_rev, .. } = self.record.clone();
+        let subject = Subject::Drained { id: id.clone(), why: String::new() };
+        let limit = ANNOUNCE_TIMEOUT + drain.min(CONFIRMATION_WAIT_MAX);
+        let barrier = Barrier::new(Arc::clone(&self.dispatcher), subject).reg_rev(reg_rev).force();
+        let confirmation = Box::pin(async {
+            if let Err(error) = announced {
+                return warn!(id, %error, "failed to set the status to draining");
+            }
+            if timeout_at(started + limit, barrier.deadline(limit).wait()).await.is_err() {
+                warn!(id, "deregistering although the balancers have not confirmed the drain");
+            }
+        });
+        self.with_heartbeats(async { tokio::join!(sleep(drain), confirmation) }).await;
+        self.deregister().await
+    }
+
+    /// Starts the shutdown. Returns whether there is a registration to end.
+    async fn find_registration(&mut self) -> Result<bool, Error> {
         self.publish_state(RegistrationState::Draining);
         if self.lease.reg_rev().is_none() {
             let Some(sent_at) = self.outcome_unknown else {
                 info!(id = %self.record.id, "shut down while not registered");
-                return Ok(());
+                return Ok(false);
             };
             // An unanswered attempt may have registered the instance with an unknown `reg_rev`, or may still be in
             // flight. This write is ordered after that attempt. It removes nothing, because it carries the lost
@@ -288,14 +337,10 @@ impl RegistrationTask {
                     self.set_record(own_record);
                 }
                 Err(error) if error.is_retryable() => return Err(error),
-                Ok(None) | Err(_) => return Ok(()),
+                Ok(None) | Err(_) => return Ok(false),
             }
         }
-        if let Err(error) = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await {
-            warn!(id = %self.record.id, %error, "failed to set the status to draining");
-        }
-        self.with_heartbeats(sleep(options.drain.max(DRAIN_MIN))).await;
-        self.deregister().await
+        Ok(true)
     }
 
     /// Awaits `what` while sending heartbeats, for as long as the lease exists. A registry that is rejecting writes may

@@ -1,5 +1,7 @@
 //! The gRPC and REST encodings of each unary call, and whether it is idempotent.
 
+mod deploys;
+
 use std::future::Future;
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use wire::admin_client::AdminClient;
 use wire::registry_client::RegistryClient;
 
 use super::RESPONSE_BYTES_MAX;
-use super::rest;
+use super::rest_request::Request as RestRequest;
 use crate::metrics::Operation;
 
 /// A unary request to the registry.
@@ -24,6 +26,14 @@ pub(crate) trait Call: Clone + Send + Sync + 'static {
 
     /// Whether the call addresses a specific node, and so must go only to configured endpoints.
     const CONFIGURED_ONLY: bool = false;
+
+    /// Whether older nodes lack the call.
+    const OPTIONAL: bool = false;
+
+    /// Returns how long the node may wait before it responds. This time is added to the call's timeouts.
+    fn server_wait(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Returns whether sending the call twice has the same effect as sending it once.
     fn is_idempotent(&self) -> bool {
@@ -38,7 +48,7 @@ pub(crate) trait Call: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Response<Self::Reply>, Status>> + Send;
 
     /// Returns the equivalent REST request.
-    fn rest(&self) -> rest::Request;
+    fn rest(&self) -> RestRequest;
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader>;
 }
@@ -64,9 +74,9 @@ impl Call for wire::RegisterRequest {
         registry(channel).register(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
+    fn rest(&self) -> RestRequest {
         let id = self.instance.as_ref().map_or("", |instance| &instance.id);
-        rest::Request::new(Method::PUT, &["instances", id])
+        RestRequest::new(Method::PUT, &["instances", id])
             .query("expected_revision", self.expected_revision)
             .query("by", some(&self.by))
             .query("why", some(&self.why))
@@ -88,8 +98,8 @@ impl Call for wire::Beat {
         registry(channel).heartbeat(timed(wire::HeartbeatRequest { beats: vec![self] }, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["instances", &self.id, "heartbeat"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["instances", &self.id, "heartbeat"])
             .query("reg_rev", positive(self.reg_rev))
     }
 
@@ -110,8 +120,8 @@ impl Call for wire::DeregisterRequest {
         registry(channel).deregister(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::DELETE, &["instances", &self.id])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::DELETE, &["instances", &self.id])
             .query("reg_rev", positive(self.reg_rev))
             .query("by", some(&self.by))
             .query("why", some(&self.why))
@@ -136,8 +146,8 @@ impl Call for wire::SetStatusRequest {
         registry(channel).set_status(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::PUT, &["instances", &self.id, "status"]).json(self)
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::PUT, &["instances", &self.id, "status"]).json(self)
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -154,10 +164,10 @@ impl Call for wire::ListRequest {
         registry(channel).list(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
+    fn rest(&self) -> RestRequest {
         let path: &[&str] =
             if self.service.is_empty() { &["instances"] } else { &["services", &self.service] };
-        rest::Request::new(Method::GET, path)
+        RestRequest::new(Method::GET, path)
             .query("consistency", stale(self.consistency()))
             .query("min_revision", positive(self.min_revision))
             .query("at", positive(self.at_revision))
@@ -177,8 +187,8 @@ impl Call for wire::GetRequest {
         registry(channel).get(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::GET, &["instances", &self.id])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::GET, &["instances", &self.id])
             .query("consistency", stale(self.consistency()))
             .query("min_revision", positive(self.min_revision))
     }
@@ -197,8 +207,8 @@ impl Call for wire::HistoryRequest {
         registry(channel).history(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::GET, &["instances", &self.id, "history"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::GET, &["instances", &self.id, "history"])
             .query("limit", positive(self.limit.into()))
             .query("consistency", stale(self.consistency()))
             .query("min_revision", positive(self.min_revision))
@@ -218,8 +228,8 @@ impl Call for wire::ListServicesRequest {
         registry(channel).list_services(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::GET, &["services"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::GET, &["services"])
             .query("consistency", stale(self.consistency()))
             .query("min_revision", positive(self.min_revision))
     }
@@ -238,8 +248,8 @@ impl Call for Members {
         admin(channel).members(timed(wire::MembersRequest {}, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::GET, &["members"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::GET, &["members"])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -257,8 +267,8 @@ impl Call for NodeStatus {
         admin(channel).status(timed(wire::StatusRequest {}, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::GET, &["status"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::GET, &["status"])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -278,8 +288,8 @@ impl Call for wire::AddLearnerRequest {
         admin(channel).add_learner(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["members"]).json(&self.member)
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["members"]).json(&self.member)
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -299,8 +309,8 @@ impl Call for wire::PromoteRequest {
         admin(channel).promote(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["members", &self.id.to_string(), "promote"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["members", &self.id.to_string(), "promote"])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -320,8 +330,8 @@ impl Call for wire::RemoveMemberRequest {
         admin(channel).remove_member(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::DELETE, &["members", &self.id.to_string()])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::DELETE, &["members", &self.id.to_string()])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -341,8 +351,8 @@ impl Call for wire::TransferLeadershipRequest {
         admin(channel).transfer_leadership(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["leader", "transfer"]).query("to", positive(self.to))
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["leader", "transfer"]).query("to", positive(self.to))
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -363,8 +373,8 @@ impl Call for wire::SnapshotRequest {
         admin(channel).snapshot(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["snapshot"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["snapshot"])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -385,8 +395,8 @@ impl Call for wire::RestoreRequest {
         admin(channel).restore(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["snapshot", "restore"]).json(self)
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["snapshot", "restore"]).json(self)
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {
@@ -407,8 +417,8 @@ impl Call for wire::ReleaseLeasesRequest {
         admin(channel).release_leases(timed(self, limit)).await
     }
 
-    fn rest(&self) -> rest::Request {
-        rest::Request::new(Method::POST, &["leases", "release"])
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(Method::POST, &["leases", "release"])
     }
 
     fn header(reply: &Self::Reply) -> Option<&wire::ResponseHeader> {

@@ -125,13 +125,15 @@ pub(crate) fn failure(status: &Status) -> Failure {
     let error = Error::new(code, status.message());
     let Some(info) = info else {
         // A proxy cannot report whether the call took effect. It may still forward REST.
-        return Failure::no_response(error.retryable(Some(true)).no_effect(Some(false)));
+        let failure = Failure::no_response(error.retryable(Some(true)).no_effect(Some(false)));
+        return Failure { unknown_call: status.code() == tonic::Code::Unimplemented, ..failure };
     };
     let metadata = |key: &str| info.metadata.get(key).map(String::as_str);
     let flag = |key: &str| metadata(key).and_then(|text| text.parse().ok());
     Failure {
         error: error.retryable(flag("retryable")).no_effect(flag("had_no_effect")),
         reached: true,
+        unknown_call: false,
         leader: Node::from_urls(metadata("leader_grpc").unwrap_or(""), metadata("leader_rest").unwrap_or("")),
     }
 }

@@ -1,6 +1,5 @@
 //! REST over HTTP/1.1. Messages are proto3 JSON, and watches use long polling.
 
-use std::fmt::{Display, Write as _};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -10,14 +9,14 @@ use http_body_util::{BodyDataStream, BodyExt, Full, Limited};
 use hyper::body::{Frame, Incoming};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::registry::v1 as wire;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use super::call::Call;
+use super::rest_request::Request;
 use super::{CONNECT_TIMEOUT, Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
 use crate::Error;
 use crate::error::Code;
@@ -30,27 +29,15 @@ mod tests;
 /// connection that the node is closing.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The bytes to percent-encode in path segments and query values: all but the unreserved characters of RFC 3986.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
 /// The HTTP connection pool for all nodes.
 #[derive(Debug)]
 pub(crate) struct Rest {
     client: Client<HttpConnector, Full<Bytes>>,
 }
 
-/// A REST request without the node's address.
-#[derive(Debug)]
-pub(crate) struct Request {
-    method: Method,
-    path_and_query: String,
-    body: Bytes,
-}
-
 /// The response to a long poll.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Poll {
-    #[serde(default)]
     pub(crate) updates: Vec<wire::WatchResponse>,
 }
 
@@ -75,35 +62,6 @@ struct ProblemLeader {
     rest: String,
 }
 
-impl Request {
-    /// Creates a request for `/v1/` followed by the percent-encoded `segments`.
-    pub(crate) fn new(method: Method, segments: &[&str]) -> Request {
-        let mut path_and_query = "/v1".to_owned();
-        for segment in segments {
-            path_and_query.push('/');
-            path_and_query.extend(utf8_percent_encode(segment, ESCAPED));
-        }
-        Request { method, path_and_query, body: Bytes::new() }
-    }
-
-    /// Adds a parameter if there is a value.
-    pub(crate) fn query(mut self, name: &str, value: Option<impl Display>) -> Request {
-        if let Some(value) = value {
-            let separator = if self.path_and_query.contains('?') { '&' } else { '?' };
-            let value = value.to_string();
-            let value = utf8_percent_encode(&value, ESCAPED);
-            write!(self.path_and_query, "{separator}{name}={value}")
-                .expect("writing to a String cannot fail");
-        }
-        self
-    }
-
-    pub(crate) fn json(mut self, body: &impl Serialize) -> Request {
-        self.body = serde_json::to_vec(body).expect("wire messages serialise").into();
-        self
-    }
-}
-
 impl Rest {
     pub(crate) fn new() -> Rest {
         let mut connector = HttpConnector::new();
@@ -117,7 +75,12 @@ impl Rest {
     }
 
     pub(crate) async fn call<C: Call>(&self, node: &Node, call: &C) -> Result<C::Reply, Failure> {
-        self.send(node, call.rest()).await
+        let reply = self.send(node, call.rest()).await?;
+        // Unknown fields are ignored, so any JSON object would otherwise pass for an empty response.
+        if C::header(&reply).is_none_or(|header| header.node_id == 0 && header.cluster_id.is_empty()) {
+            return Err(not_a_registry("the response has no registry header"));
+        }
+        Ok(reply)
     }
 
     /// Makes one long poll for changes after the position in `open`. `wait` is rounded down to whole seconds. A large
@@ -210,16 +173,23 @@ fn parse_response<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Resul
     if !status.is_success() {
         return Err(parse_error(status, body));
     }
-    serde_json::from_slice(body).map_err(|error| {
-        Failure::no_response(Error::new(Code::Internal, format!("invalid registry response: {error}")))
+    serde_json::from_slice(body).map_err(|error| match error.classify() {
+        serde_json::error::Category::Data => not_a_registry("the response has another format"),
+        _ => not_a_registry("the response is not JSON"),
     })
+}
+
+/// The failure for a response that came from a proxy or from another kind of server.
+fn not_a_registry(evidence: &str) -> Failure {
+    let error = Error::new(Code::Unavailable, format!("not a registry: {evidence}"));
+    Failure::no_response(error.no_effect(Some(false)))
 }
 
 /// Converts an error response from the registry or from a proxy.
 fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
     let Ok(problem) = serde_json::from_slice::<Problem>(body) else {
-        let message = format!("received {status} from a proxy or a server other than the registry");
-        return Failure::no_response(Error::new(Code::Unavailable, message).no_effect(Some(false)));
+        let failure = not_a_registry(&format!("received {status} from a proxy or another server"));
+        return Failure { unknown_call: status == StatusCode::NOT_FOUND, ..failure };
     };
     let message = if problem.detail.is_empty() { problem.title } else { problem.detail };
     let leader = problem.leader.unwrap_or_default();
@@ -228,6 +198,7 @@ fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
             .retryable(Some(problem.retryable))
             .no_effect(Some(problem.had_no_effect)),
         reached: true,
+        unknown_call: problem.code == "NO_SUCH_PATH",
         leader: Node::from_urls(&leader.grpc, &leader.rest),
     }
 }

@@ -348,6 +348,7 @@ fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
         status: watch::Sender::new(status),
         last_leaderless_move: None,
         tried: Vec::new(),
+        participant: None,
     };
     (watch_task, incoming)
 }

@@ -40,7 +40,7 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves `router` until `stop` is cancelled, then waits up to `grace` for in-flight requests.
-pub(super) async fn serve(listener: TcpListener, router: Router, stop: CancellationToken, grace: Duration) {
+pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToken, grace: Duration) {
     let (graceful, connections) = (GracefulShutdown::new(), TaskTracker::new());
     let abort = CancellationToken::new();
     loop {

@@ -1,0 +1,194 @@
+//! Waits for a deploy barrier, as a series of short calls that can each go to another node.
+
+mod report;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::registry::v1 as wire;
+use tokio::time::{Instant, sleep};
+
+pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
+use crate::Error;
+use crate::failover::{Dispatcher, final_error};
+use crate::transport::call::Call;
+
+/// The default deadline of a barrier: 30 s. It is twice the time after which the registry stops waiting for a silent
+/// balancer.
+pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
+
+/// Caps the deadline, because adding `Duration::MAX` to an `Instant` would overflow.
+const DEADLINE_MAX: Duration = Duration::from_secs(86_400);
+
+/// How long one call waits on the node. A node responds as soon as the barrier holds, so this only sets how often
+/// progress is reported and how soon a dead node is noticed.
+const POLL_WAIT: Duration = Duration::from_millis(500);
+
+/// A barrier fails once the registry has been unavailable for this long. An election takes about a second.
+const OUTAGE_MAX: Duration = Duration::from_secs(10);
+
+/// The least time allowed for a call, in addition to its wait, however close the deadline is.
+const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The pause after a call that failed or returned early.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// A wait until all balancers have confirmed a change. Nothing is sent before [`Barrier::wait`].
+///
+/// Created by [`Client::ready_barrier`](crate::Client::ready_barrier), [`Client::drain`](crate::Client::drain) and
+/// [`Client::settings_barrier`](crate::Client::settings_barrier).
+#[derive(Clone, Debug)]
+#[must_use = "a barrier does nothing until `wait` is called"]
+pub struct Barrier {
+    dispatcher: Arc<Dispatcher>,
+    subject: Subject,
+    deadline: Duration,
+    reg_rev: u64,
+    force: bool,
+    reachable_only: bool,
+}
+
+/// What a barrier waits for.
+#[derive(Clone, Debug)]
+pub(crate) enum Subject {
+    Ready { id: String },
+    Drained { id: String, why: String },
+    Settings { revision: u64 },
+}
+
+impl Barrier {
+    pub(crate) fn new(dispatcher: Arc<Dispatcher>, subject: Subject) -> Barrier {
+        Barrier {
+            dispatcher,
+            subject,
+            deadline: DEADLINE_DEFAULT,
+            reg_rev: 0,
+            force: false,
+            reachable_only: false,
+        }
+    }
+
+    /// Sets how long to wait, at most one day. The default is [`DEADLINE_DEFAULT`].
+    ///
+    /// A drain gets this time to wait for `min_ready`, and again whenever another instance of the service becomes
+    /// ready. It then gets the same time to wait for the balancers.
+    pub fn deadline(mut self, deadline: Duration) -> Barrier {
+        self.deadline = deadline.min(DEADLINE_MAX);
+        self
+    }
+
+    /// Restricts the barrier to one registration. See [`Instance::reg_rev`](crate::Instance::reg_rev). By default, a
+    /// drain applies to the registration that exists when the wait starts.
+    pub fn reg_rev(mut self, reg_rev: u64) -> Barrier {
+        self.reg_rev = reg_rev;
+        self
+    }
+
+    /// Makes a drain ignore the service's `min_ready`.
+    pub fn force(mut self) -> Barrier {
+        self.force = true;
+        self
+    }
+
+    /// Makes a ready barrier wait only for the balancers that are connected to the registry.
+    pub fn reachable_only(mut self) -> Barrier {
+        self.reachable_only = true;
+        self
+    }
+
+    /// Waits until the barrier holds or the deadline passes. Check [`BarrierReport::is_confirmed`] to tell which.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`](crate::Code::NotFound) if the instance is not registered.
+    /// - [`Code::Superseded`](crate::Code::Superseded) if another registration has taken its id.
+    /// - [`Code::Unimplemented`](crate::Code::Unimplemented) if a node of the registry is too old to have barriers.
+    /// - The error of the last call, if the registry is unavailable for 10 s or at the deadline.
+    pub async fn wait(self) -> Result<BarrierReport, Error> {
+        self.wait_with_progress(|_| {}).await
+    }
+
+    /// Like [`Barrier::wait`], and calls `progress` about twice a second while the barrier does not hold.
+    pub async fn wait_with_progress(
+        mut self,
+        mut progress: impl FnMut(&BarrierReport),
+    ) -> Result<BarrierReport, Error> {
+        self.pin_registration().await?;
+        let (mut end, mut last_response) = (Instant::now() + self.deadline, Instant::now());
+        let mut previous: Option<BarrierReport> = None;
+        let mut may_have_drained = false;
+        loop {
+            let sent_at = Instant::now();
+            match Box::pin(self.poll(end.saturating_duration_since(sent_at))).await {
+                Ok(report) if report.is_confirmed() => return Ok(report),
+                Ok(report) => {
+                    last_response = Instant::now();
+                    may_have_drained = report.outcome != BarrierOutcome::BudgetNotMet;
+                    if previous.as_ref().is_some_and(|previous| restarts_deadline(previous, &report)) {
+                        end = last_response + self.deadline;
+                    }
+                    if last_response >= end {
+                        return Ok(report);
+                    }
+                    progress(&report);
+                    previous = Some(report);
+                }
+                Err(error) => {
+                    may_have_drained |= !error.had_no_effect();
+                    if !error.is_retryable() || Instant::now() >= end.min(last_response + OUTAGE_MAX) {
+                        let changes_nothing = !matches!(self.subject, Subject::Drained { .. });
+                        return Err(final_error(error, changes_nothing, may_have_drained));
+                    }
+                }
+            }
+            sleep(RETRY_PAUSE.saturating_sub(sent_at.elapsed())).await;
+        }
+    }
+
+    /// Looks up the fencing token for a drain. Without it, a later call could drain the instance's successor.
+    async fn pin_registration(&mut self) -> Result<(), Error> {
+        if let (Subject::Drained { id, .. }, 0) = (&self.subject, self.reg_rev) {
+            let request = wire::GetRequest { id: id.clone(), ..Default::default() };
+            let answer = Box::pin(self.dispatcher.call(request)).await?;
+            self.reg_rev = answer.instance(|reply| reply.instance)?.value.reg_rev;
+        }
+        Ok(())
+    }
+
+    /// Makes one call. `left` is the time until the deadline.
+    async fn poll(&self, left: Duration) -> Result<BarrierReport, Error> {
+        let deadline_ms = Some(left.min(POLL_WAIT).as_micros().div_ceil(1000) as u32);
+        let Barrier { reg_rev, force, reachable_only, .. } = *self;
+        match self.subject.clone() {
+            Subject::Ready { id } => {
+                self.call(wire::WaitReadyRequest { id, reg_rev, deadline_ms, reachable_only }, left).await
+            }
+            Subject::Drained { id, why } => {
+                let by = self.dispatcher.name.clone();
+                self.call(wire::DrainRequest { id, reg_rev, deadline_ms, force, by, why }, left).await
+            }
+            Subject::Settings { revision } => {
+                self.call(wire::WaitSettingsRequest { settings_revision: revision, deadline_ms }, left).await
+            }
+        }
+    }
+
+    async fn call(
+        &self,
+        request: impl Call<Reply = wire::BarrierResponse>,
+        left: Duration,
+    ) -> Result<BarrierReport, Error> {
+        let limit = left.min(self.dispatcher.limit).max(CALL_TIMEOUT_MIN);
+        Ok(self.dispatcher.call_with_timeout(request, limit).await?.value.into())
+    }
+}
+
+/// Returns whether a drain that was waiting for `min_ready` has since started, or has seen another instance become
+/// ready.
+fn restarts_deadline(previous: &BarrierReport, now: &BarrierReport) -> bool {
+    match (&previous.budget, &now.budget) {
+        (Some(before), Some(now)) => now.ready.iter().any(|id| !before.ready.contains(id)),
+        (Some(_), None) => true,
+        (None, _) => false,
+    }
+}

@@ -1,0 +1,92 @@
+//! Messages and progress on standard error, and the escaping of users' text for terminals.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::fmt::Write as _;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+/// How often unchanged progress is repeated when it is written as lines.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Standard error. Concurrent futures on one thread can share it. A failed write cannot be reported, and is ignored.
+pub(super) struct Console<'a> {
+    state: RefCell<State<'a>>,
+}
+
+struct State<'a> {
+    err: &'a mut dyn Write,
+    /// Whether progress overwrites one line instead of adding lines.
+    in_place: bool,
+    /// The last progress message without its numbers, and when it was written.
+    progress: Option<(String, Instant)>,
+}
+
+impl<'a> Console<'a> {
+    pub(super) fn new(err: &'a mut dyn Write, in_place: bool) -> Console<'a> {
+        Console { state: RefCell::new(State { err, in_place, progress: None }) }
+    }
+
+    /// Writes a message.
+    pub(super) fn log(&self, text: &str) {
+        self.end_progress();
+        // One write keeps the line whole when a child process shares the stream.
+        let _ =
+            self.state.borrow_mut().err.write_all(format!("registryctl: {}\n", printable(text)).as_bytes());
+    }
+
+    /// Shows what a command is waiting for.
+    pub(super) fn progress(&self, text: &str) {
+        let state = &mut *self.state.borrow_mut();
+        let (text, topic) = (printable(text), text.replace(|c: char| c.is_ascii_digit(), ""));
+        let line = if state.in_place {
+            // Line wrapping is turned off, because only the last row of a wrapped line could be erased.
+            format!("\r\x1b[K\x1b[?7l{text}\x1b[?7h")
+        } else if state
+            .progress
+            .as_ref()
+            .is_none_or(|(last, at)| *last != topic || at.elapsed() >= REPEAT_INTERVAL)
+        {
+            format!("registryctl: {text}\n")
+        } else {
+            return;
+        };
+        let _ = state.err.write_all(line.as_bytes());
+        state.progress = Some((topic, Instant::now()));
+    }
+
+    /// Erases the progress line, if there is one.
+    pub(super) fn end_progress(&self) {
+        let state = &mut *self.state.borrow_mut();
+        if state.progress.take().is_some() && state.in_place {
+            let _ = state.err.write_all(b"\r\x1b[K");
+        }
+    }
+}
+
+/// Returns whether a character can move the cursor, change a terminal's state or reorder the text around it.
+fn is_unsafe(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes control and bidirectional characters, as `\n` or `\u{1b}`.
+pub(super) fn printable(text: &str) -> Cow<'_, str> {
+    escape(text, |c, out| out.extend(c.escape_default()))
+}
+
+/// Escapes the same characters in compact JSON, which leaves its value unchanged.
+pub(super) fn printable_json(json: &str) -> Cow<'_, str> {
+    escape(json, |c, out| write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail"))
+}
+
+fn escape(text: &str, replace: impl Fn(char, &mut String)) -> Cow<'_, str> {
+    if !text.contains(is_unsafe) {
+        return text.into();
+    }
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_unsafe(c) { replace(c, &mut out) } else { out.push(c) }
+    }
+    out.into()
+}

@@ -1,0 +1,59 @@
+//! Chooses the host and port that a child is registered with.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::leader_hint::Node;
+
+/// The timeout for resolving the name of one registry endpoint.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a port may stay in use by a previous child that is still exiting.
+const PORT_RELEASE_WAIT: Duration = Duration::from_secs(2);
+
+/// Returns the local address from which this machine reaches the registry.
+pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
+    for node in endpoints.iter().filter_map(|endpoint| Node::parse(endpoint).ok()) {
+        let uri: http::Uri = node.rest.parse().ok()?;
+        let target = (uri.host()?.trim_matches(['[', ']']), uri.port_u16().unwrap_or(80));
+        let Ok(Ok(targets)) = timeout(LOOKUP_TIMEOUT, lookup_host(target)).await else { continue };
+        // Prefer IPv4, because many programs listen only on that.
+        let Some(target) = targets.min_by_key(SocketAddr::is_ipv6) else { continue };
+        let any: SocketAddr = if target.is_ipv4() {
+            (Ipv4Addr::UNSPECIFIED, 0).into()
+        } else {
+            (Ipv6Addr::UNSPECIFIED, 0).into()
+        };
+        // Connecting a UDP socket selects a route and sends nothing.
+        if let Ok(local) =
+            UdpSocket::bind(any).and_then(|socket| socket.connect(target).and(socket.local_addr()))
+        {
+            return Some(local.ip().to_string());
+        }
+    }
+    None
+}
+
+/// Returns a port that is free on all interfaces.
+pub(super) fn free_port() -> io::Result<u16> {
+    Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port())
+}
+
+/// Returns whether another process keeps listening on the port. It would pass the child's health check.
+pub(super) async fn is_taken(host: &str, port: u16) -> bool {
+    let end = Instant::now() + PORT_RELEASE_WAIT;
+    while tokio::net::TcpListener::bind((host, port))
+        .await
+        .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    {
+        if Instant::now() >= end {
+            return true;
+        }
+        sleep(PORT_RELEASE_WAIT / 40).await;
+    }
+    false
+}

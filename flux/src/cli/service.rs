@@ -1,0 +1,140 @@
+//! The `service` commands, which show and change the settings of a service.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::json;
+
+use super::barriers::{self, duration};
+use super::instance_flags::Reason;
+use super::output::{line, table};
+use super::{CliError, Session};
+use crate::{BarrierReport, ServiceSettings, Settings, SettingsChange, Status};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    /// Show the settings of a service.
+    Get {
+        /// Service name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        service: String,
+    },
+    /// Change the given settings of a service and keep the others.
+    Set(Set),
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("settings").required(true).multiple(true)))]
+pub(super) struct Set {
+    /// Service name. The service need not have instances yet.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    service: String,
+    /// The number of instances that `run` and `drain --wait` leave ready. 0 turns this off.
+    #[arg(long, value_name = "COUNT", group = "settings")]
+    min_ready: Option<u32>,
+    /// Percentages of traffic by version, such as v1=90,v2=10. `none` removes them.
+    #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
+    traffic: Option<BTreeMap<String, u32>>,
+    /// Wait until every balancer has applied the change.
+    #[arg(long)]
+    wait: bool,
+    /// With --wait, how long to wait before exiting with 4.
+    #[arg(long, default_value = "30s", value_parser = duration, requires = "wait")]
+    deadline: Duration,
+    #[command(flatten)]
+    reason: Reason,
+}
+
+fn shares(text: &str) -> Result<BTreeMap<String, u32>, String> {
+    let mut shares = BTreeMap::new();
+    if text.trim().eq_ignore_ascii_case("none") {
+        return Ok(shares);
+    }
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let invalid = || format!("{part:?} is not VERSION=PERCENT with a whole number, as in v1=90,v2=10");
+        let (version, share) =
+            part.rsplit_once('=').filter(|(version, _)| !version.is_empty()).ok_or_else(invalid)?;
+        let share: u32 = share.trim_end_matches('%').trim().parse().map_err(|_| invalid())?;
+        if shares.insert(version.trim().to_owned(), share).is_some() {
+            return Err(format!("version {:?} is given twice", version.trim()));
+        }
+    }
+    match shares.values().copied().map(u64::from).sum::<u64>() {
+        100 => Ok(shares),
+        sum => Err(format!("the percentages add up to {sum}, not 100; use `none` to remove the shares")),
+    }
+}
+
+pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+    match command {
+        Command::Get { service } => {
+            let answer = session.client.service_settings(service).await;
+            let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
+            print(session, service, &answer.value, None)
+        }
+        Command::Set(set) => self::set(session, set).await,
+    }
+}
+
+async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
+    let Set { service, min_ready, traffic, wait, deadline, reason } = what;
+    let change = SettingsChange { min_ready: *min_ready, traffic: traffic.clone() };
+    let answer = reason.apply(&session.client).set_service_settings(service, change).await;
+    let settings = answer.map_err(|error| CliError::call(format!("cannot change {service:?}"), error))?.value;
+    warn_about_instances(session, what).await;
+    if !wait {
+        return print(session, service, &settings, None);
+    }
+    let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
+    let report = barriers::follow(session, service, barrier).await?;
+    print(session, service, &settings, Some(&report))?;
+    let failure = format!("the settings of {service} are stored, but not applied everywhere");
+    barriers::require_confirmed(session, &failure, *deadline, &report)?;
+    session.log(&format!("the settings are applied: {report}"));
+    Ok(())
+}
+
+/// Points out settings that do not fit the instances that are up, which usually means a misspelt name.
+async fn warn_about_instances(session: &Session<'_>, what: &Set) {
+    let Ok(mut instances) = session.client.list(Some(&what.service)).await.map(|answer| answer.value) else {
+        return;
+    };
+    instances.retain(|instance| instance.status == Status::Up);
+    if instances.is_empty() {
+        return session.log(&format!("warning: no instance of {:?} is up", what.service));
+    }
+    if let Some(min_ready) = what.min_ready.filter(|min_ready| *min_ready as usize >= instances.len()) {
+        let up = instances.len();
+        session.log(&format!("warning: a drain will wait for a new instance, because minReady is {min_ready} and the number up is {up}"));
+    }
+    for (version, _) in what.traffic.iter().flatten().filter(|(_, share)| **share > 0) {
+        if !instances.iter().any(|instance| instance.version == *version) {
+            session.log(&format!(
+                "warning: no instance of version {version:?} is up, so the others get its share"
+            ));
+        }
+    }
+}
+
+fn print(
+    session: &mut Session<'_>,
+    service: &str,
+    settings: &Settings,
+    report: Option<&BarrierReport>,
+) -> Result<(), CliError> {
+    let ServiceSettings { min_ready, traffic } = settings.services.get(service).cloned().unwrap_or_default();
+    if session.output.json {
+        let mut value = json!({
+            "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
+        });
+        if let Some(report) = report {
+            value["barrier"] = json!(report);
+        }
+        return session.print(&line(&value));
+    }
+    let traffic: Vec<_> = traffic.iter().map(|(version, share)| format!("{version}={share}")).collect();
+    let row = vec![service.to_owned(), min_ready.to_string(), traffic.join(",")];
+    session.print(&table(&["SERVICE", "MIN READY", "TRAFFIC"], vec![row]))
+}

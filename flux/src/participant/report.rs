@@ -1,0 +1,122 @@
+//! The state that a participant acknowledges, and its division into calls. Does no I/O.
+
+use std::collections::{BTreeSet, HashMap};
+
+use proto::registry::v1 as wire;
+use wire::obstacle::Kind;
+
+#[cfg(test)]
+mod tests;
+
+/// The maximum number of instances in one call. With the longest ids and reasons, a call stays below 256 KiB.
+const INSTANCES_PER_CALL: usize = 400;
+
+/// The registry's limit on the length of a reason, in bytes.
+const REASON_BYTES_MAX: usize = 256;
+
+/// What a participant has applied, and the instances for which it cannot confirm a barrier yet.
+///
+/// Only exceptions are listed. As of the revision, every other instance counts as in rotation if it is up, and as
+/// having no requests if it is not. So set the revision in the same call to
+/// [`Participant::report`](crate::Participant::report) as the exceptions that it brings.
+#[derive(Debug, Default)]
+pub struct Report {
+    cluster_id: String,
+    /// The newest revision that the watch has received from that cluster.
+    received: u64,
+    revision: u64,
+    settings_revision: u64,
+    obstacles: HashMap<String, (Kind, String)>,
+    /// The instances whose obstacle has not been sent since it changed.
+    changed: BTreeSet<String>,
+    revision_changed: bool,
+}
+
+impl Report {
+    /// Sets the catalog revision that has been applied everywhere in this process.
+    pub fn set_revision(&mut self, revision: u64) {
+        // A higher revision is a late report about the cluster that the watch followed before.
+        if revision <= self.received {
+            self.revision_changed |= std::mem::replace(&mut self.revision, revision) != revision;
+        }
+    }
+
+    /// Sets the settings revision that has been applied everywhere in this process.
+    pub fn set_settings_revision(&mut self, revision: u64) {
+        self.revision_changed |= std::mem::replace(&mut self.settings_revision, revision) != revision;
+    }
+
+    /// Reports that an instance is up but not in rotation, which blocks its ready barrier.
+    pub fn not_ready(&mut self, id: impl AsRef<str>, reason: impl AsRef<str>) {
+        self.set(id.as_ref(), Kind::NotReady, reason.as_ref());
+    }
+
+    /// Reports that an instance is not up but has or may still get requests, which blocks its drained barrier.
+    pub fn in_use(&mut self, id: impl AsRef<str>, reason: impl AsRef<str>) {
+        self.set(id.as_ref(), Kind::InUse, reason.as_ref());
+    }
+
+    /// Removes the exception for an instance, if there is one.
+    pub fn clear(&mut self, id: impl AsRef<str>) {
+        if let Some((id, _)) = self.obstacles.remove_entry(id.as_ref()) {
+            self.changed.insert(id);
+        }
+    }
+
+    /// Removes all exceptions.
+    pub fn clear_all(&mut self) {
+        self.changed.extend(self.obstacles.drain().map(|(id, _)| id));
+    }
+
+    fn set(&mut self, id: &str, kind: Kind, reason: &str) {
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        if self
+            .obstacles
+            .get(id)
+            .is_none_or(|(old_kind, old_reason)| *old_kind != kind || old_reason != reason)
+        {
+            self.obstacles.insert(id.to_owned(), (kind, reason.to_owned()));
+            self.changed.insert(id.to_owned());
+        }
+    }
+
+    /// Records the position of the watch. Revisions of different clusters are not comparable.
+    pub(crate) fn received(&mut self, cluster_id: &str, revision: u64) {
+        if self.cluster_id != cluster_id {
+            cluster_id.clone_into(&mut self.cluster_id);
+            (self.revision, self.revision_changed) = (0, true);
+        }
+        self.received = revision;
+    }
+
+    /// Returns whether anything has changed since the last call to [`Report::take`].
+    pub(super) fn has_changes(&self) -> bool {
+        self.revision_changed || !self.changed.is_empty()
+    }
+
+    /// Forgets what the registry has been sent, so that the next calls send every obstacle.
+    pub(super) fn resend_all(&mut self) {
+        self.changed = self.obstacles.keys().cloned().collect();
+    }
+
+    /// Returns the next changes to send. Only the call that completes the changes carries the revisions.
+    pub(super) fn take(&mut self) -> wire::AcknowledgeRequest {
+        let mut request =
+            wire::AcknowledgeRequest { cluster_id: self.cluster_id.clone(), ..Default::default() };
+        for id in std::iter::from_fn(|| self.changed.pop_first()).take(INSTANCES_PER_CALL) {
+            match self.obstacles.get(&id) {
+                Some((kind, reason)) => request.obstacles.push(wire::Obstacle {
+                    instance_id: id,
+                    kind: (*kind).into(),
+                    reason: reason.clone(),
+                }),
+                None => request.cleared.push(id),
+            }
+        }
+        if self.changed.is_empty() {
+            (request.revision, request.settings_revision) = (self.revision, self.settings_revision);
+            self.revision_changed = false;
+        }
+        request
+    }
+}
