@@ -6,19 +6,24 @@
 //! The first frame is the header. Record frames follow, sorted by instance id. The final frame holds the record count
 //! and the CRC-32C of all preceding bytes. Every byte is therefore checksummed, and truncated or spliced files are
 //! detected.
+//!
+//! Format 2 adds frames with service settings after the header. A backup without settings is written in format 1.
 
 use std::fmt;
 use std::io::{self, Read};
 
 use prost::Message;
 
-use crate::registry::v1::{BackupEnd, BackupHead, BackupRecords, Instance};
+use crate::registry::v1::{BackupEnd, BackupHead, BackupRecords, BackupSettings, Instance, ServiceSettings};
 
 /// The first bytes of every backup file.
 pub const MAGIC: &[u8; 8] = b"REGSNAP\0";
 
-/// The format version that this crate writes and reads.
+/// The format version of a backup without service settings.
 pub const VERSION: u32 = 1;
+
+/// The format version of a backup with service settings.
+pub const VERSION_WITH_SETTINGS: u32 = 2;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
 /// length can cause.
@@ -30,6 +35,10 @@ const FRAME_BYTES: usize = 128 << 10;
 const HEAD: u8 = 1;
 const RECORDS: u8 = 2;
 const END: u8 = 3;
+const SETTINGS: u8 = 4;
+
+/// The number of services in a settings frame. The settings of one service have at most 9 KiB.
+const SETTINGS_PER_FRAME: usize = 64;
 
 /// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
 /// [`Encoder::finish`].
@@ -69,10 +78,20 @@ pub enum Error {
 impl Encoder {
     /// Returns a new encoder and the first bytes of the file.
     pub fn begin(head: &BackupHead) -> (Encoder, Vec<u8>) {
+        Encoder::begin_with_settings(head, &[])
+    }
+
+    /// Like [`Encoder::begin`], and also writes service settings. If there are any, only [`read_with_settings`] can read
+    /// the file.
+    pub fn begin_with_settings(head: &BackupHead, settings: &[ServiceSettings]) -> (Encoder, Vec<u8>) {
         let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
-        bytes.extend(VERSION.to_le_bytes());
+        let version = if settings.is_empty() { VERSION } else { VERSION_WITH_SETTINGS };
+        bytes.extend(version.to_le_bytes());
         frame(&mut bytes, HEAD, head);
+        for settings in settings.chunks(SETTINGS_PER_FRAME) {
+            frame(&mut bytes, SETTINGS, &BackupSettings { settings: settings.to_vec() });
+        }
         encoder.crc = crc32c::crc32c(&bytes);
         (encoder, bytes)
     }
@@ -114,16 +133,35 @@ fn frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
 /// Reads and verifies a backup, passing each record to `each` in order.
 ///
 /// Do not act on the records until this function returns `Ok`, because a later frame may be corrupt.
-pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary, Error> {
+///
+/// A backup with service settings is rejected, so that they are never dropped unnoticed. Use [`read_with_settings`] to
+/// read every backup.
+pub fn read(input: impl Read, each: impl FnMut(Instance)) -> Result<Summary, Error> {
+    read_up_to(VERSION, input, each).map(|(summary, _)| summary)
+}
+
+/// Like [`read`], but accepts every format and also returns the service settings.
+pub fn read_with_settings(
+    input: impl Read,
+    each: impl FnMut(Instance),
+) -> Result<(Summary, Vec<ServiceSettings>), Error> {
+    read_up_to(VERSION_WITH_SETTINGS, input, each)
+}
+
+fn read_up_to(
+    newest: u32,
+    input: impl Read,
+    mut each: impl FnMut(Instance),
+) -> Result<(Summary, Vec<ServiceSettings>), Error> {
     let mut input = Input { input, offset: 0, crc: 0 };
-    input.magic()?;
+    let version = input.magic(newest)?;
     let (at, kind, payload) = input.frame()?;
     if kind != HEAD {
         return Err(damaged(at, format!("expected the header frame, found frame kind {kind}")));
     }
     let head = BackupHead::decode(&payload[..])
         .map_err(|error| damaged(at, format!("invalid header frame: {error}")))?;
-    let (mut records, mut last) = (0, None);
+    let (mut records, mut last, mut settings) = (0, None, Vec::new());
     loop {
         let crc = input.crc;
         let (at, kind, payload) = input.frame()?;
@@ -140,6 +178,11 @@ pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary,
                     each(instance);
                 }
             }
+            SETTINGS if version >= VERSION_WITH_SETTINGS => {
+                let part = BackupSettings::decode(&payload[..]);
+                let part = part.map_err(|error| damaged(at, format!("invalid settings frame: {error}")))?;
+                settings.extend(part.settings);
+            }
             END => {
                 let end = BackupEnd::decode(&payload[..]);
                 let end = end.map_err(|error| damaged(at, format!("invalid end frame: {error}")))?;
@@ -153,7 +196,7 @@ pub fn read(input: impl Read, mut each: impl FnMut(Instance)) -> Result<Summary,
                     return Err(damaged(at, format!("found {records} records, expected {}", end.records)));
                 }
                 input.expect_eof()?;
-                return Ok(Summary { head, records, bytes: input.offset });
+                return Ok((Summary { head, records, bytes: input.offset }, settings));
             }
             kind => return Err(damaged(at, format!("unknown frame kind {kind}"))),
         }
@@ -168,7 +211,8 @@ struct Input<R> {
 }
 
 impl<R: Read> Input<R> {
-    fn magic(&mut self) -> Result<(), Error> {
+    /// Reads the signature and returns the format version, which must not exceed `newest`.
+    fn magic(&mut self, newest: u32) -> Result<u32, Error> {
         let mut magic = [0; 8];
         self.fill(&mut magic, "the file signature")?;
         if magic != *MAGIC {
@@ -177,8 +221,14 @@ impl<R: Read> Input<R> {
         let mut version = [0; 4];
         self.fill(&mut version, "the version")?;
         match u32::from_le_bytes(version) {
-            VERSION => Ok(()),
-            other => Err(damaged(8, format!("unsupported backup format {other}, expected format {VERSION}"))),
+            version if (VERSION..=newest).contains(&version) => Ok(version),
+            other => {
+                let or_newer = if newest > VERSION { format!(" or {newest}") } else { String::new() };
+                Err(damaged(
+                    8,
+                    format!("unsupported backup format {other}, expected format {VERSION}{or_newer}"),
+                ))
+            }
         }
     }
 

@@ -8,9 +8,11 @@
 //!
 //! `input` reads the fields of a REST request, `url` and `suspicious` check a registration, and `paging` splits lists.
 //! `observe` applies `origin` to each request, and `warnings`, `event_source` and `compression` to its response.
+//! `deploys` serves the barriers and service settings over gRPC and REST.
 
 mod compression;
 mod convert;
+mod deploys;
 mod event_source;
 mod grpc;
 mod health;
@@ -99,6 +101,7 @@ pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) ->
         .merge(legacy::routes())
         .merge(health::routes())
         .merge(grpc::routes(&api))
+        .merge(deploys::routes(&api))
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn_with_state(api.clone(), observe::observe))

@@ -95,7 +95,7 @@ pub struct LimitArgs {
     /// Maximum connections per client port. The open file limit may reduce it
     #[arg(long, env = "REGISTRY_CONNECTIONS_MAX", default_value_t = 8_192, value_parser = at_least(1))]
     pub connections_max: u64,
-    /// Maximum connections on the peer port. A node needs four connections to each peer
+    /// Maximum connections on the peer port. A node needs five connections to each peer
     #[arg(long, env = "REGISTRY_PEER_CONNECTIONS_MAX", default_value_t = 256, value_parser = at_least(16))]
     pub peer_connections_max: u64,
     /// Maximum watch and pipeline streams per connection. HTTP/2 allows 12.5% more streams for unary calls
@@ -120,6 +120,12 @@ pub struct LimitArgs {
     /// Maximum writes in flight per pipeline. At the limit, the node stops reading from the pipeline
     #[arg(long, env = "REGISTRY_CALLS_IN_FLIGHT_MAX", default_value_t = 4_096, value_parser = at_least(1))]
     pub calls_in_flight_max: u64,
+    /// Maximum deploy barriers waiting on this node, and separately long polls of the service settings
+    #[arg(long, env = "REGISTRY_DEPLOY_WAITS_MAX", default_value_t = 4_096, value_parser = at_least(1))]
+    pub deploy_waits_max: u64,
+    /// Stop waiting for a balancer in deploy barriers after it has been silent for this long, in milliseconds
+    #[arg(long, env = "REGISTRY_PARTICIPANT_LOST_MS", default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(3_000..=3_600_000))]
+    pub participant_lost_ms: u64,
     /// Maximum request size in bytes
     #[arg(long, env = "REGISTRY_MESSAGE_BYTES_MAX", default_value_t = 1 << 20, value_parser = at_least(32 << 10))]
     pub message_bytes_max: u64,
@@ -299,6 +305,8 @@ impl Args {
             body_timeout: Duration::from_millis(args.body_timeout_ms),
             stall_timeout: Duration::from_millis(args.stall_timeout_ms),
             instance_metrics: !args.no_instance_metrics,
+            deploy_waits_max: args.deploy_waits_max as usize,
+            participant_lost_after: Duration::from_millis(args.participant_lost_ms),
             ..Limits::default()
         }
     }

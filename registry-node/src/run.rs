@@ -158,6 +158,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
 
     let limits = Arc::new(apply_file_limit(config.limits.clone()));
     let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
+    registry.start_deploys(&server, &tracker, peers_stop.clone());
     // Bind the client ports last. Until then clients get a connection error and fail over immediately.
     let (rest, grpc) = (listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?);
     let router = api::router(registry, metrics.clone(), limits.clone());

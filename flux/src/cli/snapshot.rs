@@ -145,8 +145,8 @@ fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>), CliError> {
         Err(error) => return Err(CliError::Other(cannot(&error))),
     };
     let mut records = Vec::new();
-    match backup::read(input, |record| records.push(record)) {
-        Ok(summary) => Ok((summary, records)),
+    match backup::read_with_settings(input, |record| records.push(record)) {
+        Ok((summary, _)) => Ok((summary, records)),
         Err(backup::Error::Io(error)) => Err(CliError::Other(cannot(&error))),
         Err(damaged) => Err(CliError::Refused { what: cannot(&damaged), hint }),
     }

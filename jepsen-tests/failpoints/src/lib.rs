@@ -68,6 +68,10 @@ bugs! {
     PostRetried = "post-retried",
     /// The balancer acknowledges a drain but keeps sending requests to the instance.
     EarlyDrainAck = "early-drain-ack",
+    /// A guarded drain proceeds regardless of the service's `min_ready`.
+    DrainIgnoresBudget = "drain-ignores-budget",
+    /// The drained barrier counts a participant as confirmed if it is silent or has not reported to the leader.
+    DrainSkipsSilent = "drain-skips-silent",
 }
 
 impl Display for Bug {

@@ -1,7 +1,7 @@
 //! Tests that backup files round-trip and that corrupt files are rejected.
 
-use proto::backup::{Encoder, Error, Summary, read};
-use proto::registry::v1::{BackupHead, Instance, Provenance};
+use proto::backup::{Encoder, Error, Summary, read, read_with_settings};
+use proto::registry::v1::{BackupHead, Instance, Provenance, ServiceSettings};
 
 fn head() -> BackupHead {
     BackupHead {
@@ -114,4 +114,33 @@ fn unsupported_format_is_reported() {
     assert_eq!((offset, what.as_str()), (8, "unsupported backup format 2, expected format 1"));
     let (offset, what) = corruption(b"SQLite format 3\0");
     assert_eq!((offset, what.as_str()), (0, "not a registry backup file"));
+}
+
+#[test]
+fn settings_round_trip_in_format_2() {
+    let service = |number: u32| ServiceSettings {
+        service: format!("s{number:03}"),
+        min_ready: number,
+        traffic: [("v1".to_owned(), 100)].into(),
+    };
+    let with = |settings: &[ServiceSettings]| {
+        let (mut encoder, mut bytes) = Encoder::begin_with_settings(&head(), settings);
+        bytes.extend(encoder.record(instance(1, 1)).unwrap_or_default());
+        [bytes, encoder.finish()].concat()
+    };
+    assert_eq!(with(&[]), encode(&[instance(1, 1)]), "a backup without settings has format 1");
+    for count in [0, 1, 200] {
+        let settings: Vec<_> = (0..count).map(service).collect();
+        let mut records = Vec::new();
+        let (_, found) =
+            read_with_settings(&with(&settings)[..], |record| records.push(record)).expect("valid");
+        assert_eq!((found, records), (settings, vec![instance(1, 1)]));
+    }
+    let bytes = with(&[service(1)]);
+    assert_eq!(corruption(&bytes).0, 8, "`read` must not drop the settings");
+    for at in 0..bytes.len() {
+        let mut bad = bytes.clone();
+        bad[at] ^= 0x03;
+        read_with_settings(&bad[..], drop).expect_err("a flipped byte was not noticed");
+    }
 }

@@ -1,7 +1,8 @@
 //! Encoding of proposals and outcomes in envelopes. `snapshot` reuses the same structs.
 //!
 //! The version 1 structs are frozen. A change to the catalog types needs a `V2` struct, a conversion from `V1`, a new
-//! golden test beside the old one, and the next [`FEATURE_LEVEL`].
+//! golden test beside the old one, and the next [`FEATURE_LEVEL`]. A new enum variant goes at the end, which leaves the
+//! encoding of the others unchanged. Each value is written with the lowest version that has its variant.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -10,24 +11,39 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     metadata::Metadata,
+    settings::{Settings, SettingsChange, Traffic},
     types::{
         Command, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Refusal, ServiceName,
         Spec, Status,
     },
 };
 
-/// The format version of proposals and outcomes that is written, and the newest that can be read.
-const VERSION: u16 = 1;
+/// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1.
+const VERSION: u16 = 2;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 0;
+pub const FEATURE_LEVEL: u32 = 1;
+
+/// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
+pub const DEPLOYS_LEVEL: u32 = 1;
 
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
-    envelope::seal(Kind::COMMAND, VERSION, &ProposalV1::from(proposal))
+    let version = match proposal.command {
+        Command::Register { .. }
+        | Command::Deregister { .. }
+        | Command::SetStatus { .. }
+        | Command::Expire { .. }
+        | Command::SetFeatureLevel { .. } => 1,
+        Command::Join { .. }
+        | Command::Leave { .. }
+        | Command::SetSettings { .. }
+        | Command::Drain { .. } => 2,
+    };
+    envelope::seal(Kind::COMMAND, version, &ProposalV1::from(proposal))
 }
 
 /// Decodes the output of [`encode_proposal`].
@@ -38,7 +54,14 @@ pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, envelope::Error> {
 
 /// Encodes an outcome for sending to another node.
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
-    envelope::seal(Kind::OUTCOME, VERSION, &OutcomeV1::from(outcome))
+    let version = match outcome {
+        Outcome::Joined
+        | Outcome::Left { .. }
+        | Outcome::SettingsSet { .. }
+        | Outcome::Refused(Refusal::BudgetNotMet | Refusal::Full) => 2,
+        _ => 1,
+    };
+    envelope::seal(Kind::OUTCOME, version, &OutcomeV1::from(outcome))
 }
 
 /// Decodes the output of [`encode_outcome`].
@@ -58,7 +81,7 @@ pub fn invalid(error: Invalid) -> envelope::Error {
     envelope::Error::Payload(error.to_string())
 }
 
-// ---- frozen: version 1 ----
+// ---- frozen: version 1, except where noted ----
 // The structs borrow their data, because every node encodes every command to compute its digest and record hash.
 
 #[derive(Serialize, Deserialize)]
@@ -96,6 +119,26 @@ pub enum CommandV1<'a> {
     },
     SetFeatureLevel {
         level: u32,
+    },
+    /// Since version 2, like the variants below.
+    Join {
+        id: Cow<'a, str>,
+        name: Cow<'a, str>,
+        service: Option<Cow<'a, str>>,
+    },
+    Leave {
+        id: Cow<'a, str>,
+    },
+    SetSettings {
+        service: Cow<'a, str>,
+        min_ready: Option<u32>,
+        traffic: Option<Cow<'a, Traffic>>,
+    },
+    Drain {
+        term: u64,
+        id: Cow<'a, str>,
+        reg_rev: u64,
+        ready: Option<Cow<'a, [u64]>>,
     },
 }
 
@@ -181,6 +224,16 @@ pub enum OutcomeV1<'a> {
     },
     FeatureLevel(u32),
     Refused(#[serde(with = "RefusalV1")] Refusal),
+    /// Since version 2, like the variants below.
+    Joined,
+    Left {
+        found: bool,
+    },
+    SettingsSet {
+        min_ready: u32,
+        traffic: Cow<'a, Traffic>,
+        revision: u64,
+    },
 }
 
 /// Version 1 encoding of [`Refusal`], checked by the compiler in the same way.
@@ -193,6 +246,9 @@ enum RefusalV1 {
     StaleTerm,
     StaleSequence,
     SequenceReused,
+    // Since version 2.
+    BudgetNotMet,
+    Full,
 }
 
 impl<'a> From<&'a Proposal> for ProposalV1<'a> {
@@ -236,6 +292,23 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 victims: victims.iter().map(|(id, reg_rev)| (id.as_str().into(), *reg_rev)).collect(),
             },
             Command::SetFeatureLevel { level } => CommandV1::SetFeatureLevel { level: *level },
+            Command::Join { id, name, service } => CommandV1::Join {
+                id: id.into(),
+                name: name.into(),
+                service: service.as_ref().map(|service| service.as_str().into()),
+            },
+            Command::Leave { id } => CommandV1::Leave { id: id.into() },
+            Command::SetSettings { service, change } => CommandV1::SetSettings {
+                service: service.as_str().into(),
+                min_ready: change.min_ready,
+                traffic: change.traffic.as_ref().map(Cow::Borrowed),
+            },
+            Command::Drain { term, id, reg_rev, ready } => CommandV1::Drain {
+                term: *term,
+                id: id.as_str().into(),
+                reg_rev: *reg_rev,
+                ready: ready.as_deref().map(Cow::Borrowed),
+            },
         }
     }
 }
@@ -258,6 +331,18 @@ impl TryFrom<CommandV1<'_>> for Command {
                 Command::Expire { term, victims: victims.collect::<Result<_, Invalid>>()? }
             }
             CommandV1::SetFeatureLevel { level } => Command::SetFeatureLevel { level },
+            CommandV1::Join { id, name, service } => {
+                let service = service.map(ServiceName::new).transpose()?;
+                Command::Join { id: id.into(), name: name.into(), service }
+            }
+            CommandV1::Leave { id } => Command::Leave { id: id.into() },
+            CommandV1::SetSettings { service, min_ready, traffic } => Command::SetSettings {
+                service: ServiceName::new(service)?,
+                change: SettingsChange { min_ready, traffic: traffic.map(Cow::into_owned) },
+            },
+            CommandV1::Drain { term, id, reg_rev, ready } => {
+                Command::Drain { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
+            }
         })
     }
 }
@@ -348,6 +433,13 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             }
             Outcome::FeatureLevel(level) => OutcomeV1::FeatureLevel(*level),
             Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
+            Outcome::Joined => OutcomeV1::Joined,
+            Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } => OutcomeV1::SettingsSet {
+                min_ready: settings.min_ready,
+                traffic: Cow::Borrowed(&settings.traffic),
+                revision: *revision,
+            },
         }
     }
 }
@@ -364,6 +456,12 @@ impl TryFrom<OutcomeV1<'_>> for Outcome {
             },
             OutcomeV1::FeatureLevel(level) => Outcome::FeatureLevel(level),
             OutcomeV1::Refused(refusal) => Outcome::Refused(refusal),
+            OutcomeV1::Joined => Outcome::Joined,
+            OutcomeV1::Left { found } => Outcome::Left { found },
+            OutcomeV1::SettingsSet { min_ready, traffic, revision } => Outcome::SettingsSet {
+                settings: Settings { min_ready, traffic: traffic.into_owned() },
+                revision,
+            },
         })
     }
 }

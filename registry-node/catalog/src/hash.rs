@@ -79,6 +79,16 @@ pub mod tag {
     pub const OUTCOME: u64 = 3;
     pub const RETIRED: u64 = 4;
     pub const RETIRED_FLOOR: u64 = 5;
+    pub const EXPIRED_IN_MAINTENANCE: u64 = 6;
+    pub const PARTICIPANT: u64 = 7;
+    pub const ROSTER_VERSION: u64 = 8;
+    pub const SETTINGS: u64 = 9;
+    pub const SETTINGS_REVISION: u64 = 10;
+}
+
+/// Hashes the encoding of an item of the kind `tag`.
+pub fn item_hash(tag: u64, item: &impl Serialize) -> u64 {
+    chain(&[tag, hash_on(FNV_OFFSET, item)])
 }
 
 /// Hashes a sequence of numbers. The result depends on their order.

@@ -6,17 +6,23 @@
 //!
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
 //! `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
-//! catalog.
+//! catalog. `maintenance`, `roster` and `settings` hold state that changes without a revision, because watchers do not
+//! see it.
 //!
-//! [`history`] (recent events) and [`lessor`] (lease deadlines) are pure too, but are not replicated.
+//! [`history`] (recent events), [`lessor`] (lease deadlines) and [`barriers`] (acknowledgements) are pure too, but are
+//! not replicated.
 
+pub mod barriers;
 mod codec;
 mod hash;
 pub mod history;
 pub mod lessor;
+mod maintenance;
 mod metadata;
 mod retired;
+mod roster;
 mod sessions;
+mod settings;
 mod snapshot;
 mod types;
 
@@ -28,13 +34,18 @@ use std::{
     sync::Arc,
 };
 
-pub use codec::{FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome, encode_proposal};
+pub use codec::{
+    DEPLOYS_LEVEL, FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome, encode_proposal,
+};
 use failpoints::Bug;
 pub use hash::HASH_VERSION;
 use hash::SpecHash;
+use maintenance::ExpiredInMaintenance;
 pub use metadata::Metadata;
 use retired::Retired;
+pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
+pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable, Traffic};
 pub use snapshot::{RestoreError, Restoring};
 pub use types::{
     Applied, Command, Effect, Event, EventKind, InstanceId, Invalid, NAME_BYTES_MAX, Origin, Outcome,
@@ -52,6 +63,9 @@ pub struct Catalog {
     services: BTreeMap<ServiceName, ServiceInstances>,
     sessions: Sessions,
     retired: Retired,
+    maintenance: ExpiredInMaintenance,
+    roster: Roster,
+    settings: SettingsTable,
     /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
     /// it.
     records_hash: u64,
@@ -88,6 +102,11 @@ impl Catalog {
         }
         let (outcome, events) = self.execute(entry_term, command, spec, cause);
         if let Some((origin, digest)) = ticket {
+            // A registration that stays in maintenance stores another spec than the one that was hashed.
+            let spec = spec.filter(|_| {
+                matches!((command, &outcome), (Command::Register { spec, .. }, Outcome::Registered(record))
+                    if spec.status == record.spec.status)
+            });
             self.sessions.remember(origin, self.revision, Done::new(digest, outcome.clone(), spec));
         }
         let events = if failpoints::is(Bug::HashOrder) { failpoints::in_hash_order(events) } else { events };
@@ -99,14 +118,33 @@ impl Catalog {
         self.revision
     }
 
-    /// Raises the revision to at least `revision`, so that a recovered cluster does not reuse revisions.
+    /// Raises the revision and the settings revision to at least `revision`, so that a recovered cluster does not reuse
+    /// revisions.
     pub fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
+        if self.feature_level >= DEPLOYS_LEVEL {
+            self.settings.skip_to(revision);
+        }
     }
 
     /// Returns the feature level that every member is known to support.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
+    }
+
+    /// Returns the participants in deploy barriers.
+    pub fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// Returns the settings of all services.
+    pub fn settings(&self) -> &SettingsTable {
+        &self.settings
+    }
+
+    /// Iterates in id order over the last records of the instances that expired in maintenance and have not returned.
+    pub fn expired_in_maintenance(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.maintenance.iter().map(|(_, record)| record)
     }
 
     /// Returns the record of `id`.
@@ -176,7 +214,7 @@ impl Catalog {
         self.retired.revision_of(id)
     }
 
-    /// Returns a hash of the revision, feature level, records, client sessions and removed nodes.
+    /// Returns a hash of the whole catalog.
     ///
     /// It is the same on every node and architecture after the same entries, and is maintained incrementally. Each part
     /// is an order-independent wrapping sum of `mix(fnv1a(..))` over the frozen encodings of its items, where `mix` is
@@ -189,6 +227,10 @@ impl Catalog {
             self.records_hash,
             self.sessions.hash(),
             self.retired.hash(),
+            // These are 0 at feature level 0, so nodes of all versions compute the same hash.
+            self.maintenance.hash(),
+            self.roster.hash(),
+            self.settings.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }
@@ -213,6 +255,21 @@ impl Catalog {
                 self.feature_level = self.feature_level.max(*level);
                 (Outcome::FeatureLevel(self.feature_level), Vec::new())
             }
+            Command::Join { id, name, service } => {
+                match self.roster.join(id, name, service.clone(), self.revision) {
+                    true => (Outcome::Joined, Vec::new()),
+                    false => refused(Refusal::Full),
+                }
+            }
+            Command::Leave { id } => (Outcome::Left { found: self.roster.leave(id) }, Vec::new()),
+            Command::SetSettings { service, change } => match self.settings.change(service, change) {
+                Some(settings) => {
+                    (Outcome::SettingsSet { settings, revision: self.settings.revision() }, Vec::new())
+                }
+                None => refused(Refusal::Full),
+            },
+            Command::Drain { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
+            Command::Drain { id, reg_rev, ready, .. } => self.drain(id, *reg_rev, ready.as_deref(), cause),
         }
     }
 
@@ -231,7 +288,13 @@ impl Catalog {
         }
         self.revision += 1;
         let (reg_rev, mod_rev) = (self.revision, self.revision);
-        let record = Arc::new(Record { spec: spec.clone(), reg_rev, mod_rev, changed: cause.clone() });
+        let in_maintenance = self.maintenance.remove(&spec.id).is_some()
+            || self.get(&spec.id).is_some_and(|record| self.stays_in_maintenance(record));
+        let (spec, hash) = match in_maintenance {
+            true => (Arc::new(Spec { status: Status::Maintenance, ..Spec::clone(spec) }), None),
+            false => (spec.clone(), hash),
+        };
+        let record = Arc::new(Record { spec, reg_rev, mod_rev, changed: cause.clone() });
         let previous = self.put(record.clone(), hash);
         let mut events = Vec::with_capacity(1);
         if let Some(moved) = previous.as_ref().filter(|previous| previous.service() != record.service()) {
@@ -248,7 +311,10 @@ impl Catalog {
         cause: &Arc<Provenance>,
     ) -> (Outcome, Vec<Event>) {
         match self.incarnation(id, reg_rev) {
-            Err(Refusal::NotFound) => (Outcome::Deregistered { found: false }, Vec::new()),
+            Err(Refusal::NotFound) => {
+                let found = self.maintenance.remove_incarnation(id, reg_rev).is_some();
+                (Outcome::Deregistered { found }, Vec::new())
+            }
             Err(refusal) => refused(refusal),
             Ok(record) => {
                 self.revision += 1;
@@ -266,7 +332,14 @@ impl Catalog {
         cause: &Arc<Provenance>,
     ) -> (Outcome, Vec<Event>) {
         let record = match self.incarnation(id, reg_rev) {
+            Err(Refusal::NotFound) if status == Status::Up => {
+                return self.end_maintenance(id, reg_rev, cause);
+            }
             Err(refusal) => return refused(refusal),
+            // An instance sets itself to draining when it shuts down, which must not undo the operator's decision.
+            Ok(record) if status == Status::Draining && self.stays_in_maintenance(&record) => {
+                return (Outcome::StatusSet(record), Vec::new());
+            }
             Ok(record) if record.spec.status == status => return (Outcome::StatusSet(record), Vec::new()),
             Ok(record) => record,
         };
@@ -281,6 +354,54 @@ impl Catalog {
         (Outcome::StatusSet(record), vec![event])
     }
 
+    /// Sets an instance that expired in maintenance to up. It stays unregistered, and the outcome has its last record.
+    fn end_maintenance(
+        &mut self,
+        id: &InstanceId,
+        reg_rev: Option<u64>,
+        cause: &Arc<Provenance>,
+    ) -> (Outcome, Vec<Event>) {
+        let Some(last) = self.maintenance.remove_incarnation(id, reg_rev) else {
+            return refused(Refusal::NotFound);
+        };
+        let spec = Arc::new(Spec { status: Status::Up, ..Spec::clone(&last.spec) });
+        let record = Record { spec, changed: cause.clone(), ..Record::clone(&last) };
+        (Outcome::StatusSet(Arc::new(record)), Vec::new())
+    }
+
+    fn stays_in_maintenance(&self, record: &Record) -> bool {
+        record.spec.status == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
+    }
+
+    /// Drains an instance if enough of the `ready` records are unchanged. Counting here, in log order, keeps concurrent
+    /// drains from taking the same slot.
+    fn drain(
+        &mut self,
+        id: &InstanceId,
+        reg_rev: u64,
+        ready: Option<&[u64]>,
+        cause: &Arc<Provenance>,
+    ) -> (Outcome, Vec<Event>) {
+        let record = match self.incarnation(id, Some(reg_rev)) {
+            Err(refusal) => return refused(refusal),
+            Ok(record) if record.spec.status != Status::Up => {
+                return (Outcome::StatusSet(record), Vec::new());
+            }
+            Ok(record) => record,
+        };
+        if let Some(ready) = ready {
+            let min_ready = self.settings.min_ready(record.service()) as usize;
+            let ready: BTreeSet<&u64> = ready.iter().collect();
+            let still_ready = self.members(record.service()).filter(|other| {
+                other.spec.status == Status::Up && other.spec.id != *id && ready.contains(&other.mod_rev)
+            });
+            if still_ready.take(min_ready).count() < min_ready {
+                return refused(Refusal::BudgetNotMet);
+            }
+        }
+        self.set_status(id, Status::Draining, Some(reg_rev), cause)
+    }
+
     fn expire(&mut self, victims: &[(InstanceId, u64)], cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
         let mut gone = Vec::new();
         for (id, reg_rev) in victims {
@@ -291,6 +412,11 @@ impl Catalog {
         }
         if !gone.is_empty() {
             self.revision += 1;
+        }
+        for record in &gone {
+            if self.stays_in_maintenance(record) {
+                self.maintenance.insert(self.revision, record.clone());
+            }
         }
         let ids = gone.iter().map(|record| record.spec.id.clone()).collect();
         let events = gone.into_iter().map(|record| self.event(EventKind::Expire, record, cause)).collect();

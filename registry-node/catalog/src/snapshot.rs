@@ -10,13 +10,16 @@ use super::{
     Catalog,
     codec::{self, OutcomeV1, RecordV1},
     hash,
+    roster::Participant,
     sessions::Done,
-    types::{Outcome, Record},
+    settings::{Settings, Traffic},
+    types::{Outcome, Record, ServiceName},
 };
 
-/// The snapshot version that is written, and the newest that can be read. Version 2 adds removed nodes, and its hash
-/// covers the whole catalog. The hash of version 1 covers only the revision and records.
-const VERSION: u16 = 2;
+/// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
+/// 1 covers only the revision and records. Version 3 adds the items of feature level 1. A catalog without such items is
+/// written as version 2.
+const VERSION: u16 = 3;
 
 /// Maximum chunk size including the envelope, unless a single item is larger. A store leaf of 16 such chunks fits in
 /// one file.
@@ -61,9 +64,13 @@ pub enum RestoreError {
 
 impl Catalog {
     /// Encodes the catalog as chunks of at most 7 KiB. A larger item gets its own chunk. The order is header, records
-    /// by id, client sessions, removed nodes. Equal catalogs produce equal chunks.
+    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings. Equal catalogs produce
+    /// equal chunks.
     pub fn to_chunks(&self) -> Vec<Vec<u8>> {
-        let mut chunks = Chunks::default();
+        let has_level_1_items = self.expired_in_maintenance().next().is_some()
+            || self.roster.version() > 0
+            || self.settings.revision() > 0;
+        let mut chunks = Chunks { version: if has_level_1_items { 3 } else { 2 }, ..Chunks::default() };
         chunks.push(&ItemV1::Header(HeaderV1::of(self)));
         for record in self.records() {
             chunks.push(&ItemV1::Record(Box::new(RecordV1::from(record.as_ref()))));
@@ -83,7 +90,31 @@ impl Catalog {
         for (id, revision) in nodes {
             chunks.push(&ItemV1::Retired { id, revision });
         }
+        if has_level_1_items {
+            self.push_level_1_items(&mut chunks);
+        }
         chunks.finish()
+    }
+
+    fn push_level_1_items(&self, chunks: &mut Chunks) {
+        for (revision, record) in self.maintenance.iter() {
+            let record = Box::new(RecordV1::from(record.as_ref()));
+            chunks.push(&ItemV1::ExpiredInMaintenance { revision: *revision, record });
+        }
+        chunks.push(&ItemV1::Versions { roster: self.roster.version(), settings: self.settings.revision() });
+        for (id, Participant { name, service, revision, version }) in self.roster.iter() {
+            chunks.push(&ItemV1::Participant {
+                id: id.into(),
+                name: name.into(),
+                service: service.as_ref().map(|service| service.as_str().into()),
+                revision: *revision,
+                version: *version,
+            });
+        }
+        for (service, Settings { min_ready, traffic }) in self.settings.iter() {
+            let (service, traffic) = (service.as_str().into(), Cow::Borrowed(traffic));
+            chunks.push(&ItemV1::Settings { service, min_ready: *min_ready, traffic });
+        }
     }
 
     /// Rebuilds a catalog from the chunks of [`Catalog::to_chunks`], in order, and verifies its counts and hash against
@@ -136,6 +167,23 @@ impl Restoring {
                 }
                 ItemV1::RetiredFloor { id, revision } => catalog.retired.set_floor((id, revision)),
                 ItemV1::Retired { id, revision } => catalog.retired.note(id, revision),
+                ItemV1::ExpiredInMaintenance { revision, record } => {
+                    catalog
+                        .maintenance
+                        .insert(revision, Arc::new(Record::try_from(*record).map_err(invalid)?));
+                }
+                ItemV1::Versions { roster, settings } => {
+                    catalog.roster.set_version(roster);
+                    catalog.settings.skip_to(settings);
+                }
+                ItemV1::Participant { id, name, service, revision, version } => {
+                    let service = service.map(ServiceName::new).transpose().map_err(invalid)?;
+                    catalog.roster.insert(&id, Participant { name: name.into(), service, revision, version });
+                }
+                ItemV1::Settings { service, min_ready, traffic } => {
+                    let service = ServiceName::new(service).map_err(invalid)?;
+                    catalog.settings.insert(&service, Settings { min_ready, traffic: traffic.into_owned() });
+                }
             }
         }
         Ok(())
@@ -151,6 +199,7 @@ impl Restoring {
 /// Packs items into chunks.
 #[derive(Default)]
 struct Chunks {
+    version: u16,
     sealed: Vec<Vec<u8>>,
     /// The payload of the current chunk: a sequence of length-prefixed items.
     open: Vec<u8>,
@@ -169,7 +218,7 @@ impl Chunks {
 
     fn close(&mut self) {
         let payload = std::mem::take(&mut self.open);
-        self.sealed.push(envelope::seal_bytes(Kind::RECORDS, VERSION, &payload));
+        self.sealed.push(envelope::seal_bytes(Kind::RECORDS, self.version, &payload));
     }
 
     fn finish(mut self) -> Vec<Vec<u8>> {
@@ -225,6 +274,28 @@ enum ItemV1<'a> {
     Retired {
         id: u64,
         revision: u64,
+    },
+    /// Since version 3, like the variants below. The header's hash detects a missing one.
+    ExpiredInMaintenance {
+        revision: u64,
+        #[serde(borrow)]
+        record: Box<RecordV1<'a>>,
+    },
+    Versions {
+        roster: u64,
+        settings: u64,
+    },
+    Participant {
+        id: Cow<'a, str>,
+        name: Cow<'a, str>,
+        service: Option<Cow<'a, str>>,
+        revision: u64,
+        version: u64,
+    },
+    Settings {
+        service: Cow<'a, str>,
+        min_ready: u32,
+        traffic: Cow<'a, Traffic>,
     },
 }
 

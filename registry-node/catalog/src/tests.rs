@@ -1,3 +1,5 @@
+mod level_1;
+
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 use registry_envelope::{self as envelope, Kind};
@@ -6,8 +8,8 @@ use super::*;
 
 /// Runs a script with one command per line and compares the results with `expected`.
 ///
-/// `register SERVICE/ID [if REV]`, `deregister ID [rev]`, `status ID STATUS [rev]`, `expire TERM ID@REV...`; a line
-/// may end in `#CLIENT.SEQ`. All entries have term 7.
+/// `register SERVICE/ID [if REV]`, `deregister ID [rev]`, `status ID STATUS [rev]`, `expire TERM ID@REV...`,
+/// `level LEVEL`; a line may end in `#CLIENT.SEQ`. All entries have term 7.
 fn check(script: &str, expected: Expect) {
     let mut catalog = Catalog::default();
     let mut out = String::new();
@@ -52,6 +54,7 @@ fn parse(line: &str) -> Proposal {
                 victims: words[2..].iter().filter_map(victim).collect(),
             }
         }
+        "level" => Command::SetFeatureLevel { level: words[1].parse().expect("a number") },
         other => panic!("{other} is no command"),
     };
     let origin = origin.map(|(client, seq)| Origin { client: client.into(), seq: number(&seq) });
@@ -337,6 +340,9 @@ fn hash_from_scratch(catalog: &Catalog) -> u64 {
     let mut add = |part: u64| sum = sum.wrapping_add(part);
     add(hash::chain(&[hash::tag::FEATURE_LEVEL, catalog.feature_level().into()]));
     catalog.records().for_each(|record| add(hash::record_hash(record, None)));
+    for (revision, record) in catalog.maintenance.iter() {
+        add(hash::chain(&[hash::tag::EXPIRED_IN_MAINTENANCE, *revision, hash::record_hash(record, None)]));
+    }
     for (client, session) in catalog.sessions.iter() {
         let name = hash::name_hash(client);
         add(hash::chain(&[hash::tag::CLIENT, name, session.used, session.forgotten]));
@@ -473,6 +479,9 @@ struct Naive {
     revision: u64,
     records: BTreeMap<String, (String, Status, u64, u64)>,
     answered: BTreeMap<(String, u64), (Command, Outcome)>,
+    level: u32,
+    /// id → reg_rev of the instances that expired in maintenance.
+    expired: BTreeMap<String, u64>,
 }
 
 impl Naive {
@@ -485,12 +494,25 @@ impl Naive {
                 .get(id.as_str())
                 .is_some_and(|record| reg_rev.is_none_or(|reg_rev| reg_rev == record.2))
         };
+        let in_maintenance = |naive: &Naive, id: &InstanceId| {
+            naive.level > 0
+                && naive.records.get(id.as_str()).is_some_and(|record| record.1 == Status::Maintenance)
+        };
+        if let Command::Deregister { id, reg_rev } | Command::SetStatus { id, reg_rev, status: Status::Up } =
+            command
+        {
+            self.expired
+                .retain(|name, last| name != id.as_str() || reg_rev.is_some_and(|named| named != *last));
+        }
         let changed = match command {
             Command::Register { spec, expected } => {
                 let current = self.records.get(spec.id.as_str()).map_or(0, |record| record.3);
                 let allowed = expected.is_none_or(|expected| expected == current);
                 if allowed {
-                    let record = (spec.service.to_string(), spec.status, next, next);
+                    let stays =
+                        self.expired.remove(spec.id.as_str()).is_some() || in_maintenance(self, &spec.id);
+                    let status = if stays { Status::Maintenance } else { spec.status };
+                    let record = (spec.service.to_string(), status, next, next);
                     self.records.insert(spec.id.to_string(), record);
                 }
                 allowed
@@ -499,7 +521,9 @@ impl Naive {
                 holds(self, id, reg_rev) && self.records.remove(id.as_str()).is_some()
             }
             Command::SetStatus { id, status, reg_rev } => {
-                let allowed = holds(self, id, reg_rev) && self.records[id.as_str()].1 != *status;
+                let allowed = holds(self, id, reg_rev)
+                    && self.records[id.as_str()].1 != *status
+                    && (*status == Status::Up || !in_maintenance(self, id));
                 if allowed && let Some(record) = self.records.get_mut(id.as_str()) {
                     (record.1, record.3) = (*status, next);
                 }
@@ -509,12 +533,19 @@ impl Naive {
                 let before = self.records.len();
                 for (id, reg_rev) in victims {
                     if *term == 7 && holds(self, id, &Some(*reg_rev)) {
+                        if in_maintenance(self, id) {
+                            self.expired.insert(id.to_string(), *reg_rev);
+                        }
                         self.records.remove(id.as_str());
                     }
                 }
                 self.records.len() < before
             }
-            Command::SetFeatureLevel { .. } => false,
+            Command::SetFeatureLevel { level } => {
+                self.level = self.level.max(*level);
+                false
+            }
+            other => unreachable!("{other:?} is not generated"),
         };
         self.revision += u64::from(changed);
         changed

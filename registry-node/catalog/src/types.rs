@@ -5,8 +5,12 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
+use serde::{Deserialize, Serialize};
 
-use super::metadata::Metadata;
+use super::{
+    metadata::Metadata,
+    settings::{Settings, SettingsChange},
+};
 
 /// Maximum length of an instance id or service name, in bytes. Names are used as map keys, log fields and path
 /// segments.
@@ -59,7 +63,8 @@ impl Invalid {
 
 /// An instance id, unique in the catalog: 1..=256 bytes without control characters. Ids of up to 24 bytes are stored
 /// inline, so maps compare them without following a pointer.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
 pub struct InstanceId(CompactString);
 
 impl InstanceId {
@@ -75,7 +80,8 @@ impl InstanceId {
 }
 
 /// A service name: 1..=256 bytes without control characters.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
 pub struct ServiceName(CompactString);
 
 impl ServiceName {
@@ -98,7 +104,8 @@ pub enum Status {
     Up,
     /// The instance finishes requests in flight and accepts no new ones.
     Draining,
-    /// An operator has taken the instance out of service. It stays registered.
+    /// An operator has taken the instance out of service. It stays registered. From feature level 1, only a change to
+    /// `Up` or a deregistration ends this status.
     Maintenance,
 }
 
@@ -206,6 +213,39 @@ pub enum Command {
         /// The new level; a lower one changes nothing.
         level: u32,
     },
+    /// Adds a participant to the roster, or replaces it. Needs feature level 1, like the commands below.
+    Join {
+        /// The participant's id.
+        id: String,
+        /// The name shown to operators.
+        name: String,
+        /// The only service that the participant sends requests to. `None` means any service.
+        service: Option<ServiceName>,
+    },
+    /// Removes a participant from the roster.
+    Leave {
+        /// The participant's id.
+        id: String,
+    },
+    /// Changes the settings of a service.
+    SetSettings {
+        /// The service, which need not have instances.
+        service: ServiceName,
+        /// The fields to change.
+        change: SettingsChange,
+    },
+    /// Sets an instance that is up to draining, if its service's `min_ready` allows it.
+    Drain {
+        /// The term of the leader that judged which instances are ready.
+        term: u64,
+        /// The instance id.
+        id: InstanceId,
+        /// The incarnation to drain.
+        reg_rev: u64,
+        /// The `mod_rev` of other instances that the leader saw as ready. Each identifies one incarnation and its status.
+        /// At least `min_ready` of them must be unchanged. `None` skips the check.
+        ready: Option<Vec<u64>>,
+    },
 }
 
 /// Identifies a command so that a retry is applied only once.
@@ -249,6 +289,20 @@ pub enum Outcome {
     FeatureLevel(u32),
     /// The command was rejected and changed nothing.
     Refused(Refusal),
+    /// The participant is on the roster.
+    Joined,
+    /// The participant is no longer on the roster.
+    Left {
+        /// False if it was not on the roster.
+        found: bool,
+    },
+    /// The settings of a service after a change.
+    SettingsSet {
+        /// The service's settings.
+        settings: Settings,
+        /// The settings revision.
+        revision: u64,
+    },
 }
 
 /// The reason why a command was rejected.
@@ -266,12 +320,16 @@ pub enum Refusal {
         /// The `reg_rev` of the current incarnation.
         current: u64,
     },
-    /// The expiry was proposed in an earlier term.
+    /// The expiry or drain was proposed in an earlier term.
     StaleTerm,
     /// The sequence number is older than the stored outcomes, so it is unknown whether the command was applied.
     StaleSequence,
     /// The client has already used the sequence number for another command.
     SequenceReused,
+    /// The drain would leave fewer than `min_ready` instances ready.
+    BudgetNotMet,
+    /// The roster or the settings have reached their size limit.
+    Full,
 }
 
 /// A change to one record.
@@ -407,6 +465,20 @@ impl fmt::Display for ServiceName {
 impl fmt::Debug for ServiceName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, out)
+    }
+}
+
+impl TryFrom<String> for InstanceId {
+    type Error = Invalid;
+    fn try_from(id: String) -> Result<InstanceId, Invalid> {
+        InstanceId::new(id)
+    }
+}
+
+impl TryFrom<String> for ServiceName {
+    type Error = Invalid;
+    fn try_from(name: String) -> Result<ServiceName, Invalid> {
+        ServiceName::new(name)
     }
 }
 

@@ -135,7 +135,7 @@ pub struct Limits {
     pub calls_in_flight_max: usize,
     /// The maximum number of connections on each client port. Each uses a file descriptor.
     pub connections_max: usize,
-    /// The maximum number of connections on the peer port: four from each other node, plus spare capacity for broken
+    /// The maximum number of connections on the peer port: five from each other node, plus spare capacity for broken
     /// connections that have not been detected yet.
     pub peer_connections_max: usize,
     /// The maximum number of long-lived streams (watches and pipelines) on one connection.
@@ -151,6 +151,10 @@ pub struct Limits {
     pub call_timeout: Duration,
     /// Whether `/metrics` has a series for each instance. 100,000 instances make a scrape of 8 MB.
     pub instance_metrics: bool,
+    /// The maximum number of barriers waiting on a node, and separately of long polls of the settings.
+    pub deploy_waits_max: usize,
+    /// How long barriers wait for a silent participant. Well below the default deadline of a barrier.
+    pub participant_lost_after: Duration,
 }
 
 impl Limits {
@@ -183,6 +187,8 @@ impl Default for Limits {
             stall_timeout: Duration::from_secs(60),
             call_timeout: Duration::from_secs(4),
             instance_metrics: true,
+            deploy_waits_max: 4_096,
+            participant_lost_after: Duration::from_secs(15),
         }
     }
 }

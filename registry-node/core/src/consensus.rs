@@ -14,6 +14,7 @@ mod error;
 mod feature_level;
 mod forwarder;
 mod hash_checkpoints;
+mod leader_calls;
 mod log_store;
 mod low_disk_transfer;
 mod membership;
@@ -62,11 +63,12 @@ pub use self::{
     bootstrap::{Error as BootstrapError, identity_in},
     codec::Identity,
     error::Error,
+    leader_calls::{PeerService, ServeDeploy},
     offline::{
         Content, EntryId, LastVote, LogEntry, NewCluster, Peer, SnapshotOutline, StoreReport,
         force_new_cluster,
     },
-    peer_server::{PeerServer, PeerService, Renew},
+    peer_server::{PeerServer, Renew},
     peers::{Dial, NoConnection, Wire, WireError, over_tcp},
     proposer::{Outcome, Reply},
     status::{Header, Member, NodeStatus, Role},
@@ -114,6 +116,8 @@ struct Inner {
     own: Address,
     /// The newest feature level that this binary supports.
     feature_level: u32,
+    /// True while a new cluster is raising its feature level for the first time.
+    raising_level: ordered_watch::Sender<bool>,
     cluster_id: Arc<str>,
     timers: Timers,
     watchable: WatchableStore,
@@ -183,6 +187,7 @@ impl Consensus {
     pub async fn start(parts: Parts<'_>) -> Result<Self, StartError> {
         let Parts { config, store, recovered, watchable, dial, server, tracker } = parts;
         let damaged = |what: String| StartError::Damaged { dir: config.dir.clone(), what };
+        let is_new = feature_level::is_new_cluster(config, &recovered);
         let bootstrapped = bootstrap::bootstrap(config, &recovered, server, &dial).await?;
         let log = LogStore::open(store.clone(), &recovered).await.map_err(damaged)?;
         let mut machine =
@@ -215,6 +220,7 @@ impl Consensus {
             id: config.id,
             own: Address::of(config),
             feature_level: config.feature_level,
+            raising_level: ordered_watch::channel(is_new).0,
             cluster_id: bootstrapped.cluster_id,
             timers: config.timers,
             watchable,
@@ -234,6 +240,7 @@ impl Consensus {
         consensus.halt_if_outdated().await;
         consensus.answer_reads(questions);
         tracker.spawn(scoped(consensus.clone().catch_up()));
+        tracker.spawn(scoped(consensus.clone().raise_initial_level()));
         tracker.spawn(scoped(repair::track_other_voters(
             consensus.0.raft.clone(),
             consensus.0.store.clone(),

@@ -1,10 +1,12 @@
 //! A registry node without its client API and command line.
 //!
 //! [`registry`] has the use cases. It replicates writes through [`consensus`], which applies committed entries to the
-//! catalog held by [`watch`]. [`lease`] expires the instances that stop sending heartbeats.
+//! catalog held by [`watch`]. [`lease`] expires the instances that stop sending heartbeats, and `deploys`
+//! serves the barriers.
 
 pub mod config;
 pub mod consensus;
+mod deploys;
 pub mod lease;
 pub mod metrics;
 pub mod ordered_watch;

@@ -15,6 +15,10 @@ use registry_storage::FsyncObserver;
 /// Histogram buckets in seconds, from a local round trip to the call timeout.
 const SECONDS: [f64; 12] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 4.0];
 
+/// Histogram buckets in seconds for deploy barriers, which can wait for slow requests and slow starts.
+const DEPLOY_SECONDS: [f64; 15] =
+    [0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 120.0];
+
 /// A node's metrics.
 #[derive(Debug)]
 pub struct Metrics {
@@ -72,6 +76,12 @@ pub struct Metrics {
     disk_full: IntGauge,
     /// 1 while the disk is too slow for the election timeouts.
     disk_slow: IntGauge,
+    /// The time from the commit of a revision to a participant's acknowledgement of it.
+    acknowledgement_duration: Histogram,
+    /// The time from a commit until its barrier holds, by barrier: `ready`, `drained`, `settings`.
+    barrier_duration: HistogramVec,
+    /// Participants on the roster, by state. 0 unless this node is the leader.
+    participants: IntGaugeVec,
 }
 
 impl Metrics {
@@ -109,7 +119,34 @@ impl Metrics {
         for limit in ["connections", "streams"] {
             limit_refusals.with_label_values(&[limit]);
         }
+        let deploy_seconds =
+            |name: &str, help: &str| HistogramOpts::new(name, help).buckets(DEPLOY_SECONDS.into());
+        let acknowledgements = deploy_seconds(
+            "registry_acknowledgement_duration_seconds",
+            "Time from the commit of a revision to a participant's acknowledgement",
+        );
+        let barriers = deploy_seconds(
+            "registry_barrier_duration_seconds",
+            "Time from a commit until its deploy barrier holds",
+        );
+        let barrier_duration =
+            add(&exposition, HistogramVec::new(barriers, &["barrier"]).expect("valid names"));
+        let participants = gauges(
+            "registry_participants",
+            "Participants in deploy barriers, by state; 0 unless this node is the leader",
+            &["state"],
+        );
+        for (barrier, state) in ["ready", "drained", "settings"].into_iter().zip(PARTICIPANT_STATES) {
+            barrier_duration.with_label_values(&[barrier]);
+            participants.with_label_values(&[state]);
+        }
         Self {
+            acknowledgement_duration: add(
+                &exposition,
+                Histogram::with_opts(acknowledgements).expect("a valid name"),
+            ),
+            barrier_duration,
+            participants,
             limit_refusals,
             requests: counters(
                 "registry_requests_total",
@@ -217,6 +254,23 @@ impl Metrics {
         self.expiry_brake.set(braked.into());
     }
 
+    /// Records the time from a commit to its acknowledgement.
+    pub fn acknowledged(&self, took: Duration) {
+        self.acknowledgement_duration.observe(took.as_secs_f64());
+    }
+
+    /// Records the time from a commit until its barrier held.
+    pub fn barrier(&self, barrier: &'static str, took: Duration) {
+        self.barrier_duration.with_label_values(&[barrier]).observe(took.as_secs_f64());
+    }
+
+    /// Sets the numbers of connected, unreachable and lost participants.
+    pub fn participants(&self, counts: [usize; 3]) {
+        for (state, count) in PARTICIPANT_STATES.into_iter().zip(counts) {
+            self.participants.with_label_values(&[state]).set(count as i64);
+        }
+    }
+
     /// Updates the metrics from the node's current state before a scrape.
     pub fn note(&self, facts: &NodeGauges) {
         self.revision.set(facts.revision as i64);
@@ -254,6 +308,9 @@ impl FsyncObserver for Metrics {
         self.fsync_duration.observe(took.as_secs_f64());
     }
 }
+
+/// Every value of the label `state`.
+const PARTICIPANT_STATES: [&str; 3] = ["connected", "unreachable", "lost"];
 
 /// Every value of the label `role`.
 pub const ROLES: [&str; 4] = ["leader", "follower", "learner", "candidate"];

@@ -7,6 +7,7 @@
 mod admin;
 mod backup;
 mod blocking;
+mod deploys;
 mod error;
 mod pages;
 mod pipeline;
@@ -21,18 +22,20 @@ use registry_catalog::Catalog;
 pub use registry_catalog::ServiceSummary;
 use tokio::{sync::Semaphore, time::Instant};
 
-use self::quota::ClientQuota;
 pub use self::{
     backup::{Backup, RestoreMode, Restored},
+    deploys::{Drained, Revised, WAIT_MAX},
     error::Error,
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
     watches::Watcher,
     writes::Caller,
 };
+use self::{deploys::Deploys, quota::ClientQuota};
 use crate::{
     config::Limits,
     consensus::{self, Consensus},
+    deploys::Coordinator,
     lease::LeaseKeeper,
     watch::WatchableStore,
 };
@@ -66,6 +69,7 @@ pub struct Registry {
     consensus: Consensus,
     watchable: WatchableStore,
     keeper: LeaseKeeper,
+    deploys: Arc<Deploys>,
     limits: Arc<Limits>,
     watcher_quota: ClientQuota,
     /// The single permit for expensive queries.
@@ -81,7 +85,11 @@ impl Registry {
         limits: Arc<Limits>,
     ) -> Self {
         let (watcher_quota, blocking_slot) = (ClientQuota::default(), Arc::new(Semaphore::new(1)));
-        Self { consensus, watchable, keeper, limits, watcher_quota, blocking_slot }
+        let lost_after = limits.participant_lost_after;
+        let coordinator =
+            Coordinator::new(consensus.clone(), watchable.clone(), keeper.metrics(), lost_after);
+        let deploys = Deploys::new(coordinator, &limits);
+        Self { consensus, watchable, keeper, deploys, limits, watcher_quota, blocking_slot }
     }
 
     /// Creates a pipeline for one client's concurrent calls.

@@ -26,6 +26,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
+        Bug::DrainIgnoresBudget | Bug::DrainSkipsSilent => return None,
         // These bugs are in sled's files, the watch client or the balancer.
         Bug::SkipFdatasync
         | Bug::RevisionAdvances

@@ -72,6 +72,7 @@ pub fn wire(error: &Error) -> Wire {
             (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
         }
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
+        Error::UpgradeIncomplete => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
     };
     Wire { grpc, http, title }
 }
@@ -250,18 +251,20 @@ pub fn restore(answer: &Answer<Restored>) -> pb::RestoreResponse {
 
 /// Streams a backup file in chunks, encoding each chunk on demand.
 pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'static {
-    let Answer { header, value: Backup { catalog, index } } = answer;
+    let Answer { header, value: backup } = answer;
     let head = pb::BackupHead {
         cluster_id: header.cluster_id.to_string(),
         revision: header.revision,
-        index,
+        index: backup.index,
         term: header.term,
         taken_at_ms: SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64),
         node_id: header.node_id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let (encoder, first) = Encoder::begin(&head);
-    let records = catalog.list(None).into_iter();
+    let settings =
+        backup.catalog.settings().iter().map(|(service, of)| super::deploys::settings(service, of));
+    let (encoder, first) = Encoder::begin_with_settings(&head, &settings.collect::<Vec<_>>());
+    let records = backup.records().into_iter();
     let rest = stream::unfold(Some((encoder, records)), async |state| {
         let (mut encoder, mut records) = state?;
         for record in records.by_ref() {

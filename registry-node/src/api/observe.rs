@@ -20,6 +20,7 @@ use tonic::Code;
 use super::{
     Api,
     compression::Encoding,
+    deploys,
     event_source::Reconnect,
     origin,
     overload::{self, Limit},
@@ -33,7 +34,7 @@ pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Re
     let begun = Instant::now();
     let grpc = is_grpc(request.headers());
     let call = operation(&request);
-    let streams = matches!(call, Some(("pipeline" | "watch", _)));
+    let streams = call.is_some_and(|(name, _)| matches!(name, "pipeline" | "watch") || deploys::waits(name));
     let permit = streams.then(|| permit(&request)).flatten();
     let grpc_list = grpc && matches!(call, Some(("list" | "list_services" | "history", _)));
     let (encoding, reconnect) = (Encoding::of(&request, grpc_list), Reconnect::of(&request));
@@ -87,6 +88,9 @@ pub fn refuse(grpc: bool, code: Code, problem: Problem) -> Response {
 fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
     let path = request.extensions().get::<MatchedPath>()?.as_str();
     let method = request.method();
+    if let Some(operation) = deploys::operation(method, path) {
+        return Some((operation, "rest"));
+    }
     let operation = match path {
         "/v1/instances/{id}" if method == Method::PUT => "register",
         "/v1/instances/{id}" if method == Method::DELETE => "deregister",
@@ -139,7 +143,7 @@ fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
         "Admin/Restore" => "restore",
         "Admin/ReleaseLeases" => "release_leases",
         call if call.starts_with("Admin/") => "change_members",
-        _ => return None,
+        _ => deploys::operation(&Method::POST, path)?,
     };
     Some((operation, "grpc"))
 }

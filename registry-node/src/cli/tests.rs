@@ -32,7 +32,7 @@ fn default_flags_are_stable() {
             },
             snapshot_every: 10000,
             log_keep: 1000,
-            feature_level: 0,
+            feature_level: 1,
             limits: Limits {
                 ttl_min: 3s,
                 ttl_max: 3600s,
@@ -52,6 +52,8 @@ fn default_flags_are_stable() {
                 stall_timeout: 60s,
                 call_timeout: 4s,
                 instance_metrics: true,
+                deploy_waits_max: 4096,
+                participant_lost_after: 15s,
             },
             disk_free_min: 67108864,
             ballast: 16777216,

@@ -185,6 +185,16 @@ fn command(command: &Command) -> Value {
             json!({ "do": "expire", "term": term, "instances": victims.collect::<Vec<_>>() })
         }
         Command::SetFeatureLevel { level } => json!({ "do": "set_feature_level", "level": level }),
+        Command::Join { id, name, service } => {
+            json!({ "do": "join", "id": id, "name": name, "service": service })
+        }
+        Command::Leave { id } => json!({ "do": "leave", "id": id }),
+        Command::SetSettings { service, change } => {
+            json!({ "do": "set_settings", "service": service, "min_ready": change.min_ready, "traffic": change.traffic })
+        }
+        Command::Drain { term, id, reg_rev, ready } => {
+            json!({ "do": "drain", "term": term, "id": id, "reg_rev": reg_rev, "ready_mod_revs": ready })
+        }
     }
 }
 
@@ -197,6 +207,10 @@ fn outcome(outcome: &Outcome) -> &'static str {
         Outcome::Expired { .. } => "expired",
         Outcome::FeatureLevel(_) => "feature_level",
         Outcome::Refused(_) => "refused",
+        Outcome::Joined => "joined",
+        Outcome::Left { found: true } => "left",
+        Outcome::Left { found: false } => "not_found",
+        Outcome::SettingsSet { .. } => "settings_set",
     }
 }
 
@@ -206,7 +220,21 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
         return writeln!(io::stdout().lock(), "null");
     };
     let instances: Vec<Value> = catalog.records().map(|it| record(it)).collect();
-    let value = json!({ "last": at.map(entry_id), "revision": catalog.revision(), "instances": instances });
+    let settings = catalog.settings().iter().map(|(service, settings)| {
+        json!({ "service": service, "min_ready": settings.min_ready, "traffic": settings.traffic })
+    });
+    let participants =
+        catalog.roster().iter().map(|(id, it)| json!({ "id": id, "name": it.name, "service": it.service }));
+    let value = json!({
+        "last": at.map(entry_id),
+        "revision": catalog.revision(),
+        "instances": instances,
+        "feature_level": catalog.feature_level(),
+        "expired_in_maintenance": catalog.expired_in_maintenance().map(|it| record(it)).collect::<Vec<_>>(),
+        "settings": settings.collect::<Vec<_>>(),
+        "settings_revision": catalog.settings().revision(),
+        "participants": participants.collect::<Vec<_>>(),
+    });
     writeln!(io::stdout().lock(), "{value:#}")
 }
 

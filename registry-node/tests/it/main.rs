@@ -3,6 +3,7 @@
 mod contract;
 mod corruption;
 mod damage;
+mod deploys;
 mod disk;
 mod divergence;
 mod failover;
@@ -12,6 +13,7 @@ mod leases;
 mod limits;
 mod links;
 mod logs;
+mod maintenance;
 mod malformed;
 mod membership;
 mod node;

@@ -29,9 +29,10 @@ use super::{
     Consensus, codec,
     codec::Identity,
     error::removed_id_message,
+    leader_calls::{PeerService, ServeDeploy},
     message::{self, malformed_message, missing, to_log_id, to_vote},
     metadata, peer_port,
-    peers::{MESSAGE_BYTES_MAX, to_peer},
+    peers::to_peer,
     types::{Chunks, EncodedProposal, LogId, Payload, Snapshot, Vote},
 };
 use crate::config::{Config, Origin};
@@ -59,9 +60,6 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct PeerServer(Arc<Inner>);
 
-/// The gRPC service for calls between nodes.
-pub type PeerService = raft_server::RaftServer<PeerServer>;
-
 struct Inner {
     config: Config,
     store: Store,
@@ -70,6 +68,7 @@ struct Inner {
     initialised: bool,
     consensus: OnceLock<Consensus>,
     renew: OnceLock<Renew>,
+    deploys: OnceLock<ServeDeploy>,
 }
 
 impl PeerServer {
@@ -83,6 +82,7 @@ impl PeerServer {
             initialised,
             consensus: OnceLock::new(),
             renew: OnceLock::new(),
+            deploys: OnceLock::new(),
         }))
     }
 
@@ -100,7 +100,8 @@ impl PeerServer {
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20)
-            .add_service(service);
+            .add_service(service.raft)
+            .add_service(service.leader);
         let incoming = peer_port::accept(listener, &self.0.config.limits, tracker, stop.clone());
         tracker.spawn(async move {
             // Peer streams never end on their own, so this task may run until the process exits.
@@ -113,9 +114,7 @@ impl PeerServer {
 
     /// Returns the gRPC service.
     pub fn service(&self) -> PeerService {
-        PeerService::new(self.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+        PeerService::new(self)
     }
 
     /// Starts serving the requests that need a running Raft instance.
@@ -126,6 +125,15 @@ impl PeerServer {
     /// Starts serving the heartbeats that followers forward.
     pub fn open_leases(&self, renew: Renew) {
         assert!(self.0.renew.set(renew).is_ok(), "the lease keeper is started only once");
+    }
+
+    /// Starts serving the deploy calls that other nodes forward.
+    pub fn open_deploys(&self, serve: ServeDeploy) {
+        assert!(self.0.deploys.set(serve).is_ok(), "deploys are started only once");
+    }
+
+    pub(super) fn deploys(&self) -> Option<&ServeDeploy> {
+        self.0.deploys.get()
     }
 
     /// The cluster this node belongs to, if any.
@@ -180,7 +188,7 @@ impl PeerServer {
 
     /// Like `checked`, but also rejects a removed node, which may be unaware of its removal and must not disrupt the
     /// cluster. Replication requests skip this check, because Raft rejects a stale leader by its term.
-    fn member(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
+    pub(super) fn member(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
         let consensus = self.checked(header)?;
         let from = header.map_or(0, |header| header.from);
         match consensus.retired_at(from) {

@@ -60,6 +60,7 @@ pub enum Purpose {
     Heartbeat,
     Snapshot,
     Forward,
+    Deploys,
 }
 
 /// Persistent channels to the other nodes. Cheap to clone.
@@ -82,16 +83,20 @@ impl Peers {
 
     /// Returns a client for the URL `peer`, or for the override address configured for `id`.
     pub fn client(&self, id: u64, peer: &str, purpose: Purpose) -> RaftClient<Wire> {
+        client_on(self.channel(id, peer, purpose))
+    }
+
+    /// Returns the channel that [`Peers::client`] uses.
+    pub fn channel(&self, id: u64, peer: &str, purpose: Purpose) -> Wire {
         let url = self.0.overrides.get(&id).map_or_else(|| peer.to_owned(), |to| format!("http://{to}"));
         let mut channels = self.0.channels.lock().expect("the lock is not poisoned");
         let known =
             channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());
-        let channel = known.unwrap_or_else(|| {
+        known.unwrap_or_else(|| {
             let channel = (self.0.dial)(&url);
             channels.insert((id, purpose), (url, channel.clone()));
             channel
-        });
-        client_on(channel)
+        })
     }
 
     /// Returns the header for a call to node `to`.
@@ -193,7 +198,7 @@ fn connect_lazily(url: &str) -> Wire {
 }
 
 /// Runs a forwarded call with a deadline and maps its failure to an [`Error`].
-async fn by<T>(
+pub async fn by<T>(
     deadline: Instant,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Error> {
@@ -247,7 +252,7 @@ fn proposed(result: Option<pb::propose_outcome::Result>) -> Result<Effect, Error
 }
 
 /// Converts a peer's error to a local one.
-fn from_peer(error: pb::PeerError) -> Error {
+pub fn from_peer(error: pb::PeerError) -> Error {
     let why = error.message;
     match error.code.as_str() {
         "NO_LEADER" => Error::NoLeader,

@@ -155,7 +155,7 @@ impl Consensus {
         let metrics = self.0.raft.metrics().borrow_watched().clone();
         let lead = self.leader_state();
         let age = self.age(&lead);
-        let not_ready = match (self.caught_up(), lead) {
+        let not_ready = match (self.caught_up().and_then(|()| self.check_initial_level()), lead) {
             (Err(error), _) => Some(error.to_string()),
             (_, LeaderState::Nowhere) => Some("no leader is known".into()),
             _ if age > 2 * self.election_max() => {

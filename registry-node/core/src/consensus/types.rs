@@ -133,6 +133,7 @@ pub type Chunks = Vec<Bytes>;
 pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Payload>;
 
 /// The snapshot data type for openraft.
+#[expect(clippy::large_enum_variant, reason = "there is one value per snapshot")]
 pub enum Payload {
     /// A local snapshot on disk. Its chunks are read lazily, because openraft requests the snapshot between applying
     /// two entries, and again after every failed transfer.

@@ -104,6 +104,11 @@ impl LeaseKeeper {
         (Self(Arc::new(inner)), ForwardQueue(queue))
     }
 
+    /// Returns the node's metrics.
+    pub(crate) fn metrics(&self) -> Arc<Metrics> {
+        self.0.metrics.clone()
+    }
+
     /// Renews leases on the leader. A `false` result means that the instance must register again. Retries until
     /// `deadline`, but returns [`Error::NotReady`] immediately if this node is not serving.
     pub async fn renew(&self, beats: &[Beat], deadline: Instant) -> Result<Vec<bool>, Error> {

@@ -19,7 +19,9 @@ impl Registry {
     /// Checks readiness by performing a linearizable read. The error is the reason that the node is not ready.
     pub async fn ready(&self) -> Result<(), String> {
         let deadline = Instant::now() + READY_TIMEOUT;
-        self.consensus.wait_for_read_index(deadline).await.map_err(|e| Error::from(e).to_string())
+        let why = |error| Error::from(error).to_string();
+        self.consensus.wait_for_read_index(deadline).await.map_err(why)?;
+        self.consensus.await_initial_level(deadline).await.map_err(why)
     }
 
     /// Returns the locally applied membership without waiting, because clients use it to find nodes. A removed node

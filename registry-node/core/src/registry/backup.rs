@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use registry_catalog::{Catalog, Command, Outcome, Proposal, Provenance, Spec};
+use registry_catalog::{Catalog, Command, Outcome, Proposal, Provenance, Record, Spec, Status};
 use tokio::time::Instant;
 
 use super::{Answer, Consistency, Registry, error::Error};
@@ -20,6 +20,20 @@ pub struct Backup {
     pub catalog: Arc<Catalog>,
     /// The index of the last log entry applied to `catalog`.
     pub index: u64,
+}
+
+impl Backup {
+    /// Returns the records to save, sorted by id. They include the instances that expired in maintenance, so that those
+    /// stay in maintenance after a restore.
+    pub fn records(&self) -> Vec<Arc<Record>> {
+        let mut records = self.catalog.list(None);
+        let registered = records.len();
+        records.extend(self.catalog.expired_in_maintenance().cloned());
+        if records.len() > registered {
+            records.sort_by(|one, other| one.spec.id.cmp(&other.spec.id));
+        }
+        records
+    }
 }
 
 /// How a restore treats instances that are already registered.
@@ -77,11 +91,22 @@ impl Registry {
         let expected = (mode != RestoreMode::Replace).then_some(0);
         let deadline = Instant::now() + self.limits.call_timeout;
         let register = async |(spec, cause)| {
-            let (spec, cause) = (Arc::new(spec), Arc::new(cause));
-            let command = Command::Register { spec, expected };
-            self.consensus
-                .propose(EncodedProposal::new(Proposal { command, cause, origin: None }), deadline)
-                .await
+            let (spec, cause): (Arc<Spec>, Arc<Provenance>) = (Arc::new(spec), Arc::new(cause));
+            let propose = |command| {
+                let proposal = Proposal { command, cause: cause.clone(), origin: None };
+                self.consensus.propose(EncodedProposal::new(proposal), deadline)
+            };
+            let effect = propose(Command::Register { spec: spec.clone(), expected }).await?;
+            // A registration does not end maintenance, but the catalog must match the backup.
+            if let Outcome::Registered(record) = &effect.outcome
+                && mode == RestoreMode::Replace
+                && (record.spec.status, spec.status) == (Status::Maintenance, Status::Up)
+            {
+                let (id, reg_rev) = (spec.id.clone(), Some(record.reg_rev));
+                let ended = propose(Command::SetStatus { id, status: Status::Up, reg_rev }).await;
+                ended.map_err(|error| consensus::Error::Unknown { why: error.to_string() })?;
+            }
+            Ok(effect)
         };
         let outcomes = stream::iter(records).map(register).buffer_unordered(RESTORE_AT_ONCE);
         Ok(self.answer(sum_outcomes(outcomes.collect::<Vec<_>>().await)?))

@@ -55,6 +55,12 @@ pub enum Error {
         /// The name of the operation.
         what: String,
     },
+    /// A member of the cluster runs a version without deploy barriers and service settings.
+    #[error(
+        "deploy barriers and service settings are not available until every registry node supports them: upgrade all \
+         nodes, and start or remove those that are stopped"
+    )]
+    UpgradeIncomplete,
 }
 
 impl Error {
@@ -73,7 +79,7 @@ impl Error {
             Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",
             Self::Consensus(consensus::Error::Overloaded { .. }) => "OVERLOADED",
             Self::Consensus(consensus::Error::DiskFull { .. }) => "DISK_FULL",
-            Self::Unsupported { .. } => "UNSUPPORTED",
+            Self::Unsupported { .. } | Self::UpgradeIncomplete => "UNSUPPORTED",
         }
     }
 

@@ -82,7 +82,7 @@ impl Registry {
         Ok(self.answer(renewed))
     }
 
-    async fn propose(&self, command: Command, caller: Caller) -> Result<Effect, Error> {
+    pub(super) async fn propose(&self, command: Command, caller: Caller) -> Result<Effect, Error> {
         let repeats = caller.repeats;
         let encoded = encode_command(command, caller);
         let bytes = encoded.bytes.clone();

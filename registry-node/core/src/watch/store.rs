@@ -1,6 +1,7 @@
 //! The watchable store: owns the catalog and its event history, applies committed proposals, and wakes the watchers that a
 //! change affects.
 
+mod commit_times;
 mod historical;
 mod watcher;
 
@@ -19,6 +20,7 @@ use registry_catalog::{
 };
 use tokio::{sync::Semaphore, time::Instant};
 
+use self::commit_times::CommitTimes;
 pub use self::{
     historical::{Changes, InstanceHistory},
     watcher::{TooManyResets, Update, Watcher},
@@ -41,6 +43,10 @@ struct Inner {
     state: RwLock<State>,
     /// Publishes the catalog's revision to waiting tasks.
     revision: ordered_watch::Sender<u64>,
+    /// Publishes the settings revision.
+    settings_revision: ordered_watch::Sender<u64>,
+    /// Signals each applied entry, including those that create no revision.
+    entries: ordered_watch::Sender<()>,
     watchers: AtomicUsize,
     watchers_max: usize,
     /// The number of times that a change woke a watcher.
@@ -61,6 +67,8 @@ struct State {
     topics: HashMap<Option<ServiceName>, Topic>,
     /// The history's compact revision at the last sweep of the topics.
     swept: u64,
+    commit_times: CommitTimes,
+    settings_commit_times: CommitTimes,
 }
 
 impl WatchableStore {
@@ -75,6 +83,8 @@ impl WatchableStore {
         Self(Arc::new(Inner {
             state: RwLock::new(State { history, ..State::default() }),
             revision,
+            settings_revision: ordered_watch::channel(0).0,
+            entries: ordered_watch::channel(()).0,
             watchers: AtomicUsize::new(0),
             watchers_max,
             wake_ups: AtomicU64::new(0),
@@ -91,8 +101,9 @@ impl WatchableStore {
     ) -> Vec<Effect> {
         let mut effects = Vec::new();
         let mut notifiers = Vec::new();
-        let revision = {
+        let (revision, settings_revision) = {
             let mut state = self.write();
+            let before = revisions(&state.catalog);
             if term > state.term.0 {
                 state.term = (term, state.catalog.revision());
             }
@@ -107,9 +118,16 @@ impl WatchableStore {
             }
             state.index = index;
             state.sweep();
-            state.catalog.revision()
+            let after = revisions(&state.catalog);
+            if after.0 > before.0 {
+                state.commit_times.note(before.0 + 1, Instant::now());
+            }
+            if after.1 > before.1 {
+                state.settings_commit_times.note(before.1 + 1, Instant::now());
+            }
+            after
         };
-        self.publish(revision);
+        self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
         effects
     }
@@ -123,13 +141,14 @@ impl WatchableStore {
 
     /// Replaces the catalog with a snapshot taken at log index `index`. Watchers that are behind it are reset.
     pub fn install(&self, index: u64, catalog: Catalog) {
-        let revision = catalog.revision();
+        let (revision, settings_revision) = revisions(&catalog);
         let notifiers: Vec<_> = {
             let mut state = self.write();
             (state.catalog, state.index) = (Arc::new(catalog), index);
+            (state.commit_times, state.settings_commit_times) = Default::default();
             if failpoints::is(Bug::SilentInstall) {
                 drop(state);
-                return self.publish(revision);
+                return self.publish(revision, settings_revision);
             }
             state.history.reset(revision);
             state.topics.values_mut().for_each(|topic| topic.reset(revision));
@@ -138,12 +157,36 @@ impl WatchableStore {
             topics.sort_unstable_by_key(|(service, _)| *service);
             topics.into_iter().map(|(_, topic)| topic.notifier().clone()).collect()
         };
-        self.publish(revision);
+        self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
     }
 
-    fn publish(&self, revision: u64) {
-        self.0.revision.send_if_modified(|current| std::mem::replace(current, revision) != revision);
+    fn publish(&self, revision: u64, settings_revision: u64) {
+        for (sender, new) in [(&self.0.revision, revision), (&self.0.settings_revision, settings_revision)] {
+            sender.send_if_modified(|current| std::mem::replace(current, new) != new);
+        }
+        self.0.entries.send_replace(());
+    }
+
+    /// Returns a receiver that changes whenever an entry or a snapshot is applied.
+    pub fn subscribe_to_entries(&self) -> ordered_watch::Receiver<()> {
+        self.0.entries.subscribe()
+    }
+
+    /// Returns when this node applied a recent revision.
+    pub fn applied_at(&self, revision: u64) -> Option<Instant> {
+        self.state().commit_times.get(revision)
+    }
+
+    /// Returns when this node applied a recent settings revision.
+    pub fn settings_applied_at(&self, revision: u64) -> Option<Instant> {
+        self.state().settings_commit_times.get(revision)
+    }
+
+    /// Returns once the settings revision exceeds `revision`, or at the deadline.
+    pub async fn wait_for_settings_after(&self, revision: u64, deadline: Instant) {
+        let mut current = self.0.settings_revision.subscribe();
+        let _ = tokio::time::timeout_at(deadline, current.wait_for(|current| *current > revision)).await;
     }
 
     /// Returns the current catalog.
@@ -217,6 +260,11 @@ impl WatchableStore {
     fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.0.state.write().expect("the store lock is not poisoned")
     }
+}
+
+/// Returns the catalog revision and the settings revision.
+fn revisions(catalog: &Catalog) -> (u64, u64) {
+    (catalog.revision(), catalog.settings().revision())
 }
 
 impl State {

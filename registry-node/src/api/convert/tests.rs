@@ -22,6 +22,7 @@ fn every_error() -> Vec<Error> {
         Error::Consensus(consensus::Error::Overloaded { what: text() }),
         Error::Consensus(consensus::Error::DiskFull { why: text() }),
         Error::Unsupported { what: text() },
+        Error::UpgradeIncomplete,
     ]
 }
 
@@ -55,6 +56,7 @@ fn error_mapping_is_stable() {
         OVERLOADED       429 ResourceExhausted retryable=true  had_no_effect=true  overloaded
         DISK_FULL        507 ResourceExhausted retryable=true  had_no_effect=true  disk full
         UNSUPPORTED      501 Unimplemented retryable=false had_no_effect=true  not supported
+        UNSUPPORTED      409 FailedPrecondition retryable=false had_no_effect=true  not supported
     "#]]
     .assert_eq(&table);
 }

@@ -35,6 +35,20 @@ async fn level_rises_to_lowest_supported() {
     until("the level rises", || levels(&trio) == [5; 3]).await;
 }
 
+/// The corruption check would raise the level only after a second.
+#[tokio::test(start_paused = true)]
+async fn new_cluster_is_ready_only_at_its_level() {
+    for (supported, level) in [([1, 1, 1], 1), ([1, 1, 0], 0)] {
+        let trio = Trio::understanding(supported).await;
+        trio.leader().await;
+        let soon = Instant::now() + Duration::from_millis(300);
+        for node in trio.nodes() {
+            node.consensus.await_initial_level(soon).await.expect("all members respond");
+            assert_eq!(node.watchable.read(Catalog::feature_level), level);
+        }
+    }
+}
+
 /// This also holds while the member is unreachable, because it may return with the same version.
 #[tokio::test(start_paused = true)]
 async fn older_member_prevents_level_increase() {

@@ -1,0 +1,233 @@
+//! Decides whether the ready, drained and settings barriers hold, and explains why they do not.
+
+use std::time::Instant;
+
+use failpoints::Bug;
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, Failure, ObstacleKind, State, Tracker};
+use crate::{Catalog, InstanceId, Refusal, ServiceName, Status};
+
+/// A condition that a client waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Barrier {
+    /// An instance is in rotation at every participant.
+    Ready {
+        /// The instance id.
+        id: InstanceId,
+        /// If set, only this incarnation counts.
+        reg_rev: Option<u64>,
+        /// Whether unreachable participants are treated as lost.
+        reachable_only: bool,
+    },
+    /// No participant has or will have a request for an instance that is no longer up.
+    Drained {
+        /// The instance id.
+        id: InstanceId,
+        /// The incarnation that was drained.
+        reg_rev: u64,
+        /// Its service, which must be known even if the record is removed during the wait.
+        service: ServiceName,
+    },
+    /// Every participant has applied a settings revision.
+    Settings {
+        /// The settings revision.
+        revision: u64,
+    },
+}
+
+/// The kind of a [`Barrier`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BarrierKind {
+    /// [`Barrier::Ready`].
+    Ready,
+    /// [`Barrier::Drained`].
+    Drained,
+    /// [`Barrier::Settings`].
+    Settings,
+}
+
+/// What the participants must acknowledge for a barrier to hold, given the current catalog.
+#[derive(Clone, Debug)]
+pub struct Goal {
+    /// The kind of the barrier.
+    pub kind: BarrierKind,
+    /// The revision to acknowledge. For the settings barrier it is a settings revision.
+    pub revision: u64,
+    instance: Option<(InstanceId, ServiceName)>,
+    reachable_only: bool,
+    /// Set if the instance's status prevents the barrier from holding.
+    blocked: Option<&'static str>,
+}
+
+/// The state of a barrier.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// Whether the barrier holds.
+    pub holds: bool,
+    /// The number of participants that have confirmed.
+    pub confirmed: u32,
+    /// The participants that the barrier waits for.
+    pub unconfirmed: Vec<Unconfirmed>,
+    /// The participants that have not confirmed and are not waited for.
+    pub lost: Vec<Unconfirmed>,
+    /// Facts that limit what the result means.
+    pub warnings: Vec<String>,
+}
+
+/// A participant that has not confirmed a barrier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unconfirmed {
+    /// Its id.
+    pub id: String,
+    /// The name shown to operators.
+    pub name: String,
+    /// Why it has not confirmed.
+    pub reason: String,
+}
+
+/// Why a participant has not confirmed.
+enum Reason<'a> {
+    Silent,
+    NoReport,
+    Behind(u64),
+    Described(&'a str),
+}
+
+impl Barrier {
+    /// Returns the barrier's current goal. `removed_at` must start as `None` and be kept during a wait. It records the
+    /// revision at which a drained instance was first found to be gone.
+    pub fn goal(&self, catalog: &Catalog, removed_at: &mut Option<u64>) -> Result<Goal, Failure> {
+        let goal = |kind, revision, instance| Goal {
+            kind,
+            revision,
+            instance,
+            reachable_only: false,
+            blocked: None,
+        };
+        match self {
+            Barrier::Ready { id, reg_rev, reachable_only } => {
+                let record = catalog.incarnation(id, *reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
+                let blocked = match record.spec.status {
+                    Status::Up => None,
+                    Status::Draining => Some("the instance is draining"),
+                    Status::Maintenance => Some("the instance is in maintenance"),
+                };
+                let instance = Some((id.clone(), record.service().clone()));
+                Ok(Goal {
+                    reachable_only: *reachable_only,
+                    blocked,
+                    ..goal(BarrierKind::Ready, record.mod_rev, instance)
+                })
+            }
+            Barrier::Drained { id, reg_rev, service } => {
+                let revision = match catalog.incarnation(id, Some(*reg_rev)) {
+                    Ok(record) if record.spec.status == Status::Up => {
+                        return Err(Failure::UpAgain(id.clone()));
+                    }
+                    Ok(record) => record.mod_rev,
+                    // The instance may have been up again just before its removal, so the drain's revision is too low.
+                    Err(Refusal::NotFound) => *removed_at.get_or_insert(catalog.revision()),
+                    Err(refusal) => return Err(Failure::of(id, refusal)),
+                };
+                Ok(goal(BarrierKind::Drained, revision, Some((id.clone(), service.clone()))))
+            }
+            Barrier::Settings { revision } => match catalog.settings().revision() {
+                current if current < *revision => Err(Failure::FutureSettings { named: *revision, current }),
+                _ => Ok(goal(BarrierKind::Settings, *revision, None)),
+            },
+        }
+    }
+}
+
+impl Goal {
+    fn concerns(&self, entry: &Entry) -> bool {
+        self.instance.as_ref().is_none_or(|(_, service)| entry.sends_to(service))
+    }
+
+    fn waits_for(&self, entry: &Entry) -> bool {
+        entry.state == State::Connected || (entry.state == State::Unreachable && !self.reachable_only)
+    }
+
+    /// Returns why a participant has not confirmed, or `None` if it has. An applied revision and a finished drain stay
+    /// true when the participant falls silent. An instance's health does not.
+    fn missing<'a>(&self, entry: &'a Entry) -> Option<Reason<'a>> {
+        let silent = entry.state != State::Connected;
+        let unheard = silent || entry.report.is_none();
+        if self.kind == BarrierKind::Drained && unheard && failpoints::is(Bug::DrainSkipsSilent) {
+            return None;
+        }
+        let reason = self.blocked.map(Reason::Described).or_else(|| self.unreported(entry));
+        match reason {
+            None if self.kind != BarrierKind::Ready => None,
+            _ if silent => Some(Reason::Silent),
+            reason => reason,
+        }
+    }
+
+    /// Returns what the participant's last report lacks.
+    fn unreported<'a>(&self, entry: &'a Entry) -> Option<Reason<'a>> {
+        let Some(report) = &entry.report else { return Some(Reason::NoReport) };
+        let (applied, obstacle) = match self.kind {
+            BarrierKind::Ready => (report.revision, Some(ObstacleKind::NotReady)),
+            BarrierKind::Drained => (report.revision, Some(ObstacleKind::InUse)),
+            BarrierKind::Settings => (report.settings_revision, None),
+        };
+        if applied < self.revision {
+            return Some(Reason::Behind(applied));
+        }
+        let (id, _) = self.instance.as_ref()?;
+        report.obstacle(id, obstacle?).map(Reason::Described)
+    }
+
+    fn describe(&self, reason: &Reason<'_>, entry: &Entry, now: Instant) -> String {
+        let needed = self.revision;
+        match reason {
+            Reason::Silent => {
+                format!("unreachable for {} s", now.saturating_duration_since(entry.heard).as_secs())
+            }
+            Reason::NoReport => "has not reported to the current leader yet".to_owned(),
+            Reason::Behind(applied) if self.kind == BarrierKind::Settings => {
+                format!("has applied settings revision {applied}, not yet {needed}")
+            }
+            Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),
+            Reason::Behind(applied) => format!("has applied revision {applied}, not yet {needed}"),
+            Reason::Described("") if self.kind == BarrierKind::Ready => "not in rotation".to_owned(),
+            Reason::Described("") => "still in use".to_owned(),
+            Reason::Described(reason) => (*reason).to_owned(),
+        }
+    }
+}
+
+impl Tracker {
+    /// Returns whether the barrier holds. This is cheaper than [`Tracker::verdict`].
+    pub fn holds(&self, goal: &Goal) -> bool {
+        let mut awaited = self.entries.values().filter(|entry| goal.concerns(entry) && goal.waits_for(entry));
+        goal.blocked.is_none() && awaited.all(|entry| goal.missing(entry).is_none())
+    }
+
+    /// Returns the state of the barrier, with a reason for each participant that has not confirmed.
+    pub fn verdict(&self, goal: &Goal, now: Instant) -> Verdict {
+        let mut verdict = Verdict { holds: self.holds(goal), ..Verdict::default() };
+        for (id, entry) in self.entries.iter().filter(|(_, entry)| goal.concerns(entry)) {
+            let Some(reason) = goal.missing(entry) else {
+                verdict.confirmed += 1;
+                continue;
+            };
+            let list = if goal.waits_for(entry) { &mut verdict.unconfirmed } else { &mut verdict.lost };
+            let (id, name) = (id.clone(), entry.participant.name.clone());
+            list.push(Unconfirmed { id, name, reason: goal.describe(&reason, entry, now) });
+        }
+        verdict.warnings.extend(goal.blocked.map(str::to_owned));
+        if verdict.confirmed == 0 && verdict.holds {
+            verdict.warnings.push(match (verdict.lost.is_empty(), self.entries.is_empty()) {
+                (true, true) => "the roster is empty, so no balancer has confirmed".to_owned(),
+                (true, false) => {
+                    "no balancer on the roster uses this service, so none has confirmed".to_owned()
+                }
+                (false, _) => "no balancer is reachable, so none has confirmed".to_owned(),
+            });
+        }
+        verdict
+    }
+}

@@ -1,0 +1,169 @@
+//! Conversions between the deploy API's messages and the domain types.
+
+use std::time::Duration;
+
+use proto::registry::v1::{self as pb, barrier_response::Outcome};
+use registry_catalog::{
+    InstanceId, Invalid, NAME_BYTES_MAX, ServiceName, Settings, SettingsChange, Traffic,
+    barriers::{
+        Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, State, Unconfirmed,
+        Verdict,
+    },
+    check_name,
+};
+use registry_core::registry::{Answer, Drained, Error, Revised, WAIT_MAX};
+
+use crate::api::convert::{header, invalid};
+
+/// The deadline of a barrier whose request sets none.
+const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
+
+/// Converts and validates `deadline_ms`.
+pub fn deadline(ms: Option<u32>) -> Result<Duration, Error> {
+    match ms.map_or(DEADLINE_DEFAULT, |ms| Duration::from_millis(ms.into())) {
+        deadline if deadline <= WAIT_MAX => Ok(deadline),
+        deadline => {
+            let why = format!("is {}; the maximum is {}", deadline.as_millis(), WAIT_MAX.as_millis());
+            Err(invalid("deadline_ms", why))
+        }
+    }
+}
+
+/// Converts and validates an acknowledgement, except for its cluster id.
+pub fn acknowledgement(request: pb::AcknowledgeRequest) -> Result<Acknowledgement, Error> {
+    let pb::AcknowledgeRequest { id, revision, settings_revision, seq, base_seq, obstacles, cleared, .. } =
+        request;
+    check_name("id", &id)?;
+    if seq <= base_seq {
+        return Err(invalid("seq", format!("is {seq}; it must start at 1 and be greater than base_seq")));
+    }
+    let cleared = cleared.into_iter().map(|id| instance_id("cleared", id));
+    Ok(Acknowledgement {
+        id,
+        revision,
+        settings_revision,
+        seq,
+        base_seq,
+        obstacles: obstacles.into_iter().map(obstacle).collect::<Result<_, _>>()?,
+        cleared: cleared.collect::<Result<_, _>>()?,
+    })
+}
+
+fn obstacle(obstacle: pb::Obstacle) -> Result<(InstanceId, Obstacle), Error> {
+    let pb::Obstacle { instance_id: id, kind, reason } = obstacle;
+    let id = instance_id("obstacles.instance_id", id)?;
+    let kind = match pb::obstacle::Kind::try_from(kind) {
+        Ok(pb::obstacle::Kind::NotReady) => ObstacleKind::NotReady,
+        Ok(pb::obstacle::Kind::InUse) => ObstacleKind::InUse,
+        _ => return Err(invalid("obstacles.kind", format!("of {id:?} must be NOT_READY or IN_USE"))),
+    };
+    if reason.len() > NAME_BYTES_MAX {
+        let why = format!("of {id:?} has {} bytes; at most {NAME_BYTES_MAX} are allowed", reason.len());
+        return Err(invalid("obstacles.reason", why));
+    }
+    Ok((id, Obstacle { kind, reason }))
+}
+
+fn instance_id(field: &'static str, id: String) -> Result<InstanceId, Invalid> {
+    InstanceId::new(id).map_err(|invalid| Invalid { field, ..invalid })
+}
+
+/// Converts and validates a change of settings.
+pub fn settings_change(
+    min_ready: Option<u32>,
+    traffic: Traffic,
+    clear_traffic: bool,
+) -> Result<SettingsChange, Error> {
+    if clear_traffic && !traffic.is_empty() {
+        return Err(invalid("clear_traffic", "is set together with traffic; send only one of them"));
+    }
+    let change =
+        SettingsChange { min_ready, traffic: (clear_traffic || !traffic.is_empty()).then_some(traffic) };
+    change.validate()?;
+    Ok(change)
+}
+
+/// Builds the response to an acknowledgement.
+pub fn receipt(answer: Answer<Receipt>) -> pb::AcknowledgeResponse {
+    let result = match answer.value {
+        Receipt::Accepted => pb::acknowledge_response::Result::Accepted,
+        Receipt::SendAll => pb::acknowledge_response::Result::SendAll,
+        Receipt::NotJoined => pb::acknowledge_response::Result::NotJoined,
+    };
+    pb::AcknowledgeResponse { header: Some(header(&answer.header)), result: result.into() }
+}
+
+/// Builds the list of participants.
+pub fn participants(answer: Answer<Vec<ParticipantStatus>>) -> pb::ListParticipantsResponse {
+    let participant = |ParticipantStatus { id, name, service, state, revision, silent }| {
+        let state = match state {
+            State::Connected => pb::participant::State::Connected,
+            State::Unreachable => pb::participant::State::Unreachable,
+            State::Lost => pb::participant::State::Lost,
+        };
+        pb::Participant {
+            id,
+            name,
+            service: service.map(String::from).unwrap_or_default(),
+            state: state.into(),
+            revision,
+            lag: answer.header.revision.saturating_sub(revision),
+            silent_ms: silent.as_millis() as u64,
+        }
+    };
+    let participants = answer.value.into_iter().map(participant).collect();
+    pb::ListParticipantsResponse { header: Some(header(&answer.header)), participants }
+}
+
+/// Builds the response to a barrier.
+pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
+    let Verdict { holds, confirmed, unconfirmed, lost, warnings } = answer.value;
+    let convert = |list: Vec<Unconfirmed>| {
+        list.into_iter()
+            .map(|Unconfirmed { id, name, reason }| pb::Unconfirmed { id, name, reason })
+            .collect()
+    };
+    pb::BarrierResponse {
+        header: Some(header(&answer.header)),
+        outcome: if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into(),
+        confirmed,
+        unconfirmed: convert(unconfirmed),
+        lost: convert(lost),
+        warnings,
+        budget: None,
+    }
+}
+
+/// Builds the response to a drain.
+pub fn drained(answer: Answer<Drained>) -> pb::BarrierResponse {
+    let Budget { min_ready, ready, unreported, .. } = match answer.value {
+        Drained::Barrier(value) => return verdict(Answer { header: answer.header, value }),
+        Drained::BudgetNotMet(budget) => budget,
+    };
+    let warning = |name: &String| format!("no instance counts as ready until balancer {name} has reported");
+    pb::BarrierResponse {
+        header: Some(header(&answer.header)),
+        outcome: Outcome::BudgetNotMet.into(),
+        warnings: unreported.iter().map(warning).collect(),
+        budget: Some(pb::Budget { min_ready, ready: ready.iter().map(InstanceId::to_string).collect() }),
+        ..Default::default()
+    }
+}
+
+/// Converts the settings of a service.
+pub fn settings(service: &ServiceName, settings: &Settings) -> pb::ServiceSettings {
+    let Settings { min_ready, traffic } = settings.clone();
+    pb::ServiceSettings { service: service.to_string(), min_ready, traffic }
+}
+
+/// Builds the response with the settings of one service.
+pub fn service_settings(
+    service: &ServiceName,
+    answer: &Answer<Revised<Settings>>,
+) -> pb::ServiceSettingsResponse {
+    pb::ServiceSettingsResponse {
+        header: Some(header(&answer.header)),
+        settings: Some(settings(service, &answer.value.settings)),
+        settings_revision: answer.value.revision,
+    }
+}
