@@ -20,6 +20,7 @@ mod args;
 pub mod duration;
 mod error;
 mod file;
+mod forwarding;
 pub mod listeners;
 mod load_balancing;
 mod resolve;

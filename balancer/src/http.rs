@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! h1, h2        client connections; each implements `downstream::Downstream`
+//!   ├─▶ forwarded, response_head      the real client of a request; cookies and `Location` in a response
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
 //!         ├─▶ relay                                            the state of both body transfers
@@ -12,6 +13,7 @@
 //! HTTP/1 peers therefore needs no channel or extra task, and it reuses its buffers.
 
 mod affinity;
+mod cache_control;
 mod context;
 mod date;
 mod debug_headers;
@@ -19,13 +21,19 @@ mod downstream;
 mod exchange;
 pub mod explain;
 mod failure;
+mod forwarded;
 pub(crate) mod h1;
 mod h2;
+mod head_lines;
 mod headers;
 mod local_reply;
+mod location;
+mod max_forwards;
 mod mirror;
 mod pick;
+mod prefix;
 mod relay;
+mod response_head;
 mod select;
 mod tunnel;
 pub(crate) mod worker;

@@ -16,6 +16,8 @@
 
 #[doc(hidden)]
 pub mod admin;
+#[doc(hidden)]
+pub mod cidr;
 mod clock;
 #[doc(hidden)]
 pub mod config;

@@ -18,6 +18,7 @@ use crate::picker::{Settings, Strategy, hash, mix};
 use crate::pool::Protocol;
 
 mod explain;
+pub mod forwarding;
 pub mod limit;
 pub mod matcher;
 pub mod path;
@@ -28,6 +29,7 @@ pub use limit::Limiter;
 pub use matcher::MatchError;
 pub use rules::MatchInput;
 
+use forwarding::Forwarding;
 use matcher::Matcher;
 use rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
 use rules::{PathRule, Rules};
@@ -61,6 +63,7 @@ pub struct Routes {
     matcher: Option<Matcher>,
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
     protocols: BTreeMap<String, Protocol>,
+    forwarding: Forwarding,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -294,6 +297,7 @@ impl Routes {
             selectors: vec![Selector::default()],
             matcher: None,
             protocols: BTreeMap::new(),
+            forwarding: Forwarding::default(),
         }
     }
 
@@ -302,7 +306,13 @@ impl Routes {
         let (rules, mut routes): (Vec<Rules>, Vec<Route>) = routes.into_iter().unzip();
         routes.push(Route::new(NONE, Strategy::RoundRobin, Action::NoRoute, limits));
         routes.iter_mut().for_each(|route| route.session = route.session(&selectors));
-        Routes { routes, selectors, matcher: Some(Matcher::new(rules)), protocols: BTreeMap::new() }
+        Routes {
+            routes,
+            selectors,
+            matcher: Some(Matcher::new(rules)),
+            protocols: BTreeMap::new(),
+            forwarding: Forwarding::default(),
+        }
     }
 
     /// Returns a single route to the first of `selectors`.
@@ -314,6 +324,16 @@ impl Routes {
     /// Sets the upstream protocol by service name. [`ALL_SERVICES`] sets the default.
     pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
         Routes { protocols, ..self }
+    }
+
+    /// Sets the handling of forwarding headers.
+    pub fn with_forwarding(self, forwarding: Forwarding) -> Routes {
+        Routes { forwarding, ..self }
+    }
+
+    /// Returns the handling of forwarding headers.
+    pub fn forwarding(&self) -> &Forwarding {
+        &self.forwarding
     }
 
     /// Returns the configured upstream protocols.

@@ -132,6 +132,13 @@ impl Fields {
         self.slots.push(Slot { name, text, value });
     }
 
+    /// Removes the fields for which `keep` returns false.
+    pub fn retain(&mut self, mut keep: impl FnMut(Field<'_>) -> bool) {
+        let mut slots = std::mem::take(&mut self.slots);
+        slots.retain(|s| keep(Field { name: s.name, text: self.at(s.text), value: self.at(s.value) }));
+        self.slots = slots;
+    }
+
     /// All fields, in order.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Field<'_>> {

@@ -227,6 +227,8 @@ impl Request {
 pub struct Response {
     /// The status.
     pub status: StatusCode,
+    /// True for HTTP/1.1, false for HTTP/1.0.
+    pub is_http11: bool,
     /// The body framing. A response to HEAD has no body, regardless of its fields.
     pub framing: Option<Framing>,
     /// Whether the connection may be reused after the body.
@@ -257,6 +259,7 @@ impl Response {
         }
         let summary = FramingHeaders::of(&self.fields)?;
         let is_http11 = parsed.version == Some(1);
+        self.is_http11 = is_http11;
         let bodiless = self.status.is_informational()
             || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             || *method == Method::HEAD;

@@ -1,11 +1,12 @@
 //! The `listeners` key: client addresses with their TLS and PROXY protocol settings.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::Deserialize;
 
 use super::error::Error;
+use crate::cidr::AddressRange;
 
 /// An address that accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,12 @@ impl Listener {
     /// Returns a plain HTTP listener.
     pub fn plain(address: SocketAddr) -> Listener {
         Listener { address, tls: None, proxy_protocol: None }
+    }
+
+    /// Returns the warnings about the ranges in `proxyProtocolFrom`.
+    pub fn range_warnings(&self) -> Vec<String> {
+        let Some(TrustedPeers::Only(ranges)) = &self.proxy_protocol else { return Vec::new() };
+        ranges.iter().filter_map(|range| range.warning("proxyProtocolFrom")).collect()
     }
 
     /// `http` or `https`.
@@ -55,7 +62,7 @@ pub enum TrustedPeers {
     /// Any peer. Safe only if untrusted peers cannot reach the address.
     All,
     /// Only these peers. Connections from other addresses are closed.
-    Only(Vec<IpAddr>),
+    Only(Vec<AddressRange>),
 }
 
 /// An entry of `listeners`.
@@ -66,7 +73,7 @@ pub struct ListenerFile {
     tls: Option<TlsFile>,
     #[serde(default)]
     proxy_protocol: bool,
-    proxy_protocol_from: Option<Vec<IpAddr>>,
+    proxy_protocol_from: Option<Vec<AddressRange>>,
 }
 
 #[derive(Deserialize, Debug)]

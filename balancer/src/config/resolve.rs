@@ -9,7 +9,7 @@ use super::error::{Error, positive, within};
 use super::file::{File, Tracing, parse_error};
 use super::listeners::{self, Listener};
 use super::values::{GoDuration, OneOrMany};
-use super::{Config, DebugHeaders, Limits, load_balancing, routes};
+use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, routes};
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
@@ -32,9 +32,12 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
     };
     let load_balancing = load_balancing::settings(&flags, &file)?;
     let name_servers = load_balancing::name_servers(&file)?;
-    let compiled = compile(&file, &load_balancing, &route_limits)?;
+    let mut compiled = compile(&file, &load_balancing, &route_limits)?;
+    let name = flags.name.clone().or(file.name.clone()).unwrap_or_else(|| "balancer".to_owned());
+    let forwarding = forwarding::resolve(&file, &name)?;
+    compiled.warnings.extend(forwarding::warnings(&forwarding));
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
-    let routes = compiled.routes.with_protocols(protocols.collect());
+    let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
@@ -47,6 +50,7 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
             vec![Listener::plain(SocketAddr::new(host, port.unwrap_or(8080)))]
         }
     };
+    compiled.warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
     let admin = flags.admin.or(file.admin);
     let urls = match (flags.registry, file.service_registry_url) {
         (Some(urls), _) | (None, Some(OneOrMany::Many(urls))) => urls,
@@ -56,7 +60,7 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let health = state::Policy::default();
     Ok(Config {
-        name: flags.name.or(file.name).unwrap_or_else(|| "balancer".to_owned()),
+        name,
         listeners,
         admin: admin.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060))),
         registry: registry_urls(&urls)?,

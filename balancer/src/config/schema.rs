@@ -111,6 +111,7 @@ pub struct RespondFile {
 pub struct RewriteFile {
     pub strip_prefix: Option<bool>,
     pub replace_prefix: Option<Spanned<String>>,
+    pub location: Option<crate::route::rewrite::LocationMode>,
     pub host: Option<Spanned<String>>,
 }
 

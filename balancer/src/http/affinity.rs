@@ -1,10 +1,11 @@
-//! Extracts the hash key or sticky session of a request. It does no I/O, but reads the clock for signed sessions.
+//! Extracts the hash key or sticky session of a request, and decides which session cookie its response sets. It does no
+//! I/O, but reads the clock for signed sessions.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::headers;
-use crate::picker::{self, HashOn, Key, Signer, Strategy};
-use crate::pool::{Entry, Pool};
+use super::{head_lines, headers};
+use crate::picker::{self, COOKIE_AGE, HashOn, Key, Session, Signer, Strategy};
+use crate::pool::{Endpoint, Entry, Pool};
 use crate::route::Route;
 use balancer_http1::Request;
 
@@ -54,6 +55,42 @@ impl Affinity {
         key
     }
 
+    /// Returns the `Set-Cookie` value to add to the serialised response `head` from `endpoint`, if any.
+    ///
+    /// An application that sets `SESSIONID` keeps that session on `endpoint`, whereas the new value may hash anywhere.
+    /// The balancer leaves that cookie alone and adds its own, which names the endpoint.
+    pub fn set_cookie(
+        &self,
+        route: &Route,
+        endpoint: &Endpoint,
+        is_https: bool,
+        head: &[u8],
+    ) -> Option<Vec<u8>> {
+        let set_by_application = |name: &str| {
+            head_lines::values(head, "set-cookie").filter(|cookie| is_named(cookie, name)).last()
+        };
+        if set_by_application(&route.session).is_some() && route.load_balancing.signer.is_some() {
+            return None;
+        }
+        let is_home = matches!(self.key, Some(Key::Sticky(session)) if session.endpoint == endpoint.id_hash);
+        let own =
+            |pair: &str| format!("{pair}; Path=/; Max-Age={COOKIE_AGE}; HttpOnly; SameSite=Lax").into_bytes();
+        let mut cookie = match (set_by_application(SESSION), &route.load_balancing.signer) {
+            (Some(theirs), None) => {
+                let value = Session::unsigned(endpoint.id_hash, fastrand::u32(..));
+                companion(&format!("{}={value}", route.session), theirs)
+            }
+            (Some(_), Some(signer)) if !is_home => {
+                own(&format!("{}={}", route.session, signer.issue(endpoint.id_hash, now())))
+            }
+            _ => own(self.cookie.as_deref()?),
+        };
+        if is_https && !attributes(&cookie).any(|attribute| attribute.eq_ignore_ascii_case(b"secure")) {
+            cookie.extend_from_slice(b"; Secure");
+        }
+        Some(cookie)
+    }
+
     /// Issues a signed session for the picked `entry` if the client has none or its endpoint has left service. A
     /// session whose endpoint is only down or overloaded is kept.
     pub fn update_session(&mut self, route: &Route, pool: &Pool, entry: &Entry) {
@@ -71,33 +108,50 @@ impl Affinity {
     }
 }
 
+/// Whether the `Set-Cookie` value `cookie` sets the cookie `name`.
+fn is_named(cookie: &[u8], name: &str) -> bool {
+    cookie.split(|&b| b == b'=').next().unwrap_or_default().trim_ascii() == name.as_bytes()
+}
+
+fn attributes(cookie: &[u8]) -> impl Iterator<Item = &[u8]> {
+    cookie.split(|&b| b == b';').skip(1).map(<[u8]>::trim_ascii)
+}
+
+/// Returns a cookie `pair` that the browser sends, keeps and deletes together with the application's cookie `theirs`.
+fn companion(pair: &str, theirs: &[u8]) -> Vec<u8> {
+    const COPIED: [&str; 6] = ["domain", "expires", "max-age", "partitioned", "samesite", "secure"];
+    let is_copied =
+        |attribute: &&[u8]| COPIED.iter().any(|name| is_named(&attribute.to_ascii_lowercase(), name));
+    let mut parts = vec![pair.as_bytes(), b"Path=/", b"HttpOnly"];
+    parts.extend(attributes(theirs).filter(is_copied));
+    parts.join(&b"; "[..])
+}
+
 fn hashed(on: &HashOn, request: &Request, client: &str) -> Option<Key> {
     let bytes = match on {
         HashOn::ClientIp => client.as_bytes(),
-        HashOn::Cookie(name) => headers::cookie(&request.fields, name)?.as_bytes(),
+        HashOn::Cookie(name) => headers::cookie(&request.fields, name)?,
         HashOn::Header(name) if name == "host" => request.host()?,
         HashOn::Header(name) => request.fields.get_all(name.as_bytes()).next()?,
     };
     Some(Key::of(bytes))
 }
 
-/// With a signer, uses the signed session, or else an existing unsigned cookie, or else no key. Without a signer, uses
-/// the client's cookie or creates one.
+/// Uses the cookie that names an endpoint, or else `SESSIONID`. If the client has neither, it gets a new `SESSIONID`
+/// here, or a signed session once the endpoint has been picked.
 fn session(route: &Route, request: &Request) -> Affinity {
     let signer: Option<&Signer> = route.load_balancing.signer.as_deref();
-    let brought = || headers::cookie(&request.fields, SESSION);
-    let hashed = |key: &str| Some(Key::of(key.as_bytes()));
-    match (signer, brought()) {
-        (Some(signer), brought) => {
-            let signed = headers::cookie(&request.fields, &route.session).and_then(|c| signer.read(c, now()));
-            Affinity { key: signed.map(Key::Sticky).or_else(|| brought.and_then(hashed)), cookie: None }
-        }
-        (None, Some(key)) => Affinity { key: hashed(key), cookie: None },
-        (None, None) => {
-            let fresh = format!("{:032x}", fastrand::u128(..));
-            Affinity { key: hashed(&fresh), cookie: Some(format!("{SESSION}={fresh}")) }
-        }
+    let named = headers::cookie(&request.fields, &route.session).and_then(|c| std::str::from_utf8(c).ok());
+    let named = named.and_then(|cookie| match signer {
+        Some(signer) => signer.read(cookie, now()),
+        None => Session::read_unsigned(cookie),
+    });
+    let key = named.map(Key::Sticky).or_else(|| headers::cookie(&request.fields, SESSION).map(Key::of));
+    if key.is_some() || signer.is_some() {
+        return Affinity { key, cookie: None };
     }
+    let fresh = format!("{:032x}", fastrand::u128(..));
+    Affinity { key: Some(Key::of(fresh.as_bytes())), cookie: Some(format!("{SESSION}={fresh}")) }
 }
 
 /// Returns the Unix time in seconds.

@@ -11,6 +11,7 @@ use http::StatusCode;
 use super::affinity::Affinity;
 use super::headers::{self, UpstreamRequestParts};
 use super::worker::Worker;
+use super::{head_lines, max_forwards, prefix};
 use crate::picker::Key;
 use crate::pool::{Endpoint, InFlight};
 use crate::route::{Limits, MatchError, MatchInput, Mirror, Route};
@@ -131,7 +132,7 @@ impl RequestContext {
     ) {
         let route = self.route();
         let parts = UpstreamRequestParts {
-            client: client.address,
+            client: client.peer,
             scheme: client.scheme,
             target: self.rewritten_target.as_deref().unwrap_or_else(|| request.target()),
             host_override: route.rewrite.host.as_deref(),
@@ -143,6 +144,13 @@ impl RequestContext {
         };
         head.clear();
         headers::to_upstream(request, &parts, head);
+        let forwarding = self.local.table.routes.forwarding();
+        prefix::announce(route, request, forwarding.trusted.is_some(), head);
+        max_forwards::decrement(request, head);
+        if let Some(name) = &forwarding.via {
+            let version = client.protocol.trim_start_matches("HTTP/");
+            head_lines::append(head, "via", format!("{version} {name}").as_bytes());
+        }
     }
 
     /// Records the start of an attempt that holds `in_flight`.

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::affinity::Affinity;
 use super::context::with_match_input;
 use super::local_reply::is_scrape;
+use super::{forwarded, max_forwards};
 use crate::picker::{self, Key, PickError, PickRequest, Queue, Settings, Strategy};
 use crate::pool::{Entry, HealthStatus, Pool};
 use crate::route::{Action, Route, Selector};
@@ -119,6 +120,9 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         return Explanation::without_endpoint(table, Outcome::Refused, "CONNECT is not supported".to_owned());
     }
     let routes = &table.routes;
+    let real_client = forwarded::resolve(routes.forwarding(), &mut request, &question.client, "http");
+    let client = real_client.map_or_else(|| question.client.clone(), |client| client.address);
+    let question = &ExplainRequest { client, ..question.clone() };
     let found = with_match_input(&request, |asked| routes.find(request.path(), asked));
     let index = found.unwrap_or_else(|_| routes.no_route_index());
     if is_scrape(&request, routes) {
@@ -130,6 +134,9 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     let passed_over =
         others.into_iter().map(|(route, why)| PassedOver { name: route.name.to_string(), why }).collect();
     let mut explanation = match &route.action {
+        Action::Forward(_) if found.is_ok() && max_forwards::remaining(&request) == Some(0) => {
+            Explanation::without_endpoint(table, Outcome::AnsweredHere, "Max-Forwards is 0".to_owned())
+        }
         Action::Forward(_) if found.is_ok() => forwarded(table, route, question, &request),
         Action::Redirect(redirect) => {
             let why = format!("the route redirects with {}", redirect.status);

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use balancer_http1::{Fields, Framing, Name, Request, Response, list_items, write_field, write_status_line};
 
+use super::forwarded;
 use crate::route::rewrite::HeaderEdits;
 use crate::telemetry::span::{self, RequestSpan};
 
@@ -15,12 +16,15 @@ mod tests;
 /// The content type of the balancer's own text responses.
 pub const PLAIN: &str = "text/plain; charset=utf-8";
 
+/// The `Allow` header of the balancer's own responses.
+pub const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, TRACE";
+
 /// Maximum length of a client-supplied request ID, which is written to logs.
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// The inputs for the head of an upstream request.
 pub struct UpstreamRequestParts<'a> {
-    /// The client's address.
+    /// The address to append to `X-Forwarded-For`.
     pub client: &'a str,
     /// The downstream scheme: `http` or `https`.
     pub scheme: &'a str,
@@ -65,7 +69,7 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
             _ if drops(f.text) => continue,
             Name::XForwardedHost => named_host = true,
             Name::XForwardedProto => named_proto = true,
-            _ if nominated.has(f.text) => continue,
+            _ if nominated.has(f.text) && !forwarded::is_forwarding_header(f.text) => continue,
             Name::Other if parts.span.is_some() && span::is_trace_header(f.text) => continue,
             _ => {}
         }
@@ -120,8 +124,6 @@ pub struct DownstreamResponseParts<'a> {
     pub framing: Framing,
     /// Whether the connection may be used again.
     pub keep_alive: bool,
-    /// The session cookie to set, as `NAME=VALUE`.
-    pub session: Option<&'a str>,
     /// The route's response header edits.
     pub edits: &'a HeaderEdits,
     /// The protocol that both sides switch to.
@@ -136,7 +138,7 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
     let nominated = Nominated::by(&response.fields);
     // 1xx and 204 responses must not have a Content-Length (RFC 9110 §8.6).
     let has_length = !response.status.is_informational() && response.status != http::StatusCode::NO_CONTENT;
-    let (mut dated, mut own_session) = (false, false);
+    let mut dated = false;
     let edits = (!to.edits.is_empty()).then_some(to.edits);
     for f in response.fields.iter() {
         match f.name {
@@ -144,7 +146,6 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
             Name::ContentLength if !has_length => continue,
             _ if edits.is_some_and(|edits| edits.drops(f.text)) => continue,
             name if name != Name::ContentLength && nominated.has(f.text) => continue,
-            Name::SetCookie => own_session |= to.session.is_some_and(|s| is_same_cookie(f.value, s)),
             Name::Date => dated = true,
             _ => {}
         }
@@ -153,12 +154,6 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
     out.extend_from_slice(to.edits.added_lines());
     if !dated && !response.status.is_informational() {
         write_field(out, b"date", to.date.as_bytes());
-    }
-    // If the application sets a cookie of the same name, it takes precedence.
-    if let Some(key) = to.session.filter(|_| !own_session) {
-        out.extend_from_slice(b"set-cookie: ");
-        out.extend_from_slice(key.as_bytes());
-        out.extend_from_slice(b"; Path=/; Max-Age=86400; HttpOnly; SameSite=Lax\r\n");
     }
     if to.framing == Framing::Chunked {
         write_field(out, b"transfer-encoding", b"chunked");
@@ -176,7 +171,6 @@ pub fn interim(response: &Response, out: &mut Vec<u8>) {
         is_http11: true,
         framing: Framing::Empty,
         keep_alive: true,
-        session: None,
         upgrade: None,
         edits: &HeaderEdits::NONE,
         date: "",
@@ -223,9 +217,7 @@ pub fn local_reply(
     write_field(out, b"date", date.as_bytes());
     match reply.status {
         http::StatusCode::SERVICE_UNAVAILABLE => write_field(out, b"retry-after", b"1"),
-        http::StatusCode::METHOD_NOT_ALLOWED => {
-            write_field(out, b"allow", b"GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS, TRACE")
-        }
+        http::StatusCode::METHOD_NOT_ALLOWED => write_field(out, b"allow", ALLOWED_METHODS.as_bytes()),
         _ => {}
     }
     if let Some(id) = reply.id {
@@ -243,23 +235,12 @@ pub fn is_event_stream(fields: &Fields) -> bool {
     essence.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
 }
 
-/// The client's cookie `name`, if it has a value.
-pub fn cookie<'a>(fields: &'a Fields, name: &str) -> Option<&'a str> {
-    let cookies = fields.all(Name::Cookie).filter_map(|v| std::str::from_utf8(v).ok());
-    cookies
-        .flat_map(|v| v.split(';'))
-        .filter_map(|pair| pair.trim().split_once('='))
-        .find(|(n, value)| *n == name && !value.is_empty())
-        .map(|(_, value)| value)
-}
-
-fn cookie_name(pair: &[u8]) -> &[u8] {
-    pair.split(|&b| b == b'=').next().unwrap_or_default().trim_ascii()
-}
-
-/// Whether both, as `NAME=VALUE`, have the same name.
-fn is_same_cookie(cookie: &[u8], pair: &str) -> bool {
-    cookie_name(cookie) == cookie_name(pair.as_bytes())
+/// The client's cookie `name`, if it has a value. Cookies need not be valid UTF-8.
+pub fn cookie<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
+    let pairs = fields.all(Name::Cookie).flat_map(|line| line.split(|&b| b == b';'));
+    let mut values =
+        pairs.filter_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="));
+    values.find(|value| !value.is_empty())
 }
 
 /// The fields that `Connection` lists as hop-by-hop, besides its standard options.

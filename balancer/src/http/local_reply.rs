@@ -10,7 +10,8 @@ use http::{Method, StatusCode};
 use tracing::debug;
 
 use super::context::RequestContext;
-use super::headers::{LocalReplyParts, PLAIN};
+use super::headers::{ALLOWED_METHODS, LocalReplyParts, PLAIN};
+use super::max_forwards;
 use super::worker::Worker;
 use crate::route::limit::RateLimitKey;
 use crate::route::{Action, MatchError, Route, Routes};
@@ -78,7 +79,9 @@ pub fn filter_request(
         let content_type = prometheus::TEXT_FORMAT.into();
         return Some(LocalReply { content_type, is_scrape: true, ..LocalReply::plain(StatusCode::OK, "") });
     }
-    if let Some(error) = context.route_error {
+    let is_last_hop = max_forwards::remaining(request) == Some(0);
+    // `OPTIONS *` asks about the balancer itself, so it needs no route.
+    if let Some(error) = context.route_error.filter(|_| !(is_last_hop && request.target() == "*")) {
         return Some(no_route(context, error));
     }
     if let Some(wait) = check_rate_limit(context.route(), request, client) {
@@ -86,6 +89,17 @@ pub fn filter_request(
         return Some(LocalReply::too_many_requests(wait));
     }
     route_reply(context.route(), request, client)
+        .or_else(|| is_last_hop.then(|| last_hop_reply(request, client)))
+}
+
+/// Returns the reply to an OPTIONS or TRACE request with `Max-Forwards: 0`.
+fn last_hop_reply(request: &Request, client: &ClientInfo<'_>) -> LocalReply {
+    if request.method == Method::TRACE {
+        let body = max_forwards::reflection(request, client.protocol);
+        return LocalReply { content_type: "message/http".into(), ..LocalReply::plain(StatusCode::OK, body) };
+    }
+    let headers = format!("allow: {ALLOWED_METHODS}\r\n").into_bytes();
+    LocalReply { headers, ..LocalReply::plain(StatusCode::OK, "") }
 }
 
 fn no_route(context: &mut RequestContext, error: MatchError) -> LocalReply {

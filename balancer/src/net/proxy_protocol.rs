@@ -36,7 +36,7 @@ pub enum HeaderError {
 pub fn is_trusted(trust: &TrustedPeers, peer: IpAddr) -> bool {
     match trust {
         TrustedPeers::All => true,
-        TrustedPeers::Only(list) => list.iter().any(|ip| ip.to_canonical() == peer.to_canonical()),
+        TrustedPeers::Only(list) => list.iter().any(|range| range.contains(peer)),
     }
 }
 

@@ -3,6 +3,8 @@
 //! The format is `1.ENDPOINT.ISSUED.SIGNATURE`, in hexadecimal: the hash of the instance id, which keeps ids private;
 //! the Unix time in seconds; and the first half of an HMAC-SHA256 (RFC 2104) over both. A modified, expired or
 //! future-dated cookie is ignored, because a client that could forge cookies could direct load at one endpoint.
+//!
+//! Without a secret, a client can already choose its endpoint through `SESSIONID`. The cookie is then `0.ENDPOINT.SALT`.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -26,16 +28,28 @@ const PURPOSE: &[u8] = b"balancer sticky session 1";
 
 const VERSION: &str = "1";
 
-/// The contents of a verified session cookie.
+/// The contents of a valid session cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Session {
     /// The hash of the instance id.
     pub endpoint: u64,
-    /// The Unix time of issue, in seconds.
+    /// The Unix time of issue in seconds, or the salt of an unsigned cookie.
     pub issued: u64,
 }
 
 impl Session {
+    /// Returns an unsigned cookie for the endpoint with this id hash. `salt` spreads the endpoint's sessions over the
+    /// other endpoints while it is unavailable.
+    pub fn unsigned(endpoint: u64, salt: u32) -> String {
+        format!("0.{endpoint:016x}.{salt:08x}")
+    }
+
+    /// Parses an unsigned cookie.
+    pub fn read_unsigned(cookie: &str) -> Option<Session> {
+        let (endpoint, salt) = cookie.strip_prefix("0.")?.split_once('.')?;
+        Some(Session { endpoint: hex(endpoint, 16)? as u64, issued: hex(salt, 8)? as u64 })
+    }
+
     /// Returns the hash key that picks a replacement while the session's endpoint is unavailable.
     pub fn key(&self) -> u64 {
         mix(self.endpoint ^ mix(self.issued))

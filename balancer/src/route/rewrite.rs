@@ -15,6 +15,21 @@ pub struct Rewrite {
     pub prefix: Option<(usize, String)>,
     /// The Host header to send upstream.
     pub host: Option<String>,
+    /// When the `Location` of a response is translated back.
+    pub location: LocationMode,
+}
+
+/// A value of `rewrite.location`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LocationMode {
+    /// Unless the location leads to another route or to the host in `rewrite.host`.
+    #[default]
+    Auto,
+    /// In those cases too.
+    Always,
+    /// The header passes unchanged.
+    Never,
 }
 
 impl Rewrite {

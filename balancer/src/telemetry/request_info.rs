@@ -12,6 +12,8 @@ pub const TEXT_BYTES_MAX: usize = 256;
 pub struct ClientInfo<'a> {
     /// The client's IP address.
     pub address: &'a str,
+    /// The address that the connection came from. It differs from `address` if it belongs to a trusted proxy.
+    pub peer: &'a str,
     /// `HTTP/1.0`, `HTTP/1.1` or `HTTP/2`.
     pub protocol: &'static str,
     /// `http` or `https`.

@@ -132,6 +132,8 @@ fn router(shared: Shared) -> Router {
         .route("/sse", get(events))
         .route("/ws", get(socket))
         .route("/own-session", get(own_session))
+        .route("/reply", any(reply))
+        .route("/reply/", any(reply))
         .route("/early", any(early))
         .route("/never", any(never))
         .route("/big", get(big))
@@ -240,6 +242,18 @@ async fn socket(upgrade: WebSocketUpgrade) -> Response {
 
 async fn own_session() -> impl IntoResponse {
     [("set-cookie", "SESSIONID=of-the-application; Path=/")]
+}
+
+/// Responds with the status in `x-status`, and with a header `NAME` for each request header `x-reply-NAME`.
+async fn reply(State(shared): State<Shared>, sent: http::HeaderMap) -> Response {
+    let status = sent.get("x-status").map_or(http::StatusCode::OK, |s| s.as_bytes().try_into().unwrap());
+    let mut response = (status, [("x-instance", shared.id)]).into_response();
+    for (name, value) in &sent {
+        if let Some(name) = name.as_str().strip_prefix("x-reply-") {
+            response.headers_mut().append(http::HeaderName::try_from(name).unwrap(), value.clone());
+        }
+    }
+    response
 }
 
 /// Responds without reading the request body.

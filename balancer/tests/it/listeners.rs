@@ -21,7 +21,7 @@ use crate::client::{self, Client};
 use crate::registry::Registry;
 
 /// Writes `NAME.pem` and `NAME.key` for the host `name`; returns the certificate.
-fn certificate(dir: &Path, name: &str) -> String {
+pub fn certificate(dir: &Path, name: &str) -> String {
     let made = rcgen::generate_simple_self_signed(vec![name.to_owned()]).unwrap();
     // Replace each file atomically, so that the balancer never reads a partial file.
     for (file, text) in
@@ -34,7 +34,7 @@ fn certificate(dir: &Path, name: &str) -> String {
 }
 
 /// Connects with the server name `name`, trusting only `certificate`.
-async fn connect(
+pub async fn connect(
     address: SocketAddr,
     name: &str,
     certificate: &str,

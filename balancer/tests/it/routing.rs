@@ -102,7 +102,10 @@ async fn balancers_agree_on_sessions_and_preserve_the_application_cookie() {
     }
     assert_eq!(homes.len(), backends.len(), "sessions should spread over all backends");
     let own = client::get(one.http, "/own-session").await.unwrap();
-    assert_eq!(own.header("set-cookie"), "SESSIONID=of-the-application; Path=/");
+    let cookies = own.header("set-cookie");
+    let (theirs, ours) = cookies.split_once('|').expect("two cookies");
+    assert_eq!(theirs, "SESSIONID=of-the-application; Path=/");
+    assert!(ours.starts_with("LBSESSION=") && !ours.contains("SESSIONID"), "{ours}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -65,7 +65,7 @@ pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Co
         (false, None) => None,
     };
     let host = of.host.as_ref().map(authority).transpose()?;
-    Ok(Rewrite { prefix, host })
+    Ok(Rewrite { prefix, host, location: of.location.unwrap_or_default() })
 }
 
 /// Validates a host with an optional port.

@@ -12,9 +12,10 @@ use crate::clock;
 use crate::http::context::RequestContext;
 use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
 use crate::http::exchange::Exchange;
+use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
 use crate::http::relay::{Download, DownloadError, Upload, UploadError};
-use crate::http::{debug_headers, tunnel};
+use crate::http::{response_head, tunnel};
 use crate::net::deadline::Deadline;
 use crate::net::stream;
 use crate::telemetry::request_info::ClientInfo;
@@ -24,7 +25,11 @@ use crate::upstream::connection::UpstreamConnection;
 pub async fn serve(client: &mut Client, request: &mut Request) -> After {
     let worker = client.worker.clone();
     let mut buffers = worker.exchange_buffers.take();
-    let downstream = H1Downstream { client, request, writer: ResponseWriter::new(false), keep_alive: false };
+    let scheme = stream::scheme(&client.stream);
+    let real_client =
+        forwarded::resolve(worker.table.latest().table.routes.forwarding(), request, &client.address, scheme);
+    let downstream =
+        H1Downstream { client, real_client, request, writer: ResponseWriter::new(false), keep_alive: false };
     let mut exchange = Exchange::new(&worker, downstream, &mut buffers);
     exchange.downstream.request.limit_upgrade(|protocol| exchange.context.route().allows_upgrade(protocol));
     let after = match exchange.run().await {
@@ -40,6 +45,7 @@ pub async fn serve(client: &mut Client, request: &mut Request) -> After {
 
 struct H1Downstream<'a> {
     client: &'a mut Client,
+    real_client: Option<Box<RealClient>>,
     request: &'a mut Request,
     writer: ResponseWriter,
     /// Whether the response head announced that the connection stays open.
@@ -71,14 +77,13 @@ impl H1Downstream<'_> {
             is_http11: self.request.is_http11,
             framing,
             keep_alive: self.keep_alive,
-            session: context.affinity.cookie(),
             upgrade,
             edits: &context.route().response,
             date: &context.worker.date.now(),
         };
         head.clear();
         headers::to_downstream(response, &parts, head);
-        debug_headers::append(context, self.request, head);
+        response_head::finish(context, self.request, &self.client(), response, head);
     }
 }
 
@@ -91,7 +96,8 @@ impl Downstream for H1Downstream<'_> {
 
     fn client(&self) -> ClientInfo<'_> {
         let protocol = if self.request.is_http11 { "HTTP/1.1" } else { "HTTP/1.0" };
-        ClientInfo { address: &self.client.address, scheme: stream::scheme(&self.client.stream), protocol }
+        let scheme = stream::scheme(&self.client.stream);
+        forwarded::client_info(self.real_client.as_deref(), &self.client.address, scheme, protocol)
     }
 
     fn timer(&self) -> &Deadline {

@@ -17,10 +17,11 @@ use super::writer::Writer;
 use crate::http::context::RequestContext;
 use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
 use crate::http::exchange::Exchange;
+use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
 use crate::http::relay::{Download, DownloadError, Upload, UploadError};
 use crate::http::worker::Worker;
-use crate::http::{debug_headers, local_reply};
+use crate::http::{local_reply, response_head};
 use crate::net::deadline::Deadline;
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
@@ -40,9 +41,21 @@ pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<Re
             send_local_reply(worker, &writer, &reply, parts.method == Method::HEAD).await;
         }
         Ok(()) => {
+            let real_client = forwarded::resolve(
+                worker.table.latest().table.routes.forwarding(),
+                &mut request,
+                &client.peer.address,
+                client.peer.scheme,
+            );
             let (reader, timer) = (RequestReader::new(body, &request), worker.deadlines.add());
-            let downstream =
-                H2Downstream { client: &client, request: &request, reader, writer: &writer, timer };
+            let downstream = H2Downstream {
+                client: &client,
+                real_client,
+                request: &request,
+                reader,
+                writer: &writer,
+                timer,
+            };
             let mut exchange = Exchange::new(worker, downstream, &mut buffers);
             let outcome = tokio::select! {
                 biased;
@@ -95,6 +108,7 @@ async fn send_local_reply(worker: &Worker, writer: &Writer, reply: &LocalReplyPa
 
 struct H2Downstream<'a> {
     client: &'a Client,
+    real_client: Option<Box<RealClient>>,
     request: &'a Request,
     reader: RequestReader,
     writer: &'a Writer,
@@ -109,7 +123,8 @@ impl Downstream for H2Downstream<'_> {
     }
 
     fn client(&self) -> ClientInfo<'_> {
-        ClientInfo { address: &self.client.peer.address, protocol: "HTTP/2", scheme: self.client.peer.scheme }
+        let peer = &self.client.peer;
+        forwarded::client_info(self.real_client.as_deref(), &peer.address, peer.scheme, "HTTP/2")
     }
 
     fn timer(&self) -> &Deadline {
@@ -170,13 +185,12 @@ impl Downstream for H2Downstream<'_> {
             framing: Framing::Empty,
             keep_alive: true,
             upgrade: None,
-            session: context.affinity.cookie(),
             edits: &context.route().response,
             date: &context.worker.date.now(),
         };
         head.clear();
         headers::to_downstream(response.head, &parts, head);
-        debug_headers::append(context, self.request, head);
+        response_head::finish(context, self.request, &self.client(), response.head, head);
         let converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
         download.complete = download.decoder.is_done();
         self.writer.head(converted, download.complete);

@@ -55,13 +55,11 @@ fn upstream(lines: &str, want: Expect) {
 fn downstream(lines: &str, want: Expect) {
     let response = response(lines);
     let framing = response.framing.expect("the response was parsed");
-    let (session, upgrade) = (None, None);
     let to = DownstreamResponseParts {
         is_http11: true,
         framing,
         keep_alive: true,
-        session,
-        upgrade,
+        upgrade: None,
         edits: &HeaderEdits::NONE,
         date: "now",
     };
@@ -285,7 +283,6 @@ fn connection_header_matches_version_and_keep_alive() {
             is_http11,
             framing,
             keep_alive,
-            session: None,
             upgrade: None,
             edits: &HeaderEdits::NONE,
             date: "now",
@@ -313,7 +310,7 @@ fn event_stream_is_detected_by_content_type() {
 fn sessions_are_found_among_cookies() {
     let session = |lines: &str| {
         cookie(&request("GET / HTTP/1.1", &format!("Host: a\n{lines}")).fields, "SESSIONID")
-            .map(str::to_owned)
+            .map(|value| String::from_utf8_lossy(value).into_owned())
     };
     assert_eq!(session("Cookie: SESSIONID=abc"), Some("abc".into()));
     assert_eq!(session("Cookie: a=b; SESSIONID=x=y; c=d"), Some("x=y".into()));
@@ -321,36 +318,9 @@ fn sessions_are_found_among_cookies() {
     assert_eq!(session("Cookie: MYSESSIONID=abc; sessionid=abc"), None);
     assert_eq!(session("Cookie: SESSIONID=; x"), None);
     assert_eq!(session("Accept: */*"), None);
-}
-
-#[test]
-fn an_application_keeps_its_own_session_cookie() {
-    let cookies = |line: &str| {
-        let response = response(&format!("HTTP/1.1 200 OK\nContent-Length: 0\n{line}"));
-        let framing = Framing::Length(0);
-        let session = Some("SESSIONID=ours");
-        let to = DownstreamResponseParts {
-            is_http11: true,
-            framing,
-            keep_alive: true,
-            session,
-            upgrade: None,
-            edits: &HeaderEdits::NONE,
-            date: "now",
-        };
-        let mut out = Vec::new();
-        to_downstream(&response, &to, &mut out);
-        let text = text(out).to_ascii_lowercase();
-        text.lines().filter(|l| l.starts_with("set-cookie")).map(str::to_owned).collect::<Vec<_>>()
-    };
-    assert_eq!(
-        cookies("Set-Cookie: SESSIONID=theirs; Path=/app"),
-        ["set-cookie: sessionid=theirs; path=/app"]
-    );
-    assert_eq!(
-        cookies("Set-Cookie: OTHER=1"),
-        ["set-cookie: other=1", "set-cookie: sessionid=ours; path=/; max-age=86400; httponly; samesite=lax"]
-    );
+    let mut latin1 = Fields::default();
+    latin1.push(b"cookie", b"name=Ren\xe9; SESSIONID=\xff");
+    assert_eq!(cookie(&latin1, "SESSIONID"), Some(&b"\xff"[..]));
 }
 
 #[test]

@@ -2,8 +2,8 @@ use super::*;
 
 #[test]
 fn prefix_rewrite_keeps_rest_as_sent() {
-    let strip = Rewrite { prefix: Some((1, String::new())), host: None };
-    let replace = Rewrite { prefix: Some((2, "/v2".into())), host: None };
+    let strip = Rewrite { prefix: Some((1, String::new())), ..Rewrite::default() };
+    let replace = Rewrite { prefix: Some((2, "/v2".into())), ..Rewrite::default() };
     for (rewrite, target, want) in [
         (&strip, "/api/a%20b?x=/api", "/a%20b?x=/api"),
         (&strip, "/api", "/"),

@@ -7,6 +7,9 @@ use crate::telemetry::access::line::write;
 /// Maximum length of a forwarded `tracestate`. Vendors must support at least this much (§3.3.1.5).
 const STATE_BYTES_MAX: usize = 512;
 
+/// When a `tracestate` is truncated, members longer than this are removed first (§3.3.1.5).
+const LARGE_MEMBER_BYTES: usize = 128;
+
 /// Maximum members of a `tracestate` (§3.3.1.2).
 const STATE_MEMBERS_MAX: usize = 32;
 
@@ -97,9 +100,9 @@ fn hex(digits: &[u8]) -> Option<u128> {
 }
 
 /// Joins the `tracestate` headers of a request. Returns an empty value if there are none or one is invalid (§3.3); the
-/// trace itself still continues.
+/// trace itself still continues. A long value loses whole members from its end, large ones first.
 pub fn join_tracestate<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let mut joined = Vec::new();
+    let mut members: Vec<&[u8]> = Vec::new();
     let mut keys: Vec<&[u8]> = Vec::new();
     for member in values.flat_map(|value| value.split(|&b| b == b',')).map(<[u8]>::trim_ascii) {
         if member.is_empty() {
@@ -112,12 +115,15 @@ pub fn join_tracestate<'a>(values: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
             return Vec::new();
         }
         keys.push(key);
-        if !joined.is_empty() {
-            joined.push(b',');
-        }
-        joined.extend_from_slice(member);
+        members.push(member);
     }
-    if joined.len() > STATE_BYTES_MAX { Vec::new() } else { joined }
+    let length =
+        |members: &[&[u8]]| members.iter().map(|member| member.len() + 1).sum::<usize>().saturating_sub(1);
+    while length(&members) > STATE_BYTES_MAX {
+        let large = members.iter().rposition(|member| member.len() > LARGE_MEMBER_BYTES);
+        members.remove(large.unwrap_or(members.len() - 1));
+    }
+    members.join(&b',')
 }
 
 /// Checks a key by the level 2 grammar (§3.3.1.3.1): a lower-case letter or digit, then up to 255 more characters.

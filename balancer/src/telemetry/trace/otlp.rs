@@ -1,4 +1,6 @@
-//! Encodes spans as OTLP. Declares the required subset of `opentelemetry/proto/trace/v1/trace.proto` and its imports,
+//! Encodes spans as OTLP, and decodes the collector's responses.
+//!
+//! Declares the required subset of `opentelemetry/proto/trace/v1/trace.proto` and its imports,
 //! whose field numbers are stable.
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -96,6 +98,40 @@ enum Any {
     Text(String),
     #[prost(int64, tag = "3")]
     Number(i64),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Response {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+/// The part of a successful export that the collector did not accept. The default value means full success.
+#[derive(Clone, PartialEq, Message)]
+pub struct PartialSuccess {
+    /// The number of spans that were rejected.
+    #[prost(int64, tag = "1")]
+    pub rejected_spans: i64,
+    /// The reason, or a warning if no span was rejected.
+    #[prost(string, tag = "2")]
+    pub error_message: String,
+}
+
+/// `google.rpc.Status`, the body of an error response.
+#[derive(Clone, PartialEq, Message)]
+struct ErrorStatus {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+/// Decodes an `ExportTraceServiceResponse`. Any other body counts as full success.
+pub fn partial_success(body: &[u8]) -> PartialSuccess {
+    Response::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default()
+}
+
+/// Returns the message in the body of an error response, if it has one.
+pub fn error_message(body: &[u8]) -> Option<String> {
+    ErrorStatus::decode(body).ok().map(|status| status.message).filter(|message| !message.is_empty())
 }
 
 /// Encodes an `ExportTraceServiceRequest` with `spans` for the service `name`.

@@ -73,8 +73,23 @@ fn tracestate_is_joined_or_dropped() {
     ] {
         assert_eq!(joined(&[bad]), "", "{bad}");
     }
-    let long = format!("a={0},b={0},c={0}", "x".repeat(200));
-    assert_eq!(joined(&[&long]), "");
+}
+
+#[test]
+fn long_tracestate_loses_large_members_and_then_the_last_ones() {
+    // Takes the length of each member, whose keys are a, b, c and so on, and returns the keys that remain.
+    let kept = |lengths: &[usize]| {
+        let members = ('a'..).zip(lengths).map(|(key, length)| format!("{key}={}", "x".repeat(length - 2)));
+        let members: Vec<String> = members.collect();
+        let joined = String::from_utf8(join_tracestate(members.iter().map(String::as_bytes))).expect("ASCII");
+        assert!(joined.split(',').all(|member| members.iter().any(|m| m == member)), "{joined}");
+        joined.split(',').map(|member| &member[..1]).collect::<String>()
+    };
+    assert_eq!(kept(&[255, 256]), "ab");
+    assert_eq!(kept(&[256, 256]), "a");
+    assert_eq!(kept(&[202, 202, 202, 3]), "abd");
+    assert_eq!(kept(&[129, 128, 128, 128, 3]), "bcde");
+    assert_eq!(kept(&[200, 100, 100, 100, 100, 100, 100]), "bcdef");
 }
 
 proptest! {

@@ -1,0 +1,109 @@
+//! Translates an endpoint's `Location` header back to the host and path that clients use.
+//!
+//! An endpoint sees a rewritten request: the route may replace a prefix or the host, and the path of the instance's URL
+//! is prepended. A location that is already correct, because the endpoint knows its public address, is left alone.
+
+use balancer_http1::Request;
+use http::Method;
+
+use super::context::RequestContext;
+use super::{head_lines, prefix};
+use crate::route::MatchInput;
+use crate::route::rewrite::LocationMode;
+
+/// Rewrites `Location` in `head`, the serialised response to `request`, if necessary.
+pub fn rewrite(context: &RequestContext, request: &Request, head: &mut Vec<u8>) {
+    let location = head_lines::values(head, "location").next().and_then(|v| std::str::from_utf8(v).ok());
+    if let Some(public) = location.and_then(|location| translate(context, request, location)) {
+        head_lines::set(head, "location", public.as_bytes());
+    }
+}
+
+fn translate(context: &RequestContext, request: &Request, location: &str) -> Option<String> {
+    let (route, endpoint) = (context.route(), context.metrics.endpoint()?);
+    let (rewrite, base_path) = (&route.rewrite, &endpoint.address.base_path);
+    let is_rewritten = rewrite.prefix.is_some() || rewrite.host.is_some() || !base_path.is_empty();
+    if !is_rewritten || rewrite.location == LocationMode::Never || route.response.drops(b"location") {
+        return None;
+    }
+    let url = Url::parse(location)?;
+    let host = std::str::from_utf8(request.host().unwrap_or_default()).ok()?;
+    let names = |other: &str| url.authority.is_some_and(|own| is_same_authority(own, other));
+    let is_own_host = url.authority.is_none() || names(host);
+    // `rewrite.host` may be a public name, to which the endpoint redirects on purpose.
+    let is_internal_host = names(&endpoint.authority)
+        || rewrite.location == LocationMode::Always && rewrite.host.as_deref().is_some_and(names);
+    if !is_own_host && (!is_internal_host || host.is_empty()) {
+        return None;
+    }
+    let public = prefix::matched(route, request);
+    let internal = format!("{base_path}{}", rewrite.prefix.as_ref().map_or("", |(_, to)| to));
+    let rest = below(url.path, &internal)?;
+    let is_meant = || rewrite.location == LocationMode::Auto && has_other_route(context, request, &url);
+    // Another proxy may have added its own prefix in front.
+    let has_public_prefix = !public.is_empty()
+        && below(&internal, &public).is_none_or(str::is_empty)
+        && url.path.match_indices('/').any(|(at, _)| below(&url.path[at..], &public).is_some());
+    let path = match has_public_prefix || is_own_host && is_meant() {
+        true => url.path.to_owned(),
+        false if public.is_empty() && rest.is_empty() => "/".to_owned(),
+        false => format!("{public}{rest}"),
+    };
+    match url.authority {
+        Some(authority) => {
+            let authority = if is_own_host { authority } else { host };
+            Some(format!("{}//{authority}{path}{}", url.scheme, url.suffix))
+        }
+        // A browser would read such a path as another host.
+        None if path.starts_with("//") || path.starts_with("/\\") => None,
+        None => Some(format!("{path}{}", url.suffix)),
+    }
+}
+
+/// Whether a client that follows `url` reaches a different route, which the endpoint may have intended.
+fn has_other_route(context: &RequestContext, request: &Request, url: &Url<'_>) -> bool {
+    let any_field =
+        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
+    let query = url.suffix.strip_prefix('?').and_then(|query| query.split('#').next());
+    let input = MatchInput { host: request.host(), method: &Method::GET, query, any_field: &any_field };
+    let path = if url.path.is_empty() { "/" } else { url.path };
+    context.local.table.routes.find(path, &input).is_ok_and(|index| index != context.route_index)
+}
+
+/// Returns the rest of `path` if it starts with the whole segments of `prefix`.
+fn below<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
+    path.strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn is_same_authority(one: &str, other: &str) -> bool {
+    fn without_default_port(authority: &str) -> &str {
+        authority.strip_suffix(":80").or(authority.strip_suffix(":443")).unwrap_or(authority)
+    }
+    without_default_port(one).eq_ignore_ascii_case(without_default_port(other))
+}
+
+/// The parts of an HTTP URL or of a reference that starts with a slash.
+struct Url<'a> {
+    /// The scheme with its colon, or empty.
+    scheme: &'a str,
+    authority: Option<&'a str>,
+    path: &'a str,
+    /// The query and the fragment.
+    suffix: &'a str,
+}
+
+impl<'a> Url<'a> {
+    /// Returns `None` for other schemes, and for relative paths, which the client resolves against the public path.
+    fn parse(text: &'a str) -> Option<Url<'a>> {
+        let (text, suffix) = text.split_at(text.find(['?', '#']).unwrap_or(text.len()));
+        let (scheme, rest) = text.split_at(text.find('/')?);
+        match rest.strip_prefix("//") {
+            Some(rest) if ["", "http:", "https:"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) => {
+                let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+                Some(Url { scheme, authority: Some(authority), path, suffix })
+            }
+            None if scheme.is_empty() => Some(Url { scheme, authority: None, path: rest, suffix }),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The optional changes to a forwarded response head. They follow the route's own edits, so a route cannot make a
+//! response with a session cookie cacheable.
+
+use balancer_http1::{Name, Request, Response, list_items};
+use http::StatusCode;
+
+use super::context::RequestContext;
+use super::{cache_control, debug_headers, head_lines, location};
+use crate::picker::Strategy;
+use crate::pool::Protocol;
+use crate::telemetry::request_info::ClientInfo;
+
+/// Completes `head`, the serialised form of `response` for `client`.
+pub fn finish(
+    context: &RequestContext,
+    request: &Request,
+    client: &ClientInfo<'_>,
+    response: &Response,
+    head: &mut Vec<u8>,
+) {
+    let route = context.route();
+    if route.load_balancing.strategy == Strategy::StickySessions
+        && let Some(endpoint) = context.metrics.endpoint()
+        && let Some(cookie) = context.affinity.set_cookie(route, endpoint, client.scheme == "https", head)
+    {
+        head_lines::append(head, "set-cookie", &cookie);
+        cache_control::make_private(head);
+    }
+    match response.status.as_u16() {
+        201 | 202 | 300..=303 | 307 | 308 => location::rewrite(context, request, head),
+        _ if response.status == StatusCode::UPGRADE_REQUIRED && client.protocol == "HTTP/1.1" => {
+            offer_upgrades(context, response, head);
+        }
+        _ => {}
+    }
+    if let Some(name) = &context.local.table.routes.forwarding().via {
+        let version = match context.metrics.endpoint().map(|endpoint| endpoint.protocol) {
+            Some(Protocol::Http1) | None if response.is_http11 => "1.1",
+            Some(Protocol::Http1) | None => "1.0",
+            Some(_) => "2",
+        };
+        head_lines::append(head, "via", format!("{version} {name}").as_bytes());
+    }
+    debug_headers::append(context, request, head);
+}
+
+/// Restores the hop-by-hop `Upgrade` header that a 426 must have (RFC 9110 §15.5.22), with the protocols that the route
+/// allows.
+fn offer_upgrades(context: &RequestContext, response: &Response, head: &mut Vec<u8>) {
+    let offered = response.fields.all(Name::Upgrade).flat_map(list_items);
+    let allowed: Vec<&[u8]> = offered.filter(|protocol| context.route().allows_upgrade(protocol)).collect();
+    if !allowed.is_empty() {
+        head_lines::append(head, "connection", b"upgrade");
+        head_lines::append(head, "upgrade", &allowed.join(&b", "[..]));
+    }
+}
