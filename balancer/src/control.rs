@@ -1,7 +1,7 @@
 //! The control task: watches the registry, checks the health of endpoints and publishes an immutable [`Table`].
 //!
-//! One task owns all state. It receives an input, applies it to [`state`] and publishes the result. Probes and disk
-//! writes run in the background, and their results come back as inputs. The task runs on the control thread, so that
+//! One task owns all state. It receives an input, applies it to [`state`], publishes the result and acknowledges it to the
+//! registry. Probes, name lookups and disk writes run in the background, and their results come back as inputs. The task runs on the control thread, so that
 //! health decisions and the data path cannot delay each other.
 
 pub mod discovery;
@@ -38,6 +38,7 @@ use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
+use obstacles::Obstacle;
 use probe::Prober;
 use record::Change;
 use resolver::{AddressChange, Resolver};
@@ -71,7 +72,12 @@ const IDLE_SIGNALS_MAX: usize = 1024;
 /// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
+    participant: flux::Participant,
     watch: flux::Watch,
+    settings: flux::SettingsWatch,
+    /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
+    /// because it may belong to another cluster.
+    unacknowledged: Option<u64>,
     discovery: DiscoveryStatus,
     reports: mpsc::Receiver<Report>,
     /// The ids of closed endpoints whose last request has ended.
@@ -98,8 +104,10 @@ pub struct Control {
 pub struct Parts {
     /// The health check settings.
     pub policy: Policy,
-    /// The watch on the registry.
-    pub watch: flux::Watch,
+    /// This balancer on the roster of deploy barriers. It provides the watch on the catalog.
+    pub participant: flux::Participant,
+    /// The watch on the service settings.
+    pub settings: flux::SettingsWatch,
     /// Failure reports from the workers.
     pub reports: mpsc::Receiver<Report>,
     /// Resolves the host names of instances.
@@ -120,6 +128,7 @@ pub struct Parts {
 
 enum Input {
     Update(flux::Update),
+    Settings(flux::Settings),
     Report(Report),
     Routes(Arc<Routes>),
     Probed(ProbeTicket, ProbeResult),
@@ -133,11 +142,12 @@ impl Control {
     /// Creates the task, and publishes the cached catalog if there is one.
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
+        let watch = parts.participant.watch();
         let discovery = DiscoveryStatus {
             received: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
-            status: parts.watch.status(),
+            status: watch.status(),
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
@@ -147,7 +157,10 @@ impl Control {
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
-            watch: parts.watch,
+            participant: parts.participant,
+            watch,
+            settings: parts.settings,
+            unacknowledged: None,
             discovery,
             reports: parts.reports,
             prober: Arc::new(parts.prober),
@@ -171,6 +184,11 @@ impl Control {
     /// Returns a view of the discovery state.
     pub fn discovery_status(&self) -> DiscoveryStatus {
         self.discovery.clone()
+    }
+
+    /// Returns this balancer's handle on the roster, with which it leaves.
+    pub fn participant(&self) -> flux::Participant {
+        self.participant.clone()
     }
 
     /// Runs until `stop` is cancelled, then saves any unsaved changes.
@@ -199,6 +217,7 @@ impl Control {
         let until = publish_at.into_iter().chain(due).min();
         tokio::select! {
             update = self.watch.next() => Input::Update(update),
+            settings = self.settings.next() => Input::Settings(settings),
             Some(report) = self.reports.recv() => Input::Report(report),
             Ok(()) = self.routes.changed() => Input::Routes(self.routes.borrow_and_update().clone()),
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
@@ -213,6 +232,7 @@ impl Control {
         let now = Instant::now();
         match input {
             Input::Update(update) => self.apply_update(update, now),
+            Input::Settings(settings) => self.apply_settings(settings),
             Input::Report(report) => {
                 self.state.report(report, now);
                 for _ in 1..REPORTS_PER_STEP {
@@ -243,13 +263,44 @@ impl Control {
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
         self.state.apply(change, now);
+        self.unacknowledged = Some(self.state.revision());
         if !self.discovery.received.initialized() {
             self.publish();
             let _ = self.discovery.received.set(());
         }
     }
 
-    /// Performs the work that is due: logs health changes, publishes a table, starts probes and saves the catalog.
+    fn apply_settings(&mut self, settings: flux::Settings) {
+        let revision = settings.revision;
+        let traffic = discovery::traffic(settings);
+        if traffic != *self.state.traffic() {
+            info!(revision, services = traffic.len(), "traffic shares changed");
+            self.unsaved = true;
+        }
+        self.state.set_traffic(traffic, revision);
+    }
+
+    /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
+    fn acknowledge(&mut self, now: Instant) {
+        let Some(obstacles) = self.state.take_obstacles(now) else { return };
+        let (revision, settings_revision) = (self.unacknowledged.take(), self.table.load().settings_revision);
+        self.participant.report(|report| {
+            for (id, obstacle) in obstacles {
+                match obstacle {
+                    Some(Obstacle::NotReady(reason)) => report.not_ready(id, reason),
+                    Some(Obstacle::InUse(reason)) => report.in_use(id, reason),
+                    None => report.clear(id),
+                }
+            }
+            if let Some(revision) = revision {
+                report.set_revision(revision);
+            }
+            report.set_settings_revision(settings_revision);
+        });
+    }
+
+    /// Performs the work that is due: logs health changes, publishes and acknowledges a table, starts lookups and probes,
+    /// and saves the catalog.
     fn step(&mut self) {
         let now = Instant::now();
         self.state.tick(now);
@@ -265,7 +316,7 @@ impl Control {
         if self.next_table <= now {
             self.publish();
         }
-        self.state.take_obstacles(now);
+        self.acknowledge(now);
         self.update_probed();
         self.resolver.add(self.state.hosts().take_added());
         for order in orders {

@@ -2,7 +2,7 @@
 
 use failpoints::Bug;
 
-use super::record::{Change, Event, InstanceStatus, Probe, Record, TTL_MS_DEFAULT};
+use super::record::{Change, Event, InstanceStatus, Probe, Record, TTL_MS_DEFAULT, Traffic};
 use crate::pool::Protocol;
 
 /// The metadata key for the probe type: `http`, `tcp` or `grpc`.
@@ -32,6 +32,12 @@ pub fn change(update: flux::Update) -> Change {
         }
         flux::Update::Progress { revision } => Change::Progress { revision },
     }
+}
+
+/// Returns the traffic shares of the services that have any.
+pub fn traffic(settings: flux::Settings) -> Traffic {
+    let shares = settings.services.into_iter().map(|(service, settings)| (service, settings.traffic));
+    shares.filter(|(_, shares)| !shares.is_empty()).collect()
 }
 
 fn event(event: &flux::Event) -> Event {

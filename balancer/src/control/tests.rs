@@ -5,9 +5,11 @@ fn control(store: Option<Store>) -> Control {
     let metrics = Arc::new(Metrics::new());
     let (_, reports) = crate::report::channel(metrics.reports_dropped.clone());
     let (_, routes) = watch::channel(Table::default().routes);
+    let client = flux::Client::connect(["http://127.0.0.1:1"]).unwrap();
     Control::new(Parts {
         policy: Policy::default(),
-        watch: flux::Client::connect(["http://127.0.0.1:1"]).unwrap().watch(None),
+        participant: client.participate("lb", None),
+        settings: client.watch_settings(),
         reports,
         resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
         prober: Prober { timeout: Duration::from_secs(60), method: record::Probe::Tcp, statuses: Vec::new() },

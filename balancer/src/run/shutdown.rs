@@ -1,5 +1,5 @@
 //! Graceful shutdown, in this order: report not ready, stop accepting, finish requests in flight until the grace period
-//! ends, save the endpoints, flush spans and the access log, exit.
+//! ends, leave the roster, save the endpoints, flush spans and the access log, exit.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ pub struct Running {
     pub admin: Arc<Admin>,
     pub workers: Workers,
     pub control: JoinHandle<()>,
+    pub participant: flux::Participant,
     pub exporters: Exporters,
     pub tasks: Tasks,
     /// Makes the workers stop accepting and drain. A worker that exits also cancels it.
@@ -50,7 +51,10 @@ impl Running {
             return Ok(ExitCode::FAILURE);
         }
         self.stop_control.cancel();
-        if tokio::time::timeout(FLUSH_TIMEOUT, self.control).await.is_err() {
+        // The workers have exited, so deploy barriers no longer need to wait for this balancer.
+        let ((), saved) =
+            tokio::join!(self.participant.leave(), tokio::time::timeout(FLUSH_TIMEOUT, self.control));
+        if saved.is_err() {
             warn!("timed out saving the endpoints; a restart without a registry may use outdated ones");
         }
         self.exporters.flush(FLUSH_TIMEOUT).await;

@@ -81,6 +81,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
     let threads = server::spawn(&listeners, config.workers, &shared, &stop_accepting, &abort_requests)?;
     let workers = Workers::new(threads);
+    let participant = control.participant();
     let control = tasks.spawn(control.run(stop_control.clone()));
     tasks.spawn(admin::serve(admin.clone(), admin_listener, tasks.clone()));
     tasks.spawn(listeners::reload_certificates(listeners.clone(), common.metrics));
@@ -98,6 +99,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         admin,
         workers,
         control,
+        participant,
         exporters,
         tasks,
         stop_accepting,
@@ -136,7 +138,8 @@ fn build_control(
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
     let control = Control::new(Parts {
         policy: config.health.clone(),
-        watch: client.watch(None),
+        participant: client.participate(&config.name, None),
+        settings: client.watch_settings(),
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
         prober: Prober {

@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 
 use crate::backend::unique_address;
 use crate::balancer::eventually;
+use crate::roster::Deploys;
 
 /// The fake registry. Dropping it stops the server and closes its connections.
 pub struct Registry {
@@ -32,6 +33,7 @@ pub struct Registry {
 struct Inner {
     catalog: Mutex<Catalog>,
     changed: Notify,
+    deploys: Deploys,
 }
 
 #[derive(Default)]
@@ -57,6 +59,16 @@ impl Registry {
     /// Starts a second server for the same catalog, which can be stopped independently.
     pub async fn another_server(&self) -> Registry {
         Registry::on(unique_address(), self.inner.clone()).await
+    }
+
+    /// Returns the roster and the service settings. Until they are enabled, the registry acts as one without barriers.
+    pub fn deploys(&self) -> &Deploys {
+        &self.inner.deploys
+    }
+
+    /// Returns the catalog's revision.
+    pub fn revision(&self) -> u64 {
+        self.inner.catalog.lock().unwrap().revision
     }
 
     pub fn url(&self) -> String {
@@ -160,6 +172,11 @@ async fn serve(listener: TcpListener, inner: Arc<Inner>) {
 }
 
 async fn answer(inner: Arc<Inner>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+    if inner.deploys.serves(request.uri().path()) {
+        let mut body = inner.deploys.answer(request).await;
+        body["header"] = inner.catalog.lock().unwrap().header();
+        return Ok(json_of(&body));
+    }
     match request.uri().path() {
         "/v1/watch" => {}
         "/v1/members" => {

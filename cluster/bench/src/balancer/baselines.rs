@@ -91,7 +91,7 @@ impl Registry {
     }
 
     /// Registers an instance.
-    pub async fn register(&self, service: &str, id: &str, address: SocketAddr) -> Result<()> {
+    pub async fn register(&self, service: &str, id: &str, address: impl std::fmt::Display) -> Result<()> {
         let instance = pb::Instance {
             id: id.into(),
             service: service.into(),

@@ -35,6 +35,11 @@ fn name(n: usize) -> (String, String) {
     (format!("other-{}", n % SERVICES), format!("other-{}-{}", n % SERVICES, n / SERVICES))
 }
 
+/// Gives each instance of a service its own base path, because the balancer uses only one record per URL.
+fn place(address: SocketAddr, n: usize) -> String {
+    format!("{address}/{}", n / SERVICES)
+}
+
 impl Services {
     /// Registers all instances with the address `address`.
     pub async fn register(registry: Registry, address: SocketAddr) -> Result<Services> {
@@ -42,7 +47,7 @@ impl Services {
             let registry = registry.clone();
             async move {
                 let (service, id) = name(n);
-                registry.register(&service, &id, address).await
+                registry.register(&service, &id, place(address, n)).await
             }
         });
         all.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
@@ -66,7 +71,7 @@ impl Services {
                 ticks.tick().await;
                 registry.deregister(&id).await?;
                 ticks.tick().await;
-                registry.register(&service, &id, address).await?;
+                registry.register(&service, &id, place(address, n)).await?;
                 changes += 2;
             }
             Ok(changes)
