@@ -23,25 +23,34 @@ mod file;
 mod forwarding;
 pub mod listeners;
 mod load_balancing;
+mod paths;
+mod registry;
 mod resolve;
 mod routes;
 mod schema;
+mod secret;
 mod source;
 mod summary;
 mod values;
+mod yaml;
 
 pub use args::Args;
 pub use error::Error;
+pub use file::Sections;
 pub use source::{FileStamp, Loaded, Source, Task};
 // For the test modules, which import `super::*`.
 #[cfg(test)]
 use {
-    self::{args::Flags, file::File, file::parse, resolve::resolve},
+    self::{args::Flags, file::parse, resolve::resolve},
     crate::{picker::Strategy, route},
 };
 
 #[cfg(test)]
+mod input_tests;
+#[cfg(test)]
 mod reference;
+#[cfg(test)]
+mod spelling_tests;
 #[cfg(test)]
 mod tests;
 

@@ -29,12 +29,14 @@ mod grpc;
 mod header_map;
 #[doc(hidden)]
 pub mod http;
+mod input_file;
 #[doc(hidden)]
 pub mod net;
 #[doc(hidden)]
 pub mod picker;
 #[doc(hidden)]
 pub mod pool;
+mod preflight;
 mod reload;
 #[doc(hidden)]
 pub mod report;
@@ -42,6 +44,7 @@ pub mod report;
 pub mod route;
 mod run;
 mod server;
+mod suggest;
 #[doc(hidden)]
 pub mod table;
 mod tasks;

@@ -7,4 +7,4 @@ pub mod listeners;
 mod proxy_protocol;
 pub(crate) mod socket;
 pub(crate) mod stream;
-mod tls;
+pub(crate) mod tls;

@@ -1,7 +1,7 @@
 //! Reloads the configuration on SIGHUP, when the file changes, or through the admin API.
 //!
 //! A reload is all or nothing. The whole file is validated as at startup, new addresses are bound, and then the routes are
-//! swapped atomically. An invalid file or an address that cannot be bound changes nothing. Changed keys that need a
+//! swapped atomically. An invalid or incomplete file or an address that cannot be bound changes nothing. Changed keys that need a
 //! restart are reported.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,10 +12,16 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::listeners::Listener;
-use crate::config::{Config, Error, FileStamp, Limits, Loaded, Source};
+use crate::config::{Config, Error, FileStamp, Limits, Loaded, Sections, Source};
+use crate::input_file::Streams;
 use crate::picker::Strategy;
+use crate::preflight;
 use crate::route::Routes;
 use crate::telemetry::metrics::Metrics;
+
+mod truncation;
+
+use truncation::Version;
 
 /// How often the file is checked for changes. Polling costs one system call. Unlike inotify, it keeps working when the
 /// file is renamed or a symlink is swapped, as editors and Kubernetes do.
@@ -51,8 +57,11 @@ pub struct Reloader {
 
 struct State {
     text: String,
+    sections: Sections,
+    /// The inode of the file when `text` was last read.
+    inode: Option<u64>,
+    config: Config,
     outcome: Outcome,
-    strategy: Strategy,
 }
 
 impl Reloader {
@@ -65,16 +74,17 @@ impl Reloader {
     ) -> Reloader {
         let (config, source, text) = (&loaded.config, loaded.source.clone(), loaded.text.clone());
         metrics.config_generation.set(1);
-        let warnings = config.warnings.clone();
-        let outcome = Outcome { changed: false, generation: 1, needs_restart: Vec::new(), warnings };
-        let state = Mutex::new(State { text, outcome, strategy: config.load_balancing.strategy });
+        let outcome =
+            Outcome { changed: false, generation: 1, needs_restart: Vec::new(), warnings: Vec::new() };
+        let (sections, inode) = (loaded.sections, loaded.stamp.map(|(_, _, inode)| inode));
+        let state = Mutex::new(State { text, sections, inode, config: config.clone(), outcome });
         let startup_settings = restart_only_settings(config);
         Reloader { source, routes, apply_listeners, metrics, startup_settings, stamp: loaded.stamp, state }
     }
 
     /// Returns the current default strategy, which applies to routes that set none.
     pub fn strategy(&self) -> Strategy {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).strategy
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).config.load_balancing.strategy
     }
 
     /// Reloads the configuration. On failure, logs the error and keeps the current configuration.
@@ -94,11 +104,21 @@ impl Reloader {
 
     fn try_reload(&self) -> Result<Outcome, Error> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let text = self.source.read()?;
+        let inode = self.source.stamp().map(|(_, _, inode)| inode);
+        let text = self.source.read(Streams::Refuse)?;
         if text == state.text {
-            return Ok(Outcome { changed: false, ..state.outcome.clone() });
+            state.inode = inode;
+            return Ok(Outcome {
+                changed: false,
+                warnings: warnings(&state.config),
+                ..state.outcome.clone()
+            });
         }
-        let mut config = self.source.resolve(&text)?;
+        let (mut config, sections) = self.source.resolve(&text)?;
+        let (old, new) =
+            (Version { text: &state.text, sections: state.sections }, Version { text: &text, sections });
+        let doubt = truncation::check(&old, &new, inode == state.inode)
+            .map_err(|reason| Error::Value(format!("{}: {reason}", self.source.name())))?;
         (self.apply_listeners)(&config.listeners)?;
         if let Some(routes) = Arc::get_mut(&mut config.routes) {
             routes.inherit(&self.routes.borrow());
@@ -113,11 +133,12 @@ impl Reloader {
         if !needs_restart.is_empty() {
             warn!(keys = needs_restart.join(", "), "these changes need a restart");
         }
-        for warning in &config.warnings {
+        let warnings = warnings(&config);
+        for warning in warnings.iter().map(String::as_str).chain(doubt) {
             warn!("{warning}");
         }
-        let outcome = Outcome { changed: true, generation, needs_restart, warnings: config.warnings };
-        *state = State { text, outcome: outcome.clone(), strategy: config.load_balancing.strategy };
+        let outcome = Outcome { changed: true, generation, needs_restart, warnings };
+        *state = State { text, sections, inode, config, outcome: outcome.clone() };
         Ok(outcome)
     }
 
@@ -140,6 +161,14 @@ impl Reloader {
             }
         }
     }
+}
+
+/// Returns the warnings of `config` and of the files that it names. The running balancer already has its log and its
+/// certificates open, so what would prevent a start does not prevent a reload.
+fn warnings(config: &Config) -> Vec<String> {
+    let report = preflight::check(config);
+    let errors = report.errors.iter().map(|error| format!("a restart would fail: {error}"));
+    config.warnings.iter().cloned().chain(report.warnings).chain(errors).collect()
 }
 
 /// Returns the settings that cannot change at run time, as pairs of name and value. The names appear in the admin API.

@@ -22,6 +22,7 @@ pub mod forwarding;
 pub mod limit;
 pub mod matcher;
 pub mod path;
+pub mod pattern;
 pub mod rewrite;
 pub mod rules;
 

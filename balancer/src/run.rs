@@ -12,7 +12,7 @@ use flux_runtime::Lines;
 use tracing::{error, warn};
 
 use crate::config::{Args, Config, Loaded, Task};
-use crate::net;
+use crate::preflight;
 
 mod listeners;
 mod shutdown;
@@ -29,7 +29,7 @@ const EXIT_CONFIG: u8 = 78;
 pub fn main(args: Args) -> ExitCode {
     let loaded = match args.task() {
         Ok(Task::Run(loaded)) => loaded,
-        Ok(Task::Checked(file, config)) => return check(&file, &config),
+        Ok(Task::Checked(file, config)) => return check(&file, *config),
         Err(error) => return config_error(error),
     };
     let injected_bug = match failpoints::from_environment() {
@@ -40,8 +40,14 @@ pub fn main(args: Args) -> ExitCode {
     if let Some(bug) = injected_bug {
         error!(%bug, "A BUG IS INJECTED INTO THIS PROCESS: it is for tests only, and requests will fail");
     }
-    for warning in &loaded.config.warnings {
+    let report = preflight::check(&loaded.config);
+    for warning in loaded.config.warnings.iter().chain(&report.warnings) {
         warn!("{warning}");
+    }
+    // A missing file or address may appear later, so the exit code permits a restart.
+    if let Some(cause) = report.errors.first() {
+        error!("{cause}");
+        return ExitCode::FAILURE;
     }
     run(&loaded).unwrap_or_else(|cause| {
         error!("{cause:#}");
@@ -49,12 +55,17 @@ pub fn main(args: Args) -> ExitCode {
     })
 }
 
-/// Completes `balancer check`: loads the certificates, then prints the effective configuration.
-fn check(file: &Path, config: &Config) -> ExitCode {
-    if let Err(error) = config.listeners.iter().try_for_each(net::listeners::check) {
-        return config_error(format_args!("{:#}", anyhow::Error::from(error)));
+/// Completes `balancer check`: makes the checks of a start, then prints the effective configuration.
+fn check(file: &Path, mut config: Config) -> ExitCode {
+    let report = preflight::check(&config);
+    if let Some(error) = report.errors.first() {
+        return config_error(error);
     }
+    config.warnings.extend(report.warnings);
     println!("{} is good\n{config}", file.display());
+    for address in report.in_use {
+        println!("note      {address} is in use; a reload can keep it, but a second process cannot start");
+    }
     ExitCode::SUCCESS
 }
 

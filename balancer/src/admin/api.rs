@@ -5,8 +5,9 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::handler::Handler;
+use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodRouter};
 use http::header::{ALLOW, CONTENT_SECURITY_POLICY};
@@ -77,9 +78,17 @@ pub fn router(admin: Arc<Admin>) -> Router {
         let wrong_method = async move |method: Method| {
             ([(ALLOW, allowed)], Problem::no_such_method(format!("{path} accepts {allowed}, not {method}")))
         };
+        let has_no_parameters = path.starts_with("/v1/") && path != "/v1/explain";
+        let handler =
+            if has_no_parameters { handler.route_layer(map_request(refuse_parameters)) } else { handler };
         router = router.route(path, handler.fallback(wrong_method));
     }
     router.with_state(Api { admin, render_permit: Arc::new(Semaphore::new(1)) })
+}
+
+async fn refuse_parameters(request: Request) -> Result<Request, Problem> {
+    query::expect_none(request.method(), request.uri()).map_err(Problem::bad_query)?;
+    Ok(request)
 }
 
 impl Api {

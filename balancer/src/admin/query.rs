@@ -1,10 +1,45 @@
-//! Validates the query parameters of `/v1/explain`.
+//! Validates the query parameters of the admin API.
 
-use axum::extract::Query;
-use http::Uri;
+use http::{Method, Uri};
 use percent_encoding::percent_decode_str;
 
 use crate::http::explain::ExplainRequest;
+use crate::suggest::closest;
+
+/// The parameters of `/v1/explain`.
+const EXPLAIN: [&str; 6] = ["method", "host", "path", "header", "client", "tried"];
+
+/// Names that a client would use to narrow a list. No operation supports them.
+const FILTERS: [&str; 14] = [
+    "service",
+    "service_name",
+    "id",
+    "endpoint",
+    "instance",
+    "state",
+    "status",
+    "version",
+    "zone",
+    "route",
+    "name",
+    "filter",
+    "limit",
+    "in_rotation",
+];
+
+/// Checks the query of an operation that has no parameters. Ignoring `dry_run` would drain the balancer, and ignoring a
+/// filter would return too much. Other parameters of a GET, such as cache busters, are harmless.
+pub fn expect_none(method: &Method, uri: &Uri) -> Result<(), String> {
+    let names = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split('=').next());
+    let mut names =
+        names.filter(|name| !name.is_empty()).map(|name| percent_decode_str(name).decode_utf8_lossy());
+    match names.find(|name| method == Method::POST || closest(name, &FILTERS).is_some()) {
+        Some(name) => {
+            Err(format!("unknown parameter {name:.64}; {} takes no parameters, so remove it", uri.path()))
+        }
+        None => Ok(()),
+    }
+}
 
 /// Returns the request to explain, with defaults for omitted parameters. The error is a message for the client.
 pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
@@ -16,7 +51,15 @@ pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
         client: "127.0.0.1".to_owned(),
         tried: Vec::new(),
     };
-    for (name, value) in parameters(uri)? {
+    let parameters = parameters(uri)?;
+    for (name, value) in parameters.iter().cloned() {
+        let is_repeatable = matches!(name.as_str(), "header" | "tried");
+        if EXPLAIN.contains(&&*name)
+            && !is_repeatable
+            && parameters.iter().any(|(n, v)| *n == name && *v != value)
+        {
+            return Err(format!("{name} is given twice with different values; remove one"));
+        }
         if value.contains(char::is_control) {
             return Err(format!("{name} contains a control character, which is not allowed in a request"));
         }
@@ -24,7 +67,13 @@ pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
             "method" => question.method = value,
             "path" => question.path = value,
             "host" => question.host = value,
-            "client" => question.client = value,
+            // The balancer knows a client by the canonical form of its address.
+            "client" => match value.parse::<std::net::IpAddr>() {
+                Ok(address) => question.client = address.to_canonical().to_string(),
+                Err(_) => {
+                    return Err(format!("client={value:.64} is not an IP address; write client=10.0.0.5"));
+                }
+            },
             "tried" => question.tried.push(value),
             "header" => match value.split_once(':') {
                 Some((name, value)) => question.fields.push((name.to_owned(), value.trim().to_owned())),
@@ -32,7 +81,9 @@ pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
             },
             _ => {
                 let valid = "method, host, path, header (name:value, repeatable), client, tried";
-                return Err(format!("unknown parameter {name}; valid parameters: {valid}"));
+                let hint =
+                    closest(&name, &EXPLAIN).map_or(";".to_owned(), |near| format!(", did you mean {near}?"));
+                return Err(format!("unknown parameter {name:.64}{hint} valid parameters: {valid}"));
             }
         }
     }
@@ -42,11 +93,17 @@ pub fn question(uri: &Uri) -> Result<ExplainRequest, String> {
     }
 }
 
-/// Decodes the query. It differs from form decoding in two ways: `+` is a literal plus sign, as in
+/// Decodes the query, with names in lower case. It differs from form decoding in two ways: `+` is a literal plus sign, as in
 /// `header=accept:application/problem+json`, and invalid UTF-8 is an error.
 fn parameters(uri: &Uri) -> Result<Vec<(String, String)>, String> {
-    let query = uri.query().unwrap_or_default();
-    percent_decode_str(query).decode_utf8().map_err(|_| "the percent-decoded query is not valid UTF-8")?;
-    let escaped = Uri::try_from(format!("/?{}", query.replace('+', "%2B"))).map_err(|e| e.to_string())?;
-    Query::try_from_uri(&escaped).map(|Query(pairs)| pairs).map_err(|e| e.body_text())
+    let decode = |text| {
+        percent_decode_str(text).decode_utf8().map_err(|_| "the percent-decoded query is not valid UTF-8")
+    };
+    let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    pairs
+        .map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Ok((decode(name)?.to_ascii_lowercase(), decode(value)?.into_owned()))
+        })
+        .collect()
 }

@@ -106,3 +106,17 @@ fn cross_origin_requests_are_rejected() {
         assert_eq!(check(headers), *allowed, "{headers:?}");
     }
 }
+
+#[test]
+fn explain_query_is_never_misread() {
+    let parse = |uri| query::question(&Uri::from_static(uri));
+    let question = parse("/?Host=a&PATH=/b&client=::ffff:10.0.0.1&host=a").unwrap();
+    assert_eq!([question.host, question.path, question.client], ["a", "/b", "10.0.0.1"]);
+    for (uri, cause) in [
+        ("/?headers=a:b", "did you mean header?"),
+        ("/?path=/a&path=/b", "twice"),
+        ("/?client=10.0.0.1:80", "not an IP address"),
+    ] {
+        assert!(parse(uri).is_err_and(|error| error.contains(cause)), "{uri}");
+    }
+}

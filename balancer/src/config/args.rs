@@ -34,14 +34,18 @@ Other exit codes: 78 invalid configuration, 2 invalid arguments, 1 any other err
 
 #[derive(clap::Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Validate a configuration file and print the effective configuration
+    /// Validate a configuration file, with the flags and environment, and print the effective configuration
     Check {
         /// Configuration file to validate
         file: PathBuf,
+
+        #[command(flatten)]
+        flags: Flags,
     },
 }
 
 #[derive(clap::Args, Clone, Debug, Default)]
+#[command(mut_args = ignore_unset_variable)]
 pub struct Flags {
     /// Configuration file [default: config.yaml, if it exists]
     #[arg(long, env = "BALANCER_CONFIG", value_name = "FILE")]
@@ -64,7 +68,7 @@ pub struct Flags {
     pub registry: Option<Vec<String>>,
 
     /// Load-balancing strategy [default: round_robin]
-    #[arg(long, env = "BALANCER_STRATEGY", value_enum)]
+    #[arg(long, env = "BALANCER_STRATEGY", value_enum, ignore_case = true)]
     pub strategy: Option<Strategy>,
 
     /// Worker threads [default: one per core, at least 2]
@@ -75,8 +79,8 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_NAME")]
     pub name: Option<String>,
 
-    /// Write one JSON line per request to stdout or a file; SIGHUP reopens the file [default: off]
-    #[arg(long, env = "BALANCER_ACCESS_LOG", value_name = "off|stdout|FILE")]
+    /// Write one JSON line per request to a stream or a file; SIGHUP reopens the file [default: off]
+    #[arg(long, env = "BALANCER_ACCESS_LOG", value_name = "off|stdout|stderr|FILE")]
     pub access_log: Option<String>,
 
     /// Zone of this balancer; endpoints in this zone are preferred
@@ -91,4 +95,17 @@ pub struct Flags {
     /// Directory that caches the endpoints, so that the balancer can restart while the registry is down
     #[arg(long, env = "BALANCER_STATE_DIR", value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
+}
+
+/// Ignores an environment variable that is empty, or that Kubernetes has set: a Service named `balancer` puts
+/// `BALANCER_PORT=tcp://10.0.0.1:80` into every pod of its namespace.
+fn ignore_unset_variable(arg: clap::Arg) -> clap::Arg {
+    let is_unset = |value: String| {
+        value.trim().is_empty()
+            || ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme))
+    };
+    match arg.get_env().and_then(|name| std::env::var(name).ok()).is_some_and(is_unset) {
+        true => arg.env(None),
+        false => arg,
+    }
 }

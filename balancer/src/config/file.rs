@@ -1,14 +1,14 @@
-//! The top-level keys of the configuration file, and the parser with its error messages.
+//! The top-level keys of the configuration file, and which keys may be left without a value.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::Deserialize;
-use serde_saphyr::{Location, Spanned};
 
 use super::error::Error;
-use super::values::{GoDuration, HashKey, OneOrMany, ProbeKind, ProtocolName, RegistryType};
+use super::values::{GoDuration, HashKey, ProbeKind, ProtocolName, RegistryType};
+use super::yaml::{self, Spanned};
 use crate::picker::Strategy;
 
 /// The contents of the file. The first seven keys are those of the legacy Go balancer, and must keep their names.
@@ -18,7 +18,7 @@ pub struct File {
     pub port: Option<u16>,
     pub strategy: Option<Strategy>,
     #[serde(rename = "serviceRegistryURL")]
-    pub service_registry_url: Option<OneOrMany>,
+    pub service_registry_url: Option<Vec<String>>,
     pub service_registry_type: Option<RegistryType>,
     pub health_check_interval: Option<GoDuration>,
     pub backend_health_path: Option<String>,
@@ -46,7 +46,7 @@ pub struct File {
     pub health_check_type: Option<ProbeKind>,
     pub hash_on: Option<HashKey>,
     pub hash_balance_factor: Option<u32>,
-    pub sticky_secret: Option<OneOrMany>,
+    pub sticky_secret: Option<Vec<String>>,
     pub sticky_while_draining: Option<bool>,
     pub sticky_drain_idle_timeout: Option<GoDuration>,
     pub name_servers: Option<super::schema::Many<String>>,
@@ -68,6 +68,10 @@ pub struct File {
     /// The path of the file, for error messages.
     #[serde(skip)]
     pub origin: String,
+    #[serde(skip)]
+    pub sections: Sections,
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -106,75 +110,55 @@ pub struct OutlierFile {
     pub panic_threshold: Option<u32>,
 }
 
-pub fn load(path: &Path) -> Result<File, Error> {
-    let name = path.display().to_string();
-    let text = std::fs::read_to_string(path)
-        .map_err(|e| Error::Read { path: name.clone(), reason: e.to_string() })?;
-    parse(&name, &text)
+/// The parts that a file has. A reload that loses one suggests an incomplete file.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sections {
+    /// Whether the file has any key.
+    pub any: bool,
+    /// Whether it has `routes`.
+    pub routes: bool,
+    /// Whether it has `listeners`.
+    pub listeners: bool,
+    /// Whether it has `port` or `host`.
+    pub port_or_host: bool,
 }
 
+/// The keys that count as absent if they have no value, because their defaults lift no restriction. An entry also covers
+/// the keys below it. Any other key without a value is an error.
+const MAY_BE_BLANK: &str = "\
+    port strategy serviceRegistryURL serviceRegistryType healthCheckInterval backendHealthPath healthCheckTimeout \
+    admin name workers ioUring stateDir healthCheckRise healthCheckFall healthyStatuses healthCheckType \
+    headerTimeout keepAliveTimeout connectTimeout responseTimeout bodyIdleTimeout tunnelIdleTimeout drainGrace \
+    accessLog hashOn hashBalanceFactor zone zoneHealthyMin slowStart outlierDetection queue tracing debugHeaders \
+    serverTiming protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
+    routes.timeouts.response routes.timeouts.bodyIdle routes.redirect.status routes.respond.body \
+    routes.respond.contentType routes.rateLimit.burst";
+
+const POLICY: yaml::Policy = yaml::Policy {
+    may_be_blank: |path| {
+        let covers =
+            |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        // These two blocks are harmless when absent, but a blank key inside them is not.
+        matches!(path, "routes.mirror" | "routes.timeouts") || MAY_BE_BLANK.split(' ').any(covers)
+    },
+    // A response body may be a script.
+    may_have_variables: |path| matches!(path, "stickySecret" | "routes.respond.body"),
+};
+
+/// Parses `text`, the contents of the file `path`.
 pub fn parse(path: &str, text: &str) -> Result<File, Error> {
-    if text.lines().all(|l| l.trim().is_empty() || l.trim_start().starts_with('#')) {
-        return Ok(File::default());
-    }
-    let read: Result<File, _> = serde_saphyr::from_str(text);
-    let file = read.map_err(|e| parse_error(path, e.location(), explain(e.without_snippet())))?;
-    Ok(File { origin: path.to_owned(), ..file })
-}
-
-pub fn parse_error(path: &str, at: Option<Location>, message: String) -> Error {
-    let at = at.filter(|l| l.line() > 0);
-    let place = at.map_or(String::new(), |l| format!("{}:{}: ", l.line(), l.column()));
-    Error::Parse { path: path.to_owned(), place, message }
-}
-
-fn explain(error: &serde_saphyr::Error) -> String {
-    match error {
-        serde_saphyr::Error::SerdeUnknownField { field, expected, .. } => {
-            unknown("unknown key", field, expected)
-        }
-        serde_saphyr::Error::SerdeUnknownVariant { variant, expected, .. } => {
-            unknown("unknown value", variant, expected)
-        }
-        // Drop the parser's own position, because the message is already prefixed with one.
-        other => match other.to_string().split(" at line ").next().unwrap_or_default() {
-            "invalid u16" => "expected an integer from 0 to 65535".to_owned(),
-            "invalid IP address syntax" => "expected an IP address, such as 10.0.0.5".to_owned(),
-            "invalid socket address syntax" => {
-                "expected an IP address with a port, such as 127.0.0.1:8060".to_owned()
-            }
-            message => message.to_owned(),
-        },
-    }
-}
-
-fn unknown(what: &str, got: &str, expected: &[&str]) -> String {
-    match closest(got, expected) {
-        Some(near) => format!("{what} {got:?}, did you mean {near:?}?"),
-        None => format!("{what} {got:?}; expected one of {}", expected.join(", ")),
-    }
-}
-
-/// Returns the most similar candidate, ignoring case, if at most a third of its letters differ.
-fn closest<'a>(got: &str, candidates: &[&'a str]) -> Option<&'a str> {
-    let got = got.to_lowercase().replace(['-', '_'], "");
-    let distance = |c: &str| edit_distance(&got, &c.to_lowercase().replace('_', ""));
-    let best = candidates.iter().copied().min_by_key(|c| distance(c))?;
-    (distance(best) <= best.len() / 3).then_some(best)
-}
-
-/// Returns the Levenshtein distance.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, &y) in b.iter().enumerate() {
-            let replace = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
+    let document = yaml::read::<File>(text, POLICY).map_err(|problem| Error::in_file(path, problem))?;
+    let Some(file) = document.value else {
+        let warning = format!("{path} has no settings, so requests go to all instances of all services");
+        return Ok(File { warnings: vec![warning], ..File::default() });
+    };
+    let sections = Sections {
+        any: true,
+        routes: file.routes.is_some(),
+        listeners: file.listeners.is_some(),
+        port_or_host: file.port.is_some() || file.host.is_some(),
+    };
+    let warnings =
+        document.warnings.into_iter().map(|problem| Error::in_file(path, problem).to_string()).collect();
+    Ok(File { origin: path.to_owned(), sections, warnings, ..file })
 }

@@ -1,11 +1,12 @@
 //! The `listeners` key: client addresses with their TLS and PROXY protocol settings.
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::Deserialize;
 
 use super::error::Error;
+use super::paths;
 use crate::cidr::AddressRange;
 
 /// An address that accepts client connections.
@@ -93,21 +94,72 @@ enum Version {
     V1_3,
 }
 
-/// Validates the entries of `listeners`.
-pub fn resolve(keys: Vec<ListenerFile>) -> Result<Vec<Listener>, Error> {
+/// Validates the entries of `listeners`. `origin` is the path of the configuration file.
+pub(super) fn resolve(
+    keys: Vec<ListenerFile>,
+    origin: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Listener>, Error> {
     if keys.is_empty() {
         return Err(Error::Value("listeners is empty; add an entry, or remove the key to use `port`".into()));
     }
-    let mut listeners: Vec<Listener> = Vec::new();
-    for key in keys {
-        let listener = listener(key)?;
-        let address = listener.address;
-        if address.port() != 0 && listeners.iter().any(|l| l.address == address) {
-            return Err(Error::Value(format!("listeners: {address} is listed twice; remove one entry")));
+    let mut listeners = keys.into_iter().map(listener).collect::<Result<Vec<_>, _>>()?;
+    for listener in &mut listeners {
+        for certificate in listener.tls.iter_mut().flat_map(|tls| &mut tls.certificates) {
+            for path in [&mut certificate.cert, &mut certificate.key] {
+                *path = paths::existing(std::mem::take(path), origin);
+            }
         }
-        listeners.push(listener);
+        if matches!(&listener.proxy_protocol, Some(TrustedPeers::Only(peers)) if peers.is_empty()) {
+            let address = listener.address;
+            warnings.push(format!(
+                "listeners: {address}: proxyProtocolFrom is empty, so every connection is closed"
+            ));
+        }
     }
     Ok(listeners)
+}
+
+/// Whether `address` is `[::]` and must leave IPv4 to another of `listeners`. On its own, `[::]` accepts both families.
+pub fn is_ipv6_only(address: SocketAddr, listeners: &[Listener]) -> bool {
+    let takes_ipv4 = |other: &Listener| other.address.is_ipv4() && other.address.port() == address.port();
+    address.is_ipv6()
+        && address.ip().is_unspecified()
+        && address.port() != 0
+        && listeners.iter().any(takes_ipv4)
+}
+
+/// Rejects addresses that cannot be bound together.
+pub(super) fn check_conflicts(listeners: &[Listener], admin: SocketAddr) -> Result<(), Error> {
+    let covers = |wide: SocketAddr, other: SocketAddr| {
+        let (ip, other_ip) = (wide.ip().to_canonical(), other.ip().to_canonical());
+        let has_family = ip.is_ipv4() == other_ip.is_ipv4() || ip.is_ipv6() && !is_ipv6_only(wide, listeners);
+        wide.port() != 0
+            && wide.port() == other.port()
+            && (ip == other_ip || ip.is_unspecified() && has_family)
+    };
+    for (index, &Listener { address, .. }) in listeners.iter().enumerate() {
+        let mut earlier = listeners[..index].iter().map(|listener| listener.address);
+        let message = match earlier.find(|&other| covers(address, other) || covers(other, address)) {
+            Some(other) if other == address => {
+                format!("listeners: {address} is listed twice; remove one entry")
+            }
+            Some(other) => {
+                format!("listeners: {address} overlaps {other}; remove one entry, or use another port")
+            }
+            None if address.port() == admin.port()
+                && admin.port() != 0
+                && admin.ip() == Ipv6Addr::UNSPECIFIED
+                || covers(address, admin)
+                || covers(admin, address) =>
+            {
+                format!("admin: {admin} overlaps the listener {address}; give admin another port")
+            }
+            None => continue,
+        };
+        return Err(Error::Value(message));
+    }
+    Ok(())
 }
 
 fn listener(keys: ListenerFile) -> Result<Listener, Error> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::args::Flags;
 use super::error::{Error, positive, within};
 use super::file::File;
-use super::values::OneOrMany;
+use super::secret;
 use crate::control::outlier;
 use crate::picker::{HashOn, Queue, Settings, Signer, Strategy};
 use crate::pool::{RotationRules, Zones};
@@ -25,7 +25,7 @@ const STICKY_DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const QUEUE_SIZE_MAX: usize = 100_000;
 
 /// Returns the default load-balancing settings.
-pub fn settings(flags: &Flags, file: &File) -> Result<Settings, Error> {
+pub fn settings(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Settings, Error> {
     let strategy = flags.strategy.or(file.strategy).unwrap_or(Strategy::RoundRobin);
     let queue = file.queue.as_ref();
     let size = queue.map_or(0, |q| q.size.unwrap_or(100));
@@ -47,7 +47,7 @@ pub fn settings(flags: &Flags, file: &File) -> Result<Settings, Error> {
             size: within("queue.size", size, 0, QUEUE_SIZE_MAX)?,
             timeout: positive("queue.timeout", timeout)?,
         },
-        signer: signer(flags, file)?,
+        signer: signer(flags, file, warnings)?,
         sticky_drain: sticky_drain(file)?,
     })
 }
@@ -78,13 +78,21 @@ pub fn balance(percent: u32) -> Result<u32, Error> {
     }
 }
 
-fn signer(flags: &Flags, file: &File) -> Result<Option<Arc<Signer>>, Error> {
+fn signer(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Option<Arc<Signer>>, Error> {
     let secrets = match (&flags.sticky_secret, &file.sticky_secret) {
-        (Some(secret), _) => vec![secret.clone()],
-        (None, Some(OneOrMany::One(secret))) => vec![secret.clone()],
-        (None, Some(OneOrMany::Many(secrets))) => secrets.clone(),
+        (Some(secret), _) => std::slice::from_ref(secret),
+        (None, Some(secrets)) => secrets,
         (None, None) => return Ok(None),
     };
+    let secrets = secrets.iter().map(|text| secret::expand(text, |name| std::env::var(name).ok()));
+    let secrets: Vec<String> =
+        secrets.collect::<Result<_, _>>().map_err(|e| Error::Value(format!("stickySecret: {e}")))?;
+    if secrets.iter().any(|text| secret::is_placeholder(text)) {
+        warnings.push(
+            "stickySecret looks like a placeholder, but is used as written; write ${NAME} for a variable"
+                .into(),
+        );
+    }
     let signer = Signer::new(&secrets).map_err(|e| Error::Value(format!("stickySecret: {e}")))?;
     Ok(Some(Arc::new(signer)))
 }

@@ -86,13 +86,11 @@ fn documented_keys(page: &str) -> BTreeMap<&str, BTreeMap<&str, &str>> {
 }
 
 /// Returns the keys that a block accepts, as listed in the parser's error for an unknown key.
-fn accepted_keys(template: &str) -> BTreeSet<&'static str> {
+fn accepted_keys(template: &str) -> BTreeSet<String> {
     let text = template.replace('?', "no-such-key: 1");
-    let error = serde_saphyr::from_str::<File>(&text).expect_err("the key is unknown");
-    match error.without_snippet() {
-        serde_saphyr::Error::SerdeUnknownField { expected, .. } => expected.iter().copied().collect(),
-        other => panic!("{template}: {other}"),
-    }
+    let error = parse("example", &text).expect_err("the key is unknown").to_string();
+    let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{template}: {error}"));
+    keys.split(", ").map(str::to_owned).collect()
 }
 
 fn resolved(text: &str) -> Config {
@@ -107,7 +105,7 @@ fn documented_keys_match_parser() {
     let blocks: BTreeSet<&str> = documented.keys().copied().collect();
     assert_eq!(blocks, BLOCKS.iter().map(|(block, _)| *block).collect());
     for (block, template) in BLOCKS {
-        let keys: BTreeSet<&str> = documented[block].keys().copied().collect();
+        let keys: BTreeSet<String> = documented[block].keys().map(|key| (*key).to_owned()).collect();
         assert_eq!(keys, accepted_keys(template), "keys of {block}");
     }
 }
@@ -117,7 +115,7 @@ fn documented_defaults_match_parser() {
     // Each parsed route table has its own random state, so compare its limits and substitute a shared table.
     let shared = Arc::new(Routes::catch_all(Strategy::RoundRobin, route::Limits::default()));
     let effective = |text: &str| {
-        let config = resolved(text);
+        let config = Config { warnings: Vec::new(), ..resolved(text) };
         let limits = config.routes.limits().clone();
         format!("{limits:?} {:?}", Config { routes: shared.clone(), ..config })
     };

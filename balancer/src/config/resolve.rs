@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::args::Flags;
-use super::error::{Error, positive, within};
-use super::file::{File, Tracing, parse_error};
+use super::error::{Error, positive, shorten, within};
+use super::file::{File, Tracing};
 use super::listeners::{self, Listener};
-use super::values::{GoDuration, OneOrMany};
-use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, routes};
+use super::values::GoDuration;
+use super::yaml::Problem;
+use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes};
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
@@ -18,7 +19,8 @@ use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
 
 /// Returns the effective configuration, or the first error. Flags take precedence over the file.
-pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
+pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
+    let mut warnings = std::mem::take(&mut file.warnings);
     let (rules, outlier) = (load_balancing::rules(&flags, &file)?, load_balancing::outliers(&file)?);
     let gateway_failures = load_balancing::counts_gateway_errors(&file);
     let defaults = Limits::default();
@@ -30,47 +32,60 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
         tunnel_idle: span("tunnelIdleTimeout", file.tunnel_idle_timeout, route_limits.tunnel_idle)?,
         total: None,
     };
-    let load_balancing = load_balancing::settings(&flags, &file)?;
+    let load_balancing = load_balancing::settings(&flags, &file, &mut warnings)?;
     let name_servers = load_balancing::name_servers(&file)?;
-    let mut compiled = compile(&file, &load_balancing, &route_limits)?;
+    let compiled = compile(&file, &load_balancing, &route_limits)?;
+    warnings.extend(compiled.warnings.into_iter().map(|problem| match problem.at {
+        Some(_) => Error::in_file(&file.origin, problem).to_string(),
+        None => problem.message,
+    }));
     let name = flags.name.clone().or(file.name.clone()).unwrap_or_else(|| "balancer".to_owned());
     let forwarding = forwarding::resolve(&file, &name)?;
-    compiled.warnings.extend(forwarding::warnings(&forwarding));
+    warnings.extend(forwarding::warnings(&forwarding));
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
     let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
-            let what = "listeners cannot be combined with port or host; remove one of them";
+            let what = match file.host.is_some() || file.port.is_some() {
+                true => "listeners cannot be combined with port or host; remove one of them",
+                false => {
+                    "listeners cannot be combined with --port, --host, BALANCER_PORT or BALANCER_HOST; remove one of them"
+                }
+            };
             return Err(Error::Value(what.into()));
         }
-        Some(keys) => listeners::resolve(keys)?,
+        Some(keys) => listeners::resolve(keys, &file.origin, &mut warnings)?,
         None => {
             let host = host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
             vec![Listener::plain(SocketAddr::new(host, port.unwrap_or(8080)))]
         }
     };
-    compiled.warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
-    let admin = flags.admin.or(file.admin);
-    let urls = match (flags.registry, file.service_registry_url) {
-        (Some(urls), _) | (None, Some(OneOrMany::Many(urls))) => urls,
-        (None, Some(OneOrMany::One(url))) => vec![url],
-        (None, None) => vec!["http://127.0.0.1:8081".to_owned()],
+    warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
+    let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
+    listeners::check_conflicts(&listeners, admin)?;
+    let urls = flags.registry.or(file.service_registry_url);
+    let registry =
+        registry::urls(&urls.unwrap_or_else(|| vec!["http://127.0.0.1:8081".to_owned()]), &mut warnings)?;
+    registry::check_client(&registry, &name)?;
+    let access_log = match flags.access_log {
+        Some(text) => sink(&text, "")?,
+        None => sink(file.access_log.as_deref().unwrap_or("off"), &file.origin)?,
     };
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let health = state::Policy::default();
     Ok(Config {
         name,
         listeners,
-        admin: admin.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060))),
-        registry: registry_urls(&urls)?,
+        admin,
+        registry,
         load_balancing,
         routes: Arc::new(routes),
         route_lines: compiled.lines,
-        warnings: compiled.warnings,
+        warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
         io_uring: file.io_uring.unwrap_or(true),
-        state_dir: flags.state_dir.or(file.state_dir),
+        state_dir: flags.state_dir.or(file.state_dir.map(|dir| paths::existing(dir, &file.origin))),
         name_servers,
         probe_timeout: span("healthCheckTimeout", file.health_check_timeout, Duration::from_secs(2))?,
         probe_method: file.health_check_type.map_or(Probe::Http, |kind| kind.0),
@@ -99,7 +114,7 @@ pub fn resolve(flags: Flags, file: File) -> Result<Config, Error> {
             )?,
             ..defaults
         },
-        access_log: sink(flags.access_log.or(file.access_log))?,
+        access_log,
         debug_config: DebugHeaders {
             debug_headers: file.debug_headers.unwrap_or_default(),
             server_timing: file.server_timing.unwrap_or_default(),
@@ -122,12 +137,16 @@ fn tracing(Tracing { endpoint, sample_ratio }: Tracing) -> Result<trace::Setting
     }
 }
 
-fn sink(text: Option<String>) -> Result<Option<Sink>, Error> {
-    match text.as_deref() {
-        None | Some("off") => Ok(None),
-        Some("stdout") => Ok(Some(Sink::Stdout)),
-        Some("") => Err(Error::Value("accessLog is empty; write off, stdout or a file path".into())),
-        Some(path) => Ok(Some(Sink::File(path.into()))),
+/// Parses `accessLog`. A relative path may be beside the configuration file `origin`.
+fn sink(text: &str, origin: &str) -> Result<Option<Sink>, Error> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "off" | "false" | "no" | "n" | "0" | "none" | "null" | "disable" | "disabled" => Ok(None),
+        "stdout" | "true" | "on" | "yes" | "y" | "1" | "-" | "console" | "enable" | "enabled" => {
+            Ok(Some(Sink::Stdout))
+        }
+        "stderr" => Ok(Some(Sink::Stderr)),
+        "" => Err(Error::Value("accessLog is empty; write off, stdout, stderr or a file path".into())),
+        _ => Ok(Some(Sink::File(paths::output(text.into(), origin)))),
     }
 }
 
@@ -140,7 +159,7 @@ fn compile(
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
     match &file.routes {
         Some(list) => routes::compile(list, &routes::Defaults { load_balancing, limits })
-            .map_err(|fail| parse_error(&file.origin, Some(fail.at), fail.message)),
+            .map_err(|fail| Error::in_file(&file.origin, Problem::new(fail.at, fail.message))),
         None => {
             let routes = Routes::catch_all(load_balancing, limits);
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })
@@ -164,25 +183,5 @@ fn health_path(path: String) -> Result<String, Error> {
         Err(_) => {
             Err(Error::Value(format!("backendHealthPath {path:?} is not a path; write one like /health")))
         }
-    }
-}
-
-/// Splits comma-separated lists, drops paths, and adds `http://` where the scheme is missing, because legacy gRPC
-/// configurations use `host:port`.
-fn registry_urls(urls: &[String]) -> Result<Vec<String>, Error> {
-    let parts = urls.iter().flat_map(|u| u.split(',')).map(str::trim).filter(|u| !u.is_empty());
-    let urls = parts.map(registry_url).collect::<Result<Vec<_>, _>>()?;
-    if urls.is_empty() {
-        return Err(Error::Value("serviceRegistryURL is empty; write http://host:port".into()));
-    }
-    Ok(urls)
-}
-
-fn registry_url(text: &str) -> Result<String, Error> {
-    let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let uri: Option<http::Uri> = full.parse().ok();
-    match uri.as_ref().and_then(|u| Some((u.scheme_str()?, u.authority()?))) {
-        Some((scheme @ ("http" | "https"), authority)) => Ok(format!("{scheme}://{authority}")),
-        _ => Err(Error::Value(format!("{text:?} is not a registry URL; write http://host:port"))),
     }
 }

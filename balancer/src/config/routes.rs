@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, StatusCode};
-use serde_saphyr::{Location, Spanned};
 
 use super::load_balancing::balance;
 use super::schema::{
     ByFile, MirrorFile, RateLimitFile, RetryFile, RetryOn, RouteFile, ShareFile, TimeoutsFile,
 };
+use super::yaml::{Location, Problem, Spanned};
 use crate::picker::{Settings, Strategy};
 use crate::route::limit::{RateLimit, RateLimitKey};
 use crate::route::rewrite::DirectResponse;
@@ -21,6 +21,7 @@ use crate::route::{
     ALL_SERVICES, Action, Limiter, Limits, Mirror, NONE, Retry, Route, Routes, Selector, Target,
 };
 
+mod lint;
 mod rewrite;
 mod rules;
 mod summary;
@@ -61,7 +62,7 @@ pub struct Compiled {
     /// A human-readable summary line for each route.
     pub lines: Vec<String>,
     /// Settings that are valid but probably unintended.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Problem>,
 }
 
 fn fail<T>(at: Location, message: impl Into<String>) -> Result<T, ConfigError> {
@@ -77,7 +78,7 @@ fn at<T, U, E: Display>(of: &Spanned<U>, result: Result<T, E>) -> Result<T, Conf
 pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Compiled, ConfigError> {
     let mut selectors = Vec::new();
     let (mut routes, mut lines) = (Vec::new(), Vec::new());
-    let mut names = HashSet::new();
+    let (mut names, mut warnings) = (HashSet::new(), Vec::new());
     for file in files {
         let rules = match &file.value.rules {
             Some(rules) => rules::compile(rules)?,
@@ -93,13 +94,15 @@ pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Comp
         let route = route(&name, file, &rules, defaults, &mut selectors)?;
         lines.push(summary::line(&rules, &route, &selectors));
         routes.push((rules, route));
+        warnings.extend(lint::warnings(&file.value));
     }
     let routes = Routes::new(routes, selectors, defaults.limits.clone());
     let dead = routes.shadowed().into_iter();
     let never = dead.map(|(dead, by)| {
         format!("route {:?} is unreachable: {:?} matches all of its requests", dead.name, by.name)
     });
-    let warnings = never.collect();
+    let no_routes = files.is_empty().then(|| "routes is empty, so every request gets 404".to_owned());
+    warnings.extend(never.chain(no_routes).map(|message| Problem { at: None, message }));
     Ok(Compiled { routes, lines, warnings })
 }
 
@@ -297,7 +300,10 @@ fn split(
     selectors: &mut Vec<Selector>,
 ) -> Result<Vec<Target>, ConfigError> {
     let mut targets: Vec<Target> = Vec::new();
-    for share in non_empty(shares, &shares.value)? {
+    if shares.value.is_empty() {
+        return fail(shares.referenced, "split is empty; list at least one service");
+    }
+    for share in &shares.value {
         let selector = selector(&share.service, share.version.as_ref(), selectors)?;
         if targets.iter().any(|t| t.selector == selector) {
             let version =

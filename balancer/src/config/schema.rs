@@ -4,14 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 
-use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_saphyr::Spanned;
 
 use super::values::{GoDuration, HashKey};
+use super::yaml::Spanned;
 use crate::picker::Strategy;
 
 /// An entry of `routes`.
@@ -171,91 +170,12 @@ pub enum ByFile {
 }
 
 /// One value, or a list of them.
-#[derive(Debug)]
+#[derive(Deserialize, Debug)]
 pub struct Many<T>(pub Vec<T>);
 
 /// A scalar read as a string, so that `1` and `true` need no quotes.
-#[derive(Debug)]
+#[derive(Deserialize, Debug)]
 pub struct Text(pub String);
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Many<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Items<T>(PhantomData<T>);
-
-        impl<'de, T: Deserialize<'de>> Visitor<'de> for Items<T> {
-            type Value = Many<T>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("one value or a list of them")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<Many<T>, E> {
-                let text: StrDeserializer<'_, E> = text.into_deserializer();
-                Ok(Many(vec![T::deserialize(text)?]))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Many<T>, A::Error> {
-                Ok(Many(vec![T::deserialize(MapAccessDeserializer::new(map))?]))
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Many<T>, A::Error> {
-                let mut all = Vec::new();
-                while let Some(item) = items.next_element()? {
-                    all.push(item);
-                }
-                Ok(Many(all))
-            }
-        }
-
-        deserializer.deserialize_any(Items(PhantomData))
-    }
-}
-
-/// Reads a string, boolean or integer as a string. The first field describes the expected value in errors.
-struct TextOr<T>(&'static str, PhantomData<T>);
-
-impl<'de, T> Visitor<'de> for TextOr<T>
-where
-    T: Deserialize<'de> + From<String>,
-{
-    type Value = T;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
-        Ok(T::from(text.to_owned()))
-    }
-
-    fn visit_bool<E: Error>(self, value: bool) -> Result<T, E> {
-        Ok(T::from(value.to_string()))
-    }
-
-    fn visit_i64<E: Error>(self, value: i64) -> Result<T, E> {
-        Ok(T::from(value.to_string()))
-    }
-
-    fn visit_u64<E: Error>(self, value: u64) -> Result<T, E> {
-        Ok(T::from(value.to_string()))
-    }
-
-    fn visit_f64<E: Error>(self, value: f64) -> Result<T, E> {
-        Err(E::custom(format!("the number {value} may not be read as written; put it in quotes")))
-    }
-}
-
-impl From<String> for Text {
-    fn from(text: String) -> Text {
-        Text(text)
-    }
-}
-
-impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text, D::Error> {
-        deserializer.deserialize_any(TextOr("a string", PhantomData))
-    }
-}
 
 /// The block form of a path.
 #[derive(Deserialize)]
@@ -292,7 +212,7 @@ impl<'de> Deserialize<'de> for PathFile {
             }
         }
 
-        deserializer.deserialize_any(PathVisitor)
+        deserializer.deserialize_str(PathVisitor)
     }
 }
 
@@ -320,22 +240,6 @@ impl<'de> Deserialize<'de> for ValueFile {
                 Ok(ValueFile::Exact(text.to_owned()))
             }
 
-            fn visit_bool<E: Error>(self, value: bool) -> Result<ValueFile, E> {
-                self.visit_str(&value.to_string())
-            }
-
-            fn visit_i64<E: Error>(self, value: i64) -> Result<ValueFile, E> {
-                self.visit_str(&value.to_string())
-            }
-
-            fn visit_u64<E: Error>(self, value: u64) -> Result<ValueFile, E> {
-                self.visit_str(&value.to_string())
-            }
-
-            fn visit_f64<E: Error>(self, value: f64) -> Result<ValueFile, E> {
-                Err(E::custom(format!("the number {value} may not be read as written; put it in quotes")))
-            }
-
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ValueFile, A::Error> {
                 let keys = ValueKeys::deserialize(MapAccessDeserializer::new(map))?;
                 match (keys.exact, keys.regex, keys.present) {
@@ -347,6 +251,6 @@ impl<'de> Deserialize<'de> for ValueFile {
             }
         }
 
-        deserializer.deserialize_any(ValueVisitor)
+        deserializer.deserialize_str(ValueVisitor)
     }
 }

@@ -7,11 +7,15 @@ use std::time::SystemTime;
 use super::Config;
 use super::args::{Args, Command, Flags};
 use super::error::Error;
-use super::file::{load, parse};
+use super::file::{File, Sections, parse};
 use super::resolve::resolve;
+use crate::input_file::{self, Streams};
 
 /// The file that is read, if it exists, when `--config` is not given.
 const FILE_DEFAULT: &str = "config.yaml";
+
+/// Maximum size of the file. A thousand routes take about 100 KB.
+const FILE_MEBIBYTES_MAX: u64 = 16;
 
 /// A file's modification time, size and inode. A different stamp means that the file has changed.
 pub type FileStamp = (SystemTime, u64, u64);
@@ -31,6 +35,7 @@ pub struct Loaded {
     pub config: Config,
     pub(crate) source: Source,
     pub(crate) text: String,
+    pub(crate) sections: Sections,
     pub(crate) stamp: Option<FileStamp>,
 }
 
@@ -45,14 +50,21 @@ impl Args {
     /// Reads and validates the configuration that the arguments refer to.
     pub fn task(self) -> Result<Task, Error> {
         match self.command {
-            Some(Command::Check { file }) => {
-                let config = resolve(Flags::default(), load(&file)?)?;
-                Ok(Task::Checked(file, Box::new(config)))
+            Some(Command::Check { file, flags }) => {
+                let loaded = Source { flags, file: Some(file.clone()) }.load()?;
+                Ok(Task::Checked(file, Box::new(loaded.config)))
             }
             None => {
-                let default = || Path::new(FILE_DEFAULT).exists().then(|| PathBuf::from(FILE_DEFAULT));
+                // A dangling symbolic link is an error, not an absent file.
+                let default = || Path::new(FILE_DEFAULT).symlink_metadata().ok().map(|_| FILE_DEFAULT.into());
                 let file = self.flags.config.clone().or_else(default);
-                Source { flags: self.flags, file }.load().map(|loaded| Task::Run(Box::new(loaded)))
+                let is_misnamed = file.is_none() && Path::new("config.yml").exists();
+                let mut loaded = Source { flags: self.flags, file }.load()?;
+                if is_misnamed {
+                    let warning = "config.yml is not read; rename it to config.yaml, or use --config";
+                    loaded.config.warnings.push(warning.to_owned());
+                }
+                Ok(Task::Run(Box::new(loaded)))
             }
         }
     }
@@ -63,26 +75,34 @@ impl Source {
     pub fn load(self) -> Result<Loaded, Error> {
         // Take the stamp first, so that a change during the read triggers a reload.
         let stamp = self.stamp();
-        let text = self.read()?;
-        Ok(Loaded { config: self.resolve(&text)?, source: self, text, stamp })
+        let text = self.read(Streams::Allow)?;
+        let (config, sections) = self.resolve(&text)?;
+        Ok(Loaded { config, source: self, text, sections, stamp })
+    }
+
+    /// Returns the path of the file for messages, or an empty string if no file is configured.
+    pub(crate) fn name(&self) -> String {
+        self.file.as_ref().map(|path| path.display().to_string()).unwrap_or_default()
     }
 
     /// Returns the contents of the file, or an empty string if no file is configured.
-    pub(crate) fn read(&self) -> Result<String, Error> {
+    pub(crate) fn read(&self, streams: Streams) -> Result<String, Error> {
         let Some(path) = &self.file else { return Ok(String::new()) };
-        let name = path.display().to_string();
-        std::fs::read_to_string(path).map_err(|e| Error::Read { path: name, reason: e.to_string() })
+        let text =
+            input_file::read(path, FILE_MEBIBYTES_MAX, streams).and_then(|bytes| input_file::text(&bytes));
+        text.map_err(|e| Error::Read { path: self.name(), reason: e.to_string() })
     }
 
     /// Parses `text` as the contents of the file, and combines it with the flags.
-    pub(crate) fn resolve(&self, text: &str) -> Result<Config, Error> {
-        let name = self.file.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
-        resolve(self.flags.clone(), parse(&name, text)?)
+    pub(crate) fn resolve(&self, text: &str) -> Result<(Config, Sections), Error> {
+        let file = if self.file.is_some() { parse(&self.name(), text)? } else { File::default() };
+        let sections = file.sections;
+        Ok((resolve(self.flags.clone(), file)?, sections))
     }
 
-    /// Returns the file's current stamp, or `None` if there is no file.
+    /// Returns the file's current stamp, or `None` if there is no regular file.
     pub(crate) fn stamp(&self) -> Option<FileStamp> {
-        let meta = std::fs::metadata(self.file.as_ref()?).ok()?;
+        let meta = std::fs::metadata(self.file.as_ref()?).ok().filter(std::fs::Metadata::is_file)?;
         Some((meta.modified().ok()?, meta.len(), meta.ino()))
     }
 }

@@ -81,17 +81,22 @@ fn errors_name_problem_and_position() {
     refused(
         "port: 8080\nbanana: 1\n",
         expect![[
-            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, debugHeaders, serverTiming, protocols, routes"#
+            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes"#
         ]],
     );
     refused(
         "strategy: roundrobin\n",
-        expect![[r#"config.yaml:1:11: unknown value "roundrobin", did you mean "round_robin"?"#]],
+        expect![[r#"config.yaml:1:11: strategy: unknown value "roundrobin", did you mean "round_robin"?"#]],
     );
-    refused("port: 99999\n", expect!["config.yaml:1:7: expected an integer from 0 to 65535"]);
+    refused(
+        "port: 99999\n",
+        expect!["config.yaml:1:7: port: expected an integer from 0 to 65535, not 99999"],
+    );
     refused(
         "healthCheckInterval: 5\n",
-        expect![[r#"config.yaml:1:22: duration "5" has no unit; write it like 5s or 5ms"#]],
+        expect![[
+            r#"config.yaml:1:22: healthCheckInterval: duration "5" has no unit; write it like 5s or 5ms"#
+        ]],
     );
     refused("healthCheckInterval: 0s\n", expect!["healthCheckInterval must be longer than 0"]);
     refused(
@@ -100,12 +105,14 @@ fn errors_name_problem_and_position() {
     );
     refused(
         "serviceRegistryURL: ftp://x\n",
-        expect![[r#""ftp://x" is not a registry URL; write http://host:port"#]],
+        expect![[r#"serviceRegistryURL: "ftp://x" is not a registry URL; write http://host:port"#]],
     );
     refused("serviceRegistryURL: []\n", expect!["serviceRegistryURL is empty; write http://host:port"]);
     refused(
         "listeners: [{address: 127.0.0.1, tls: {certificates: []}}]\n",
-        expect!["config.yaml:1:23: expected an IP address with a port, such as 127.0.0.1:8060"],
+        expect![[
+            r#"config.yaml:1:23: listeners.address: expected an IP address with a port, such as 127.0.0.1:8060, not "127.0.0.1""#
+        ]],
     );
     refused(
         "listeners:\n- address: 127.0.0.1:1\n  tls: {certificate: a}\n",
@@ -128,7 +135,12 @@ fn errors_name_problem_and_position() {
         expect!["listeners: 127.0.0.1:1: proxyProtocolFrom requires proxyProtocol: true"],
     );
     refused("healthyStatuses: [700]\n", expect!["healthyStatuses must be from 100 to 599, not 700"]);
-    refused("port: [\n", expect!["config.yaml:1:7: expected string scalar"]);
+    refused(
+        "port: [\n",
+        expect![[
+            r#"config.yaml:1:7: invalid YAML in "port: [": a [ is not closed; close it, or put the value in quotes"#
+        ]],
+    );
 }
 
 #[test]
@@ -190,7 +202,7 @@ fn protocols_are_set_per_service() {
     assert!(summary.ends_with("\nprotocol  *: h2c\nprotocol  cart: grpc\nprotocol  old: http1"), "{summary}");
     refused(
         "protocols: {cart: http2}\n",
-        expect![[r#"config.yaml:1:19: protocol must be http1, h2c or grpc, not "http2""#]],
+        expect![[r#"config.yaml:1:19: protocols.cart: protocol must be http1, h2c or grpc, not "http2""#]],
     );
 }
 

@@ -8,13 +8,6 @@ use crate::control::record::Probe;
 use crate::picker::HashOn;
 use crate::pool::Protocol;
 
-#[derive(Deserialize, Debug)]
-#[serde(untagged, expecting = "expected a URL, a comma-separated list of them, or a list")]
-pub enum OneOrMany {
-    One(String),
-    Many(Vec<String>),
-}
-
 /// The legacy `serviceRegistryType` key. It is validated and then ignored: every node serves both protocols, and flux
 /// chooses one.
 #[derive(Debug)]
@@ -62,12 +55,18 @@ pub struct HashKey(pub HashOn);
 
 impl<'de> Deserialize<'de> for HashKey {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
+        let text = String::deserialize(deserializer).map_err(|_| {
+            serde::de::Error::custom(
+                "hashOn must be clientIp, header:NAME or cookie:NAME, with no space after the colon",
+            )
+        })?;
         let non_empty = |name: &str| Some(name.trim().to_owned()).filter(|name| !name.is_empty());
         let on = match text.split_once(':') {
-            None if text == "clientIp" => Some(HashOn::ClientIp),
-            Some(("header", name)) => non_empty(name).map(|name| HashOn::Header(name.to_ascii_lowercase())),
-            Some(("cookie", name)) => non_empty(name).map(HashOn::Cookie),
+            None if text.eq_ignore_ascii_case("clientIp") => Some(HashOn::ClientIp),
+            Some((kind, name)) if kind.eq_ignore_ascii_case("header") => {
+                non_empty(name).map(|name| HashOn::Header(name.to_ascii_lowercase()))
+            }
+            Some((kind, name)) if kind.eq_ignore_ascii_case("cookie") => non_empty(name).map(HashOn::Cookie),
             _ => None,
         };
         on.map(HashKey).ok_or_else(|| {

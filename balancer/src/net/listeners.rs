@@ -19,7 +19,7 @@ use tracing::{debug, warn};
 
 use super::acceptor::Acceptor;
 use super::tls::{CertificateError, Certificates};
-use crate::config::listeners::Listener;
+use crate::config::listeners::{Listener, is_ipv6_only};
 
 #[cfg(test)]
 mod tests;
@@ -42,11 +42,6 @@ pub enum ListenError {
     Tls(SocketAddr, #[source] CertificateError),
 }
 
-/// Checks that the certificate files of `listener` are usable, without binding its address.
-pub fn check(listener: &Listener) -> Result<(), ListenError> {
-    acceptor(listener).map(drop)
-}
-
 fn acceptor(listener: &Listener) -> Result<Arc<Acceptor>, ListenError> {
     Acceptor::new(listener).map(Arc::new).map_err(|e| ListenError::Tls(listener.address, e))
 }
@@ -56,6 +51,8 @@ struct BoundListener {
     /// The configured address, where port 0 means any free port.
     configured: SocketAddr,
     address: SocketAddr,
+    /// Whether the sockets leave IPv4 to another listener.
+    ipv6_only: bool,
     acceptor: ArcSwap<Acceptor>,
     /// The sockets that workers have not taken yet, by worker index.
     sockets: Mutex<Vec<Option<std::net::TcpListener>>>,
@@ -107,18 +104,25 @@ impl Listeners {
         ours.extend(leaving.iter().filter_map(|bound_listener| Some(bound_listener.upgrade()?.address)));
         let (mut bound_listeners, mut acceptors, mut changed) = (Vec::new(), Vec::new(), Changed::default());
         for listener in wanted {
-            let known =
-                before.iter().position(|bound_listener| bound_listener.configured == listener.address);
+            let ipv6_only = is_ipv6_only(listener.address, wanted);
+            // A socket cannot start to accept IPv4 once it is bound, so it is replaced.
+            let known = before
+                .iter()
+                .position(|known| known.configured == listener.address && (ipv6_only || !known.ipv6_only));
             let bound_listener = match known.map(|at| before.remove(at)) {
                 Some(known) => {
                     if known.acceptor.load().settings() != listener {
-                        acceptors.push((known.clone(), acceptor(listener)?));
+                        let (old, new) = (known.acceptor.load_full(), acceptor(listener)?);
+                        if let Some((old, new)) = old.certificates().zip(new.certificates()) {
+                            new.keep_valid_from(old);
+                        }
+                        acceptors.push((known.clone(), new));
                     }
                     known
                 }
                 None => {
                     let is_ours = ours.iter().any(|own| overlap(*own, listener.address));
-                    let fresh = self.open(listener, is_ours)?;
+                    let fresh = self.open(listener, is_ours, ipv6_only)?;
                     changed.opened.push(fresh.url());
                     Arc::new(fresh)
                 }
@@ -159,12 +163,23 @@ impl Listeners {
         }
     }
 
-    fn open(&self, listener: &Listener, is_ours: bool) -> Result<BoundListener, ListenError> {
+    fn open(
+        &self,
+        listener: &Listener,
+        is_ours: bool,
+        ipv6_only: bool,
+    ) -> Result<BoundListener, ListenError> {
         let acceptor = acceptor(listener)?;
-        let sockets = sockets(listener.address, self.workers, is_ours);
+        let sockets = sockets(listener.address, self.workers, is_ours, ipv6_only);
         let (address, sockets) = sockets.map_err(|e| ListenError::Address(listener.address, e))?;
         let sockets = Mutex::new(sockets.into_iter().map(Some).collect());
-        Ok(BoundListener { configured: listener.address, address, acceptor: ArcSwap::new(acceptor), sockets })
+        Ok(BoundListener {
+            configured: listener.address,
+            address,
+            ipv6_only,
+            acceptor: ArcSwap::new(acceptor),
+            sockets,
+        })
     }
 
     fn leaving(&self) -> MutexGuard<'_, Vec<Weak<BoundListener>>> {
@@ -184,28 +199,32 @@ fn sockets(
     address: SocketAddr,
     count: usize,
     is_ours: bool,
+    ipv6_only: bool,
 ) -> io::Result<(SocketAddr, Vec<std::net::TcpListener>)> {
     if address.port() != 0 && !is_ours {
         // Probe for other processes. The probe does not listen, because a client that connected to it would be reset.
-        drop(bound(address, false)?);
+        drop(bound(address, false, ipv6_only)?);
     }
-    let first = bind(address)?;
+    let first = bind(address, ipv6_only)?;
     let address = first.local_addr()?;
     let mut sockets = vec![first];
     for _ in 1..count {
-        sockets.push(bind(address)?);
+        sockets.push(bind(address, ipv6_only)?);
     }
     Ok((address, sockets))
 }
 
-fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let socket = bound(address, true)?;
+fn bind(address: SocketAddr, ipv6_only: bool) -> io::Result<std::net::TcpListener> {
+    let socket = bound(address, true, ipv6_only)?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
-fn bound(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+fn bound(address: SocketAddr, shared: bool, ipv6_only: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    if ipv6_only {
+        socket.set_only_v6(true)?;
+    }
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;

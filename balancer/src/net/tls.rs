@@ -1,44 +1,35 @@
 //! Downstream TLS certificates: loading from files, selection by SNI, and reloading.
 //!
 //! At startup, an unusable certificate is an error that names the file. On a reload, the previous certificates stay in
-//! use. Host names are read from each certificate and need no configuration.
+//! use, and a valid certificate is never replaced by one that is expired or not yet valid.
+//! Host names are read from each certificate and need no configuration.
 
 use std::collections::HashMap;
-use std::fmt;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use tokio_rustls::rustls;
+use tracing::warn;
 
-use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::config::listeners::{Certificate, Tls};
 
+mod chain;
+mod pem;
+
 #[cfg(test)]
 mod tests;
 
+pub use chain::CertificateError;
+use chain::Chain;
+
 /// ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
-
-/// An unusable certificate or key file, with its path and the cause.
-#[derive(Debug, thiserror::Error)]
-#[error("{path}: {why}")]
-pub struct CertificateError {
-    path: String,
-    why: String,
-}
-
-impl CertificateError {
-    fn new(path: &Path, why: impl fmt::Display) -> CertificateError {
-        CertificateError { path: path.display().to_string(), why: why.to_string() }
-    }
-}
 
 /// The ctime (seconds and nanoseconds) and size of each file, used to detect changes. The ctime also covers ownership
 /// and permissions, which tools often set last.
@@ -50,6 +41,8 @@ pub struct Certificates {
     resolver: Arc<Resolver>,
     /// The file metadata at the last check.
     stamp: Mutex<FileStamps>,
+    /// When to load the files again, because a certificate in them was held back for its dates.
+    retry_at: Mutex<Option<SystemTime>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +51,8 @@ struct Resolver(ArcSwap<Names>);
 /// Certificates indexed by server name.
 #[derive(Debug)]
 struct Names {
-    first: Arc<CertifiedKey>,
+    /// Never empty. The first is the default.
+    chains: Vec<Chain>,
     /// Keyed by lowercase name. The wildcard in `*.example.com` matches one label.
     by_name: HashMap<String, Arc<CertifiedKey>>,
 }
@@ -70,14 +64,17 @@ impl Certificates {
         let stamp = Mutex::new(stamp(settings));
         let names = Names::load(&settings.certificates)?;
         let resolver = Arc::new(Resolver(ArcSwap::from_pointee(names)));
-        Ok(Certificates { settings: settings.clone(), resolver, stamp })
+        Ok(Certificates { settings: settings.clone(), resolver, stamp, retry_at: Mutex::default() })
     }
 
-    /// Calls [`Certificates::reload`] if a file has changed since the last check.
+    /// Calls [`Certificates::reload`] if a file has changed since the last check, or a certificate that was held back is due.
     pub fn reload_if_changed(&self) -> Option<Result<(), CertificateError>> {
         let now = stamp(&self.settings);
         let mut seen = self.stamp.lock().unwrap_or_else(PoisonError::into_inner);
-        if *seen == now {
+        let mut retry_at = self.retry_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = retry_at.take_if(|at| *at <= SystemTime::now()).is_some();
+        drop(retry_at);
+        if *seen == now && !is_due {
             return None;
         }
         *seen = now;
@@ -86,8 +83,50 @@ impl Certificates {
 
     /// Reloads all certificates. If any is unusable, the previous set stays in use.
     pub fn reload(&self) -> Result<(), CertificateError> {
-        self.resolver.0.store(Arc::new(Names::load(&self.settings.certificates)?));
-        Ok(())
+        self.install(Names::load(&self.settings.certificates)?.chains, &self.resolver.0.load_full())
+    }
+
+    /// Takes over the valid certificates of `previous` in place of any of its own that are not valid.
+    pub fn keep_valid_from(&self, previous: &Certificates) {
+        if let Err(error) =
+            self.install(self.resolver.0.load().chains.clone(), &previous.resolver.0.load_full())
+        {
+            warn!(%error, "keeping the previous certificate");
+        }
+    }
+
+    /// Starts to serve `chains`. One that is outside its validity period yields to its valid predecessor, and is
+    /// reported as the error.
+    fn install(&self, mut chains: Vec<Chain>, previous: &Names) -> Result<(), CertificateError> {
+        let (now, mut result, mut retries) = (SystemTime::now(), Ok(()), Vec::new());
+        let is_only = chains.len() == 1 && previous.chains.len() == 1;
+        for new in chains.iter_mut().filter(|new| !new.is_valid(now)) {
+            let replaces = |old: &&Chain| {
+                is_only || old.path == new.path || old.names.iter().any(|name| new.names.contains(name))
+            };
+            let Some(old) = previous.chains.iter().filter(replaces).find(|old| old.is_valid(now)) else {
+                continue;
+            };
+            retries.push(old.not_after + Duration::from_secs(1));
+            retries.extend(Some(new.not_before).filter(|&start| start > now));
+            result = Err(CertificateError::new(&new.path, new.problem(now).unwrap_or_default()));
+            *new = old.clone();
+        }
+        *self.retry_at.lock().unwrap_or_else(PoisonError::into_inner) = retries.into_iter().min();
+        self.resolver.0.store(Arc::new(Names::new(chains)));
+        result
+    }
+
+    /// Returns a warning for each certificate in use that is expired or not yet valid.
+    pub fn warnings(&self) -> Vec<String> {
+        let warning =
+            |chain: &Chain| Some(format!("{}: {}", chain.path.display(), chain.problem(SystemTime::now())?));
+        self.resolver.0.load().chains.iter().filter_map(warning).collect()
+    }
+
+    /// Returns the file and the expiry time of each certificate in use.
+    pub fn expiries(&self) -> Vec<(PathBuf, SystemTime)> {
+        self.resolver.0.load().chains.iter().map(|chain| (chain.path.clone(), chain.not_after)).collect()
     }
 
     /// Builds a TLS acceptor that uses these certificates.
@@ -96,9 +135,7 @@ impl Certificates {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
         };
-        #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but needs only a C compiler")]
-        let provider = Arc::new(ring::default_provider());
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(chain::provider()))
             .with_protocol_versions(versions)
             .expect("ring supports TLS 1.2 and 1.3")
             .with_no_client_auth()
@@ -121,17 +158,23 @@ impl ResolvesServerCert for Resolver {
 
 impl Names {
     fn load(certificates: &[Certificate]) -> Result<Names, CertificateError> {
-        let (mut first, mut by_name) = (None, HashMap::new());
-        for certificate in certificates {
-            let (key, names) = read(certificate)?;
-            // If two certificates cover the same name, the first one is used.
-            for name in names {
-                by_name.entry(name).or_insert_with(|| key.clone());
-            }
-            first.get_or_insert(key);
+        if certificates.is_empty() {
+            return Err(CertificateError::new(Path::new("tls"), "no certificate is configured"));
         }
-        let none = || CertificateError { path: "tls".into(), why: "no certificate is configured".into() };
-        Ok(Names { first: first.ok_or_else(none)?, by_name })
+        certificates.iter().map(Chain::load).collect::<Result<_, _>>().map(Names::new)
+    }
+
+    fn new(chains: Vec<Chain>) -> Names {
+        // If two certificates cover the same name, the first valid one is used.
+        let now = SystemTime::now();
+        let (valid, invalid): (Vec<_>, Vec<_>) = chains.iter().partition(|chain| chain.is_valid(now));
+        let mut by_name = HashMap::new();
+        for chain in valid.into_iter().chain(invalid) {
+            for name in &chain.names {
+                by_name.entry(name.clone()).or_insert_with(|| chain.key.clone());
+            }
+        }
+        Names { chains, by_name }
     }
 
     fn find(&self, name: Option<&str>) -> Arc<CertifiedKey> {
@@ -140,35 +183,6 @@ impl Names {
             let name = name.to_ascii_lowercase();
             exact(&name).or_else(|| exact(&format!("*.{}", name.split_once('.')?.1)))
         });
-        found.unwrap_or(&self.first).clone()
+        found.unwrap_or(&self.chains[0].key).clone()
     }
-}
-
-/// Loads a certificate and its key, and returns them with the certificate's DNS names.
-fn read(certificate: &Certificate) -> Result<(Arc<CertifiedKey>, Vec<String>), CertificateError> {
-    let Certificate { cert, key } = certificate;
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(cert)
-        .and_then(Iterator::collect)
-        .map_err(|e| CertificateError::new(cert, format!("cannot read a certificate in PEM: {e}")))?;
-    let Some(own) = chain.first() else {
-        return Err(CertificateError::new(
-            cert,
-            "contains no certificate; PEM begins with -----BEGIN CERTIFICATE-----",
-        ));
-    };
-    let names = webpki::EndEntityCert::try_from(own)
-        .map_err(|e| CertificateError::new(cert, format!("its first certificate cannot be used: {e}")))?
-        .valid_dns_names()
-        .map(str::to_ascii_lowercase)
-        .collect();
-    let private = PrivateKeyDer::from_pem_file(key)
-        .map_err(|e| CertificateError::new(key, format!("cannot read a private key in PEM: {e}")))?;
-    #[expect(deprecated, reason = "ring lacks post-quantum key exchange, but needs only a C compiler")]
-    let certified = CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|e| {
-        CertificateError::new(
-            key,
-            format!("is not the key of {} or has an unsupported type: {e}", cert.display()),
-        )
-    })?;
-    Ok((Arc::new(certified), names))
 }

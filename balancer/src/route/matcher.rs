@@ -17,9 +17,8 @@
 
 use std::collections::HashMap;
 
-use regex::bytes::Regex;
-
 use super::path::{self, AmbiguousPath};
+use super::pattern::Pattern;
 use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, host_name};
 
 #[cfg(test)]
@@ -38,7 +37,7 @@ pub struct Matcher {
 #[derive(Debug, Default)]
 struct Paths {
     exact: HashMap<String, Vec<usize>>,
-    regexes: Vec<(Regex, usize)>,
+    regexes: Vec<(Pattern, usize)>,
     prefixes: HashMap<String, Vec<usize>>,
     /// The length of the longest prefix. It bounds the number of lookups, however long the path is.
     prefix_bytes_max: usize,

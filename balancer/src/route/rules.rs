@@ -2,10 +2,8 @@
 
 use http::Method;
 use percent_encoding::percent_decode;
-use regex::bytes::{Regex, RegexBuilder};
 
-/// Maximum size of a compiled regex. A larger pattern is a mistake or would waste memory.
-const REGEX_BYTES_MAX: usize = 1 << 20;
+use super::pattern::Pattern;
 
 /// Tests whether any value of the header with the given lower-case name satisfies a predicate.
 pub type AnyField<'a> = &'a dyn Fn(&str, &dyn Fn(&[u8]) -> bool) -> bool;
@@ -56,7 +54,7 @@ pub enum PathRule {
     /// root is empty.
     Prefix(String),
     /// Matches if the regex matches the whole path.
-    Regex(Regex),
+    Regex(Pattern),
 }
 
 /// A condition on the value of a header or query parameter.
@@ -67,16 +65,7 @@ pub enum ValueRule {
     /// Matches exactly this value.
     Exact(String),
     /// Matches if the regex matches the whole value.
-    Regex(Regex),
-}
-
-/// Compiles `pattern` anchored at both ends, so that a forgotten anchor cannot widen a match. A partial match needs an
-/// explicit `.*`.
-pub fn regex(pattern: &str) -> Result<Regex, regex::Error> {
-    let compile = |p: &str| RegexBuilder::new(p).size_limit(REGEX_BYTES_MAX).build();
-    // Validate the bare pattern first: `a)|(b` is invalid, but would compile inside the wrapper.
-    compile(pattern)?;
-    compile(&format!(r"\A(?:{pattern})\z"))
+    Regex(Pattern),
 }
 
 impl Host {
@@ -88,6 +77,10 @@ impl Host {
         let is_v6 = name.starts_with('[') && name.ends_with(']');
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
         match name {
+            "*" if !wild => Err("omit the host key to match every host"),
+            _ if name.contains('/') => {
+                Err("a host has no scheme or path; write only the name, as in shop.example.com")
+            }
             _ if name.contains('*') => Err("a wildcard must be the whole first label, as in *.example.com"),
             _ if is_v6 && !wild => Ok(Host::Exact(name.to_owned())),
             _ if name.contains(':') => {

@@ -1,7 +1,8 @@
 //! Applies changes of the listener configuration and of certificate files while the balancer runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -29,9 +30,13 @@ pub fn updater(listeners: Arc<Listeners>, stop_accepting: CancellationToken) -> 
     })
 }
 
-/// Reloads certificates when their files change. Never returns.
+/// Reloads certificates when their files change, and reports their expiry. Never returns.
 pub async fn reload_certificates(listeners: Arc<Listeners>, metrics: Arc<Metrics>) {
     let mut ticks = tokio::time::interval(CERTIFICATE_POLL_INTERVAL);
+    let warnings =
+        || -> BTreeSet<String> { listeners.certificates().iter().flat_map(|set| set.warnings()).collect() };
+    // Startup has logged the initial warnings.
+    let (mut logged, mut exported) = (warnings(), Vec::new());
     loop {
         ticks.tick().await;
         for certificates in listeners.certificates() {
@@ -47,6 +52,21 @@ pub async fn reload_certificates(listeners: Arc<Listeners>, metrics: Arc<Metrics
                 }
             };
             metrics.tls_reloads.with_label_values(&[result]).inc();
+        }
+        let current = warnings();
+        current.difference(&logged).for_each(|warning| warn!("{warning}"));
+        logged = current;
+        let expiries: Vec<_> = listeners.certificates().iter().flat_map(|set| set.expiries()).collect();
+        if expiries != exported {
+            metrics.certificate_expiry.reset();
+            for (path, expiry) in &expiries {
+                let seconds = expiry.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+                metrics
+                    .certificate_expiry
+                    .with_label_values(&[path.to_string_lossy().as_ref()])
+                    .set(seconds as i64);
+            }
+            exported = expiries;
         }
     }
 }

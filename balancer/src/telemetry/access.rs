@@ -40,6 +40,8 @@ pub const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 pub enum Sink {
     /// Standard output.
     Stdout,
+    /// Standard error.
+    Stderr,
     /// A file, which is created if necessary and appended to.
     File(PathBuf),
 }
@@ -184,6 +186,7 @@ impl Target {
         let (file, path) = match sink {
             // Bypass the buffered `Stdout`, which hides how many bytes were really written.
             Sink::Stdout => (File::from(io::stdout().as_fd().try_clone_to_owned()?), None),
+            Sink::Stderr => (File::from(io::stderr().as_fd().try_clone_to_owned()?), None),
             Sink::File(path) => (append(path)?, Some(path.clone())),
         };
         Ok(Target { file, path, has_partial_line: false })

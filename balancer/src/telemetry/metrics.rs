@@ -80,6 +80,8 @@ pub struct Metrics {
     pub refused: IntCounterVec,
     /// Certificate reloads, by result.
     pub tls_reloads: IntCounterVec,
+    /// The expiry time of each certificate in use, by file.
+    pub certificate_expiry: IntGaugeVec,
     /// Configuration reloads, by result.
     pub config_reloads: IntCounterVec,
     /// The number of configurations loaded since startup.
@@ -171,6 +173,12 @@ impl Metrics {
                 "balancer_tls_reloads_total",
                 "Reloads of changed certificate files",
                 &["result"],
+            ),
+            certificate_expiry: gauges(
+                r,
+                "balancer_tls_certificate_expiry_timestamp_seconds",
+                "Unix time at which a certificate in use expires",
+                &["certificate"],
             ),
             config_reloads: counters(
                 r,

@@ -10,6 +10,7 @@ mod balancer;
 mod barriers;
 mod bodies;
 mod client;
+mod configuration;
 mod draining_sessions;
 mod failures;
 mod forwarding;

@@ -1,9 +1,9 @@
 //! Compiles a route's `rewrite`, `redirect`, `requestHeaders` and `responseHeaders`.
 
 use http::{HeaderName, HeaderValue, StatusCode};
-use serde_saphyr::{Location, Spanned};
 
 use super::super::schema::{EditsFile, RedirectFile, RewriteFile};
+use super::super::yaml::{Location, Spanned};
 use super::{ConfigError, at, fail, status};
 use crate::route::path;
 use crate::route::rewrite::{HeaderEdits, Redirect, RedirectPath, Rewrite};

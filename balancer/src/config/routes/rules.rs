@@ -5,7 +5,8 @@ use http::{HeaderName, Method};
 use super::super::schema::{MatchFile, PathFile, ValueFile};
 use super::{ConfigError, at, fail, non_empty};
 use crate::route::path;
-use crate::route::rules::{self, Host, PathRule, Rules, ValueRule};
+use crate::route::pattern::Pattern;
+use crate::route::rules::{Host, PathRule, Rules, ValueRule};
 
 pub fn compile(file: &MatchFile) -> Result<Rules, ConfigError> {
     let mut rules = Rules::default();
@@ -61,8 +62,14 @@ fn value_rule(name: &str, file: &ValueFile) -> Result<ValueRule, String> {
     })
 }
 
-fn regex(pattern: &str) -> Result<regex::bytes::Regex, String> {
-    rules::regex(pattern).map_err(|error| {
+fn regex(pattern: &str) -> Result<Pattern, String> {
+    Pattern::new(pattern).map_err(|error| {
+        if matches!(error, regex::Error::CompiledTooBig(_)) {
+            return format!("regex {pattern:?} is too large; lower its repetition counts, or use + instead");
+        }
+        if pattern.starts_with('*') {
+            return format!("regex {pattern:?} starts with *; write .* for any text");
+        }
         // The last line of the error names the problem. The earlier lines only point at its position.
         let text = error.to_string();
         let what = text.lines().last().unwrap_or_default().trim_start_matches("error: ");

@@ -101,9 +101,7 @@ fn file_without_routes_has_catch_all_route() {
 fn unknown_nested_keys_are_reported() {
     refused(
         "routes:\n  - nmae: x\n    service: a\n",
-        expect![[
-            r#"c.yaml:2:5: unknown key "nmae"; expected one of name, match, service, version, split, redirect, respond, mirror, rewrite, requestHeaders, responseHeaders, strategy, hashOn, hashBalanceFactor, timeouts, retry, rateLimit, upgrades"#
-        ]],
+        expect![[r#"c.yaml:2:5: unknown key "nmae", did you mean "name"?"#]],
     );
     refused(
         "routes:\n  - match:\n      pth: /x\n    service: a\n",
@@ -119,20 +117,27 @@ fn unknown_nested_keys_are_reported() {
     );
     refused(
         "routes:\n  - service: a\n    strategy: least_requests\n",
-        expect![[r#"c.yaml:3:15: unknown value "least_requests", did you mean "least_request"?"#]],
+        expect![[
+            r#"c.yaml:3:15: routes.strategy: unknown value "least_requests", did you mean "least_request"?"#
+        ]],
     );
     refused(
         "routes:\n  - service: a\n    retry:\n      on: [conect]\n",
-        expect![[r#"c.yaml:4:12: unknown value "conect", did you mean "connect"?"#]],
+        expect![[r#"c.yaml:4:12: routes.retry.on: unknown value "conect", did you mean "connect"?"#]],
     );
     refused(
         "routes:\n  - service: a\n    timeouts: { response: 5 }\n",
-        expect![[r#"c.yaml:3:27: duration "5" has no unit; write it like 5s or 5ms"#]],
+        expect![[
+            r#"c.yaml:3:27: routes.timeouts.response: duration "5" has no unit; write it like 5s or 5ms"#
+        ]],
     );
-    refused("routes:\n  - service: [a]\n", expect!["c.yaml:2:14: expected string scalar"]);
+    refused(
+        "routes:\n  - service: [a]\n",
+        expect!["c.yaml:2:14: routes.service: expected a string, not a list"],
+    );
     refused(
         "routes:\n  - rateLimit: { per: 1s }\n    service: a\n",
-        expect!["c.yaml:2:18: missing field `requests`"],
+        expect!["c.yaml:2:16: routes.rateLimit: the key requests is required"],
     );
 }
 
@@ -157,7 +162,7 @@ fn invalid_routes_are_rejected_with_position() {
         "split: [{ service: a, weight: 0 }, { service: b, weight: 0 }]",
         expect!["c.yaml:3:12: all weights are 0; give at least one target a positive weight"],
     );
-    refused_route("split: []", expect!["c.yaml:3:12: the list is empty; omit the key to match everything"]);
+    refused_route("split: []", expect!["c.yaml:3:12: split is empty; list at least one service"]);
     refused_route(
         "match: { path: { regex: \"/a(\" } }\nservice: a",
         expect![[r#"c.yaml:3:20: regex "/a(": unclosed group"#]],
@@ -207,8 +212,10 @@ fn invalid_routes_are_rejected_with_position() {
         expect!["c.yaml:3:23: use match.host to match the Host header"],
     );
     refused_route(
-        "match: { headers: { X: 1.0 } }\nservice: a",
-        expect!["c.yaml:3:28: the number 1 may not be read as written; put it in quotes"],
+        "match: { headers: { X: [1] } }\nservice: a",
+        expect![
+            "c.yaml:3:28: routes.match.headers.X: expected a string, or a block with exact, regex or present, not a list"
+        ],
     );
     refused_route(
         "service: a\nrewrite: { stripPrefix: true }",

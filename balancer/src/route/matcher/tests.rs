@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::super::rules::{ValueRule, regex};
+use super::super::rules::ValueRule;
 use super::*;
 
 /// Parses `[METHOD,...] [host]path [name=value] [?name=value]`. `-` omits the host or path, a path ending in `/**` is a
@@ -19,7 +19,7 @@ fn rules(text: &str) -> Rules {
                 None => PathRule::Exact(w.to_owned()),
             }),
             w if w.starts_with('~') => {
-                rules.paths.push(PathRule::Regex(regex(&w[1..]).expect("the regex is valid")))
+                rules.paths.push(PathRule::Regex(Pattern::new(&w[1..]).expect("the regex is valid")))
             }
             w if w.starts_with('?') => {
                 let (name, v) = w[1..].split_once('=').expect("name=value");

@@ -1,0 +1,73 @@
+//! Normalises `serviceRegistryURL`: HTTP URLs, and the gRPC target names of legacy configurations.
+
+use super::error::Error;
+
+/// The port of a `dns:` target that has none, as in gRPC.
+const GRPC_PORT_DEFAULT: u16 = 443;
+
+/// Splits comma-separated lists and returns each node as `http://host:port`.
+pub fn urls(values: &[String], warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
+    let parts =
+        values.iter().flat_map(|value| value.split(',')).map(str::trim).filter(|part| !part.is_empty());
+    let invalid = |text, remedy| Error::Value(format!("serviceRegistryURL: {text:?} {remedy}"));
+    let urls = parts.map(|text| url(text, warnings).map_err(|remedy| invalid(text, remedy)));
+    let urls = urls.collect::<Result<Vec<_>, _>>()?;
+    if urls.is_empty() {
+        return Err(Error::Value("serviceRegistryURL is empty; write http://host:port".into()));
+    }
+    Ok(urls)
+}
+
+/// Applies the checks of the registry client, which connects only on first use.
+pub fn check_client(urls: &[String], name: &str) -> Result<(), Error> {
+    let check = |key: &str, builder: flux::Builder| {
+        builder.build().map(drop).map_err(|error| Error::Value(format!("{key}: {error}")))
+    };
+    check("serviceRegistryURL", flux::Client::builder(urls))?;
+    check("name", flux::Client::builder(urls).name(name))
+}
+
+fn url(text: &str, warnings: &mut Vec<String>) -> Result<String, &'static str> {
+    const MALFORMED: &str = "is not a registry URL; write http://host:port";
+    let (scheme, rest) = text.split_once(':').unwrap_or_default();
+    let scheme = scheme.to_ascii_lowercase();
+    let (address, port_default) = match (scheme.as_str(), rest.strip_prefix("//")) {
+        // A host whose name is also a scheme, such as `dns:9091`.
+        _ if rest.parse::<u16>().is_ok() => (text, None),
+        ("http", Some(address)) => (address, None),
+        ("https", _) => return Err("uses TLS, which the registry does not support; write http://host:port"),
+        ("unix" | "unix-abstract", _) => {
+            return Err("is a Unix socket, but the registry listens only on TCP; write http://host:port");
+        }
+        // The forms are `scheme:address` and `scheme://[name server]/address`.
+        ("dns" | "passthrough" | "ipv4" | "ipv6", hierarchical) => {
+            let (server, address) = match hierarchical {
+                Some(rest) => rest.split_once('/').ok_or("needs three slashes; write dns:///host:port")?,
+                None => ("", rest.trim_start_matches('/')),
+            };
+            if !server.is_empty() {
+                warnings
+                    .push(format!("serviceRegistryURL: the system's resolver is used instead of {server:?}"));
+            }
+            (address, Some(GRPC_PORT_DEFAULT))
+        }
+        (_, Some(_)) => return Err(MALFORMED),
+        (_, None) => (text, None),
+    };
+    let address = address.split(['/', '?', '#']).next().unwrap_or_default();
+    // gRPC reads a missing host as localhost.
+    let host_default = if address.starts_with(':') { "localhost" } else { "" };
+    let authority: http::uri::Authority =
+        format!("{host_default}{address}").parse().map_err(|_| MALFORMED)?;
+    let has_port = authority.as_str().rsplit('@').next() != Some(authority.host());
+    if authority.host().is_empty() || authority.host().contains([';', '$']) {
+        return Err(MALFORMED);
+    }
+    match (authority.port_u16(), port_default) {
+        (None | Some(0), _) if has_port => {
+            Err("has an invalid port; write http://host:port with a port from 1 to 65535")
+        }
+        (None, Some(port)) => Ok(format!("http://{authority}:{port}")),
+        _ => Ok(format!("http://{authority}")),
+    }
+}

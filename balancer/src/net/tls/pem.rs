@@ -1,0 +1,135 @@
+//! Reads certificates and private keys from PEM or DER files, and names the cause if a file holds something else.
+
+use std::path::Path;
+
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::input_file::{self, Streams};
+
+/// Maximum size of a certificate or key file. A chain takes a few kilobytes.
+const MEBIBYTES_MAX: u64 = 1;
+
+/// The first byte of every DER certificate and key.
+const DER_SEQUENCE: u8 = 0x30;
+
+const ENCRYPTED: &str =
+    "the key is protected by a passphrase; decrypt it with: openssl pkey -in FILE -out NEW_FILE";
+
+/// The text between a BEGIN line and its END line.
+struct Block {
+    label: String,
+    body: String,
+}
+
+enum Contents {
+    Pem(Vec<Block>),
+    Der(Vec<u8>),
+}
+
+/// Returns the certificates in the order of the file. The list is never empty.
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let blocks = match contents(path, "a certificate")? {
+        Contents::Pem(blocks) => blocks,
+        Contents::Der(bytes) => {
+            return match x509_parser::parse_x509_certificate(&bytes) {
+                Ok(([], _)) => Ok(vec![CertificateDer::from(bytes.clone())]),
+                _ => Err(binary("certificate")),
+            };
+        }
+    };
+    let chain = blocks.iter().filter(|block| block.label == "CERTIFICATE").map(Block::decode);
+    let chain = chain.collect::<Result<Vec<_>, _>>()?;
+    if chain.is_empty() {
+        return Err(format!("contains no certificate; {}", describe(&blocks, "CERTIFICATE")));
+    }
+    Ok(chain)
+}
+
+/// Returns the first private key of the file.
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+    let blocks = match contents(path, "a private key")? {
+        Contents::Pem(blocks) => blocks,
+        Contents::Der(bytes) => {
+            return PrivateKeyDer::try_from(bytes).map_err(|_| binary("unencrypted private key"));
+        }
+    };
+    let is_key =
+        |block: &&Block| matches!(&*block.label, "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY");
+    match blocks.iter().find(is_key) {
+        Some(block) if block.body.contains("ENCRYPTED") && block.body.contains("Proc-Type:") => {
+            Err(ENCRYPTED.into())
+        }
+        Some(block) => block.decode(),
+        None if blocks.iter().any(|block| block.label == "ENCRYPTED PRIVATE KEY") => Err(ENCRYPTED.into()),
+        None => Err(format!("contains no private key; {}", describe(&blocks, "PRIVATE KEY"))),
+    }
+}
+
+fn contents(path: &Path, what: &str) -> Result<Contents, String> {
+    let bytes = input_file::read(path, MEBIBYTES_MAX, Streams::Refuse)
+        .map_err(|error| format!("cannot read {what} in PEM: {error}"))?;
+    // The text around the blocks may be in any encoding.
+    let text = input_file::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let blocks = blocks(&text)?;
+    let is_der = blocks.is_empty() && bytes.first() == Some(&DER_SEQUENCE);
+    Ok(if is_der { Contents::Der(bytes) } else { Contents::Pem(blocks) })
+}
+
+/// Finds the blocks wherever they are. Pasting and concatenating often add indentation or byte order marks, or remove
+/// line breaks.
+fn blocks(text: &str) -> Result<Vec<Block>, String> {
+    let text = text.replace("\\r", "").replace("\\n", "\n");
+    let (mut blocks, mut rest) = (Vec::new(), text.as_str());
+    while let Some((before, after)) = rest.split_once("-----BEGIN ") {
+        rest = after;
+        let is_comment = before.rsplit(['\n', '\r']).next().is_some_and(|line| line.contains('#'));
+        if is_comment {
+            continue;
+        }
+        let block = after.split_once("-----").and_then(|(label, after)| {
+            let (body, after) = after.split_once(&format!("-----END {label}-----"))?;
+            Some((Block { label: label.to_owned(), body: body.to_owned() }, after))
+        });
+        let (block, after) = block.ok_or("the file is incomplete: a BEGIN line has no matching END line")?;
+        blocks.push(block);
+        rest = after;
+    }
+    Ok(blocks)
+}
+
+impl Block {
+    fn decode<T: PemObject>(&self) -> Result<T, String> {
+        let (label, base64) = (&self.label, self.body.split_whitespace().collect::<String>());
+        T::from_pem_slice(format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----\n").as_bytes())
+            .map_err(|_| {
+                format!("its {label} block is damaged: the text is not valid base64; copy the file again")
+            })
+    }
+}
+
+/// Says what a file holds instead of a block with the label `wanted`.
+fn describe(blocks: &[Block], wanted: &str) -> String {
+    let found = match blocks.first().map_or("", |block| block.label.as_str()) {
+        "CERTIFICATE" => "it holds a certificate, so cert and key may be swapped",
+        "OPENSSH PRIVATE KEY" => "it holds an SSH key, which TLS cannot use",
+        "PKCS7" => "it holds a PKCS#7 bundle; convert it with: openssl pkcs7 -print_certs -in FILE",
+        "TRUSTED CERTIFICATE" => "it is in OpenSSL's trust format; convert it with: openssl x509 -in FILE",
+        label if label.ends_with("PRIVATE KEY") && wanted == "CERTIFICATE" => {
+            "it holds a private key, so cert and key may be swapped"
+        }
+        label if label.ends_with("PUBLIC KEY") => "it holds a public key",
+        label if label.ends_with("REQUEST") => {
+            "it holds a signing request; use the file that the authority returned"
+        }
+        _ => return format!("PEM begins with -----BEGIN {wanted}-----"),
+    };
+    found.to_owned()
+}
+
+fn binary(wanted: &str) -> String {
+    format!(
+        "the file is binary, but not a single {wanted} in DER; convert a PKCS#12 file (.p12, .pfx) with: \
+         openssl pkcs12 -in FILE -nodes -out NEW_FILE"
+    )
+}

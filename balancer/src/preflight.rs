@@ -1,0 +1,106 @@
+//! Checks a configuration against this machine: certificates, output paths and addresses.
+//!
+//! `balancer check`, startup and reloads all use it, so that they agree. It leaves no file or socket behind.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
+
+use nix::unistd::{AccessFlags, access};
+use socket2::{Domain, Socket, Type};
+
+use crate::config::Config;
+use crate::net::tls::Certificates;
+use crate::telemetry::access::Sink;
+
+/// The findings of [`check`].
+#[derive(Default)]
+pub struct Report {
+    /// Reasons why the balancer cannot start.
+    pub errors: Vec<String>,
+    /// Problems that do not prevent a start.
+    pub warnings: Vec<String>,
+    /// Addresses on which a process listens. That may be the balancer that runs with this configuration.
+    pub in_use: Vec<SocketAddr>,
+}
+
+pub fn check(config: &Config) -> Report {
+    let mut report = Report::default();
+    for listener in &config.listeners {
+        match listener.tls.as_ref().map(Certificates::load) {
+            Some(Ok(certificates)) => report.warnings.extend(certificates.warnings()),
+            Some(Err(error)) => {
+                report.errors.push(format!("cannot set up TLS on {}: {error}", listener.address))
+            }
+            None => {}
+        }
+        report.address(listener.address, "requests");
+    }
+    report.address(config.admin, "admin");
+    if let Some(directory) = &config.state_dir {
+        report.state_dir(directory);
+    }
+    if let Some(Sink::File(path)) = &config.access_log
+        && let Err(error) = can_append(path, config.state_dir.as_deref())
+    {
+        let remedy = "choose a file in a directory that exists and is writable";
+        report.errors.push(format!("accessLog: cannot open the access log {path:?}: {error}; {remedy}"));
+    }
+    report
+}
+
+impl Report {
+    fn address(&mut self, address: SocketAddr, purpose: &str) {
+        // The socket never listens, so it takes no connections from a running balancer.
+        let bound = Socket::new(Domain::for_address(address), Type::STREAM, None).and_then(|socket| {
+            socket.set_reuse_address(true)?;
+            socket.bind(&address.into())
+        });
+        let Err(error) = bound else { return };
+        let remedy = match error.kind() {
+            ErrorKind::AddrInUse => return self.in_use.push(address),
+            ErrorKind::PermissionDenied => "use a port above 1023, or grant CAP_NET_BIND_SERVICE",
+            _ => "use an address of this machine, or 0.0.0.0",
+        };
+        self.errors.push(format!("cannot listen on {address} for {purpose}: {error}; {remedy}"));
+    }
+
+    fn state_dir(&mut self, directory: &Path) {
+        let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+        let Err(error) = can_create_in(existing) else { return };
+        let message = format!("stateDir: cannot use the state directory {directory:?}: {error}");
+        match directory.is_dir() {
+            true => self.warnings.push(format!("{message}; endpoints will not be saved")),
+            false => self.errors.push(format!("{message}; choose a writable directory")),
+        }
+    }
+}
+
+/// `state_dir` is created before the log is opened, so the log may be inside it.
+fn can_append(path: &Path, state_dir: Option<&Path>) -> io::Result<()> {
+    let directory = path.parent().unwrap_or(Path::new("."));
+    match fs::metadata(path) {
+        // Opening and closing a FIFO would end its reader.
+        Ok(metadata) if metadata.file_type().is_fifo() => Ok(access(path, AccessFlags::W_OK)?),
+        Ok(_) => OpenOptions::new().append(true).open(path).map(drop),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        Err(_) if path.as_os_str().as_encoded_bytes().ends_with(b"/") => Err(ErrorKind::IsADirectory.into()),
+        Err(_) if path.is_symlink() => can_append(&directory.join(fs::read_link(path)?), state_dir),
+        Err(_) if directory.as_os_str().is_empty() => can_create_in(Path::new(".")),
+        Err(_) if !directory.exists() && state_dir.is_some_and(|state| state.starts_with(directory)) => {
+            Ok(())
+        }
+        Err(_) => can_create_in(directory),
+    }
+}
+
+/// Creates and removes a file. Permission bits alone do not reveal a read-only or virtual file system.
+fn can_create_in(directory: &Path) -> io::Result<()> {
+    let probe = directory.join(format!(".balancer-{}", uuid::Uuid::new_v4().simple()));
+    fs::File::create_new(&probe)?;
+    // An append-only directory refuses the removal, but is usable.
+    let _ = fs::remove_file(probe);
+    Ok(())
+}
