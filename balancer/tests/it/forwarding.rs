@@ -96,8 +96,13 @@ async fn reload_changes_the_trusted_proxies_of_open_connections() {
     {
         std::fs::write(&file, format!("{config}{key}\n")).unwrap();
         assert_eq!(client::post(lb.admin, "/v1/reload", "").await.unwrap().status, 200);
-        let response = client.send(request(Method::GET, "/", &[("x-forwarded-proto", "https")], "")).await;
-        assert_eq!(response.unwrap().header("location"), format!("{scheme}://shop.example/new"), "{key}");
+        // The workers receive the new table shortly after the reload returns.
+        eventually(&format!("{key:?} gives {scheme}"), async || {
+            let response =
+                client.send(request(Method::GET, "/", &[("x-forwarded-proto", "https")], "")).await;
+            response.unwrap().header("location") == format!("{scheme}://shop.example/new")
+        })
+        .await;
     }
 }
 
