@@ -12,6 +12,7 @@ mod lifecycle;
 mod load;
 mod partition;
 mod promql;
+mod released_api;
 mod restarts;
 mod scrape;
 mod support;
