@@ -30,6 +30,23 @@ everything 10 4
 END
 }
 
+# The release that a running cluster must be able to upgrade from.
+released=2682011
+released_bin=$cache/flux-$released/cluster
+
+# Builds the release once, unoptimised, and keeps only its executable.
+build_released() {
+    [[ ! -x $released_bin ]] || return 0
+    local src=$cache/flux-$released/src
+    git cat-file -e "$released^{commit}" || { echo "commit $released is missing: run git fetch --unshallow" && return 1; }
+    rm -rf "$src"
+    mkdir -p "$src"
+    git archive "$released" | tar -x -C "$src"
+    (cd "$src" && CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster)
+    mv "$src/target/debug/cluster" "$released_bin"
+    rm -rf "$src"
+}
+
 # Runs every section to its end. The figures mean something only on an idle machine.
 benchmark_smoke_tests() {
     "$bin/cluster" bench registry --quick --require-etcd
@@ -37,11 +54,13 @@ benchmark_smoke_tests() {
 }
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests --bins
+step "build of $released" build_released
 
 in_background simulation
 
 step "fault runs of 60 s" long_fault_runs
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
+step "upgrade from $released under load" "$bin/jepsen" upgrade --from "$released_bin"
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1

@@ -3,9 +3,15 @@
 
 logs=$(mktemp -d)
 background_pid=
+# Holds the name of the running step. Background steps have a file of their own.
+running=$logs/foreground
 
 cleanup() {
     [[ -z $background_pid ]] || kill -- "-$background_pid" 2>/dev/null || true
+    local file
+    for file in "$logs/foreground" "$logs/background"; do
+        [[ ! -e $file ]] || echo "[$SECONDS s] interrupted: $(<"$file")"
+    done
     rm -rf "$logs"
 }
 trap cleanup EXIT
@@ -18,11 +24,13 @@ step() {
     [[ -z $background_pid ]] || kill -0 "$background_pid" 2>/dev/null || wait_for_background
     log=$(mktemp -p "$logs")
     echo "[$SECONDS s] started: $name"
+    echo "$name" >"$running"
     # In `command || ...`, bash would ignore failures inside a function.
     set +e
     (set -e && "$@") >"$log" 2>&1 </dev/null
     status=$?
     set -e
+    rm "$running"
     if ((status != 0)); then
         cat "$log"
         echo "[$SECONDS s] FAILED with exit code $status: $name"
@@ -37,7 +45,7 @@ step() {
 in_background() {
     # A process group of its own lets `cleanup` end every child. A new session would get its own CPU share.
     set -m
-    (chrt --idle --pid 0 "$BASHPID" && "$1") </dev/null &
+    (chrt --idle --pid 0 "$BASHPID" && running=$logs/background "$1") </dev/null &
     background_pid=$!
     set +m
 }

@@ -4,22 +4,38 @@
 deny_version=0.19.0
 deny_root=$cache/flux-cargo-deny-$deny_version
 
-install_tools() {
-    # Compilers for jemalloc and the fuzzer, tools for disk and network faults, and the benchmarks' baselines.
-    local wanted=(
-        cc:build-essential c++:build-essential make:build-essential chrt:util-linux mkfs.ext4:e2fsprogs
-        mkfs.xfs:xfsprogs mount:mount strace:strace ip:iproute2 curl:curl python3:python3-venv
-        shellcheck:shellcheck etcd:etcd-server haproxy:haproxy nginx:nginx-light
-    )
-    for tool in "${wanted[@]}"; do
-        command -v "${tool%:*}" >/dev/null && continue
-        apt-get update -qq
-        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${wanted[@]#*:}"
-        break
+# Compilers for jemalloc and the fuzzer, tools for disk and network faults, and the benchmarks' baselines, as PROGRAM:PACKAGE.
+debian_tools=(
+    cc:build-essential c++:build-essential make:build-essential git:git chrt:util-linux mkfs.ext4:e2fsprogs
+    mkfs.xfs:xfsprogs mount:mount strace:strace ip:iproute2 curl:curl python3:python3-venv
+    shellcheck:shellcheck etcd:etcd-server haproxy:haproxy nginx:nginx-light
+)
+
+# Prints the tools that are not installed.
+missing_tools() {
+    local tool
+    for tool in "${debian_tools[@]}"; do
+        command -v "${tool%:*}" >/dev/null || echo "${tool%:*} (package ${tool#*:})"
     done
+    # Without python3-venv, Debian's Python has the venv module but cannot install pip into an environment.
+    python3 -c 'import venv, ensurepip' 2>/dev/null || echo "Python's venv module (package python3-venv)"
+}
+
+install_tools() {
+    local missing
+    if [[ -n $(missing_tools) ]]; then
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${debian_tools[@]#*:}"
+        missing=$(missing_tools)
+        if [[ -n $missing ]]; then
+            printf 'Still missing after the installation. Check that PATH includes /usr/sbin:\n%s\n' "$missing"
+            return 1
+        fi
+    fi
 
     # Debian has no cargo-deny, and building it takes minutes, so prefer conda-forge's.
     [[ -x $deny_root/bin/cargo-deny ]] ||
         { command -v micromamba >/dev/null && micromamba create -q -y -p "$deny_root" -c conda-forge "cargo-deny=$deny_version"; } ||
         cargo install --quiet --debug --locked --root "$deny_root" cargo-deny --version "$deny_version"
+    "$deny_root/bin/cargo-deny" --version
 }

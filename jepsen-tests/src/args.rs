@@ -27,6 +27,9 @@ pub enum Command {
     Proxy(ProxyArgs),
     /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),
+    /// Start a cluster from an earlier build and replace one process at a time with this build, under load. Check that
+    /// no request fails and no acknowledged write is lost.
+    Upgrade(UpgradeArgs),
     /// Alternate between `run` with each profile and `proxy`, with consecutive seeds, until the time is up. Print a
     /// summary.
     Soak(SoakArgs),
@@ -156,6 +159,16 @@ pub struct PowerCutsArgs {
     /// Log every power cut.
     #[arg(long, short)]
     pub verbose: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct UpgradeArgs {
+    /// The `cluster` executable of the earlier build.
+    #[arg(long, value_name = "BINARY")]
+    pub from: PathBuf,
+    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

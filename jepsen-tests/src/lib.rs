@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! run          I/O: cluster, clients, watchers, nemesis, recorder; power-loss and proxy tests
+//! upgrade      a rolling upgrade from an earlier build, under load
 //! plan         pure generators: client operations and fault schedules, derived from one seed
 //! artifacts    reads the files of a run and passes them to the checkers
 //! checker      pure: turns a history and watch transcripts into violations
@@ -29,5 +30,6 @@ pub mod report;
 pub mod run;
 pub mod traffic;
 pub mod transcript;
+pub mod upgrade;
 
 pub use kernel::machine::attach as attach_machine;

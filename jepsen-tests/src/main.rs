@@ -24,7 +24,7 @@ mod args;
 #[cfg(test)]
 mod tests;
 
-use args::{Args, Command, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs};
+use args::{Args, Command, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs, UpgradeArgs};
 
 /// The nodes run inside this binary, so it uses the same allocator as the released servers.
 #[global_allocator]
@@ -43,6 +43,7 @@ fn main() -> ExitCode {
         Command::Run(args) => run_command(&args, std::env::args().collect()),
         Command::Proxy(args) => proxy_command(&args, std::env::args().collect()),
         Command::PowerCuts(args) => power_cuts_command(&args),
+        Command::Upgrade(args) => upgrade_command(&args),
         Command::Soak(args) => soak_command(&args),
         Command::Replay { file } => replay_command(&file),
         Command::Check { file } => check_command(&file),
@@ -350,6 +351,26 @@ fn power_cuts_command(args: &PowerCutsArgs) -> anyhow::Result<bool> {
     }
     println!("{sum}");
     Ok(passed)
+}
+
+fn upgrade_command(args: &UpgradeArgs) -> anyhow::Result<bool> {
+    log_to_stderr(false);
+    let from =
+        args.from.canonicalize().with_context(|| format!("cannot open --from {}", args.from.display()))?;
+    let dir = args.dir.clone().unwrap_or_else(|| temporary_dir(0));
+    match runtime()?.block_on(jepsen_tests::upgrade::run(&from, &dir)) {
+        Ok(totals) => {
+            if args.dir.is_none() {
+                std::fs::remove_dir_all(&dir)?;
+            }
+            println!("passed: {totals}");
+            Ok(true)
+        }
+        Err(error) => {
+            println!("kept: {}\nFAILED: {error:#}", dir.display());
+            Ok(false)
+        }
+    }
 }
 
 fn log_to_stderr(verbose: bool) {

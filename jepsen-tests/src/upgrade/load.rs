@@ -1,0 +1,211 @@
+//! The load during an upgrade: HTTP requests through the balancers, and registry writes. The first failure is kept.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use flux::{Client, Instance, Status, Transport, WriteOptions};
+use http::{Method, Request};
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::{
+    client::legacy::{self, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use tokio::{
+    sync::{RwLock, RwLockWriteGuard},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{POLL_INTERVAL, TIMEOUT};
+
+/// Delay between two requests of one client.
+const PAUSE: Duration = Duration::from_millis(10);
+/// The instances that each writer updates in turn. It reads each before it overwrites it, so every write is checked.
+const KEYS: u64 = 16;
+
+/// The size of a successful run.
+#[derive(Debug)]
+pub struct Totals {
+    requests: u64,
+    writes: u64,
+}
+
+impl fmt::Display for Totals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} requests, none failed; {} writes, none failed or lost", self.requests, self.writes)
+    }
+}
+
+/// The running clients. Dropping it stops them.
+pub(super) struct Load {
+    shared: Arc<Shared>,
+    /// Each writer returns its last acknowledged records.
+    clients: JoinSet<Vec<Instance>>,
+}
+
+struct Shared {
+    balancers: Vec<Balancer>,
+    writes: AtomicU64,
+    failure: OnceLock<String>,
+    stop: CancellationToken,
+}
+
+struct Balancer {
+    name: String,
+    url: String,
+    /// Each request holds a read lock.
+    in_service: RwLock<()>,
+    requests: AtomicU64,
+}
+
+impl Load {
+    /// Starts a GET and a POST client for each balancer, given as name and URL, and a writer for each transport.
+    pub fn start(nodes: &[String], balancers: Vec<(String, String)>) -> Result<Load> {
+        let balancer =
+            |(name, url)| Balancer { name, url, in_service: RwLock::default(), requests: 0.into() };
+        let shared = Arc::new(Shared {
+            balancers: balancers.into_iter().map(balancer).collect(),
+            writes: 0.into(),
+            failure: OnceLock::new(),
+            stop: CancellationToken::new(),
+        });
+        let mut clients = JoinSet::new();
+        for index in 0..shared.balancers.len() {
+            for method in [Method::GET, Method::POST] {
+                let shared = shared.clone();
+                clients.spawn(async move {
+                    shared.record(shared.send_requests(&shared.balancers[index], method).await);
+                    Vec::new()
+                });
+            }
+        }
+        for transport in [Transport::Grpc, Transport::Rest] {
+            let client = Client::builder(nodes).transport(transport).call_timeout(TIMEOUT).build()?;
+            let shared = shared.clone();
+            clients.spawn(async move { shared.record(shared.write(&client, transport).await) });
+        }
+        Ok(Load { shared, clients })
+    }
+
+    /// If `name` is a balancer, waits for its requests to finish and sends it no more until the guard is dropped. In
+    /// production, whatever spreads clients over the balancers does this.
+    pub async fn withhold_requests(&self, name: &str) -> Option<RwLockWriteGuard<'_, ()>> {
+        Some(self.shared.balancers.iter().find(|balancer| balancer.name == name)?.in_service.write().await)
+    }
+
+    /// Waits for `count` more writes and as many requests through each balancer. Fails if any client has failed.
+    pub async fn await_progress(&self, count: u64) -> Result<()> {
+        let Shared { balancers, writes, failure, .. } = &*self.shared;
+        let counters = balancers.iter().map(|balancer| &balancer.requests).chain([writes]);
+        let goals: Vec<_> =
+            counters.map(|counter| (counter, counter.load(Ordering::Relaxed) + count)).collect();
+        let deadline = Instant::now() + 2 * TIMEOUT;
+        loop {
+            if let Some(failure) = failure.get() {
+                bail!("{failure}");
+            }
+            if goals.iter().all(|(counter, goal)| counter.load(Ordering::Relaxed) >= *goal) {
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "the clients made too little progress");
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Stops the clients, and checks that their last writes can be read.
+    pub async fn finish(self, nodes: &[String]) -> Result<Totals> {
+        let Load { shared, clients } = self;
+        shared.stop.cancel();
+        let acknowledged = clients.join_all().await.concat();
+        if let Some(failure) = shared.failure.get() {
+            bail!("{failure}");
+        }
+        let client = Client::builder(nodes).call_timeout(TIMEOUT).build()?;
+        for record in &acknowledged {
+            check_stored(&client, record).await?;
+        }
+        let requests =
+            shared.balancers.iter().map(|balancer| balancer.requests.load(Ordering::Relaxed)).sum();
+        Ok(Totals { requests, writes: shared.writes.load(Ordering::Relaxed) })
+    }
+}
+
+impl Shared {
+    fn record<T: Default>(&self, result: Result<T>) -> T {
+        result.unwrap_or_else(|error| {
+            self.failure.get_or_init(|| format!("{error:#}"));
+            T::default()
+        })
+    }
+
+    async fn send_requests(&self, balancer: &Balancer, method: Method) -> Result<()> {
+        let new_client = || legacy::Client::builder(TokioExecutor::new()).build_http();
+        let mut client: legacy::Client<HttpConnector, Full<Bytes>> = new_client();
+        while !self.stop.is_cancelled() {
+            let in_service = match balancer.in_service.try_read() {
+                Ok(guard) => guard,
+                Err(_) => {
+                    client = new_client(); // the balancer restarts, which closes its connections
+                    balancer.in_service.read().await
+                }
+            };
+            let (path, body) = if method == Method::POST { ("/echo", "payload") } else { ("/", "") };
+            let request = Request::builder().method(&method).uri(format!("{}{path}", balancer.url));
+            let exchange = async {
+                let response = client.request(request.body(Full::from(body))?).await?;
+                let (status, received) =
+                    (response.status(), response.into_body().collect().await?.to_bytes());
+                ensure!(status == 200, "{status}: {}", String::from_utf8_lossy(&received));
+                Ok(())
+            };
+            let result = timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+            result.with_context(|| format!("a {method} request through {} failed", balancer.name))?;
+            balancer.requests.fetch_add(1, Ordering::Relaxed);
+            drop(in_service);
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, client: &Client, transport: Transport) -> Result<Vec<Instance>> {
+        let (mut acknowledged, mut number) = (BTreeMap::new(), 0);
+        while !self.stop.is_cancelled() {
+            let key = number % KEYS;
+            if let Some(record) = acknowledged.get(&key) {
+                check_stored(client, record).await?;
+            }
+            // In maintenance, so that no balancer sends requests to it.
+            let instance = Instance::new("upgrade-writes", "127.0.0.1", 9)
+                .id(format!("{transport}-{key}"))
+                .url(format!("http://127.0.0.1:9/{transport}-{key}"))
+                .status(Status::Maintenance)
+                .ttl(Duration::from_secs(3_600))
+                .version(number.to_string());
+            let written = client.put(&instance, WriteOptions::default()).await;
+            acknowledged
+                .insert(key, written.with_context(|| format!("a write over {transport} failed"))?.value);
+            self.writes.fetch_add(1, Ordering::Relaxed);
+            number += 1;
+            sleep(PAUSE).await;
+        }
+        Ok(acknowledged.into_values().collect())
+    }
+}
+
+/// Fails unless a linearizable read returns `record`.
+async fn check_stored(client: &Client, record: &Instance) -> Result<()> {
+    let read = client.get(&record.id).await;
+    let found = read.with_context(|| format!("cannot read the acknowledged write of {}", record.id))?.value;
+    ensure!(found == *record, "an acknowledged write was lost: expected {record:?}, found {found:?}");
+    Ok(())
+}
