@@ -29,6 +29,7 @@ mod rest;
 mod scrape;
 mod serve;
 mod slow_consumer;
+mod startup;
 mod suspicious;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ use registry_core::{
 };
 use reply::Problem;
 pub use serve::serve;
+pub use startup::Startup;
 
 /// Maximum number of records to encode on a worker thread. This many take a few milliseconds, and peers expect a
 /// heartbeat every 100 ms.

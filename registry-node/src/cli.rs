@@ -1,10 +1,14 @@
 //! Parses and validates flags and environment variables, and converts them to a `Config`.
 
+mod values;
+
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Arg, CommandFactory, Parser, Subcommand, ValueEnum, builder::TypedValueParser};
 use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
 use registry_core::config::{Advertise, Config, Limits, Origin, Timers};
+
+use self::values::{NO_MEMBER, Value, number};
 
 /// Upper bound for the Raft timers. A longer failover time is of no practical use, and the bound keeps the timeouts
 /// that are multiples of these timers from overflowing.
@@ -18,6 +22,7 @@ const TIMER_MS_MAX: u64 = 600_000;
     name = "registry-node",
     version,
     args_conflicts_with_subcommands = true,
+    mut_args = values::ignore_unset_variable,
     after_help = "Exit codes of a node: 0 clean shutdown; 2 or 64 invalid arguments; 78 operator action required, see the log; \
                   74 disk I/O error; 1 other error. Restart automatically only after 1 or 74."
 )]
@@ -26,7 +31,7 @@ pub struct Args {
     #[command(subcommand)]
     pub command: Option<Command>,
     /// Node id. Ids cannot be reused: a node that lost its data directory must rejoin with a new id
-    #[arg(long, env = "REGISTRY_ID", default_value_t = 1)]
+    #[arg(long, env = "REGISTRY_ID", default_value_t = 1, value_parser = Value(values::node_id))]
     pub id: u64,
     /// Human-readable node name [default: node-ID]
     #[arg(long, env = "REGISTRY_NAME")]
@@ -35,53 +40,53 @@ pub struct Args {
     #[arg(long, env = "REGISTRY_DIR", default_value = "registry-data")]
     pub dir: PathBuf,
     /// Listen address for REST clients (also accepts gRPC)
-    #[arg(long, env = "REGISTRY_REST", default_value = "127.0.0.1:8081")]
+    #[arg(long, env = "REGISTRY_REST", default_value = "127.0.0.1:8081", value_parser = Value(values::listen_address))]
     pub rest: SocketAddr,
     /// Listen address for gRPC clients (also accepts REST)
-    #[arg(long, env = "REGISTRY_GRPC", default_value = "127.0.0.1:9091")]
+    #[arg(long, env = "REGISTRY_GRPC", default_value = "127.0.0.1:9091", value_parser = Value(values::listen_address))]
     pub grpc: SocketAddr,
     /// Listen address for peers
-    #[arg(long, env = "REGISTRY_PEER", default_value = "127.0.0.1:7091")]
+    #[arg(long, env = "REGISTRY_PEER", default_value = "127.0.0.1:7091", value_parser = Value(values::listen_address))]
     pub peer: SocketAddr,
     /// Host name or IP address to advertise to clients and peers. Required when listening on 0.0.0.0 or `[::]`
     #[arg(long, env = "REGISTRY_ADVERTISE")]
     pub advertise: Option<String>,
     /// Initial cluster members, including this node: ID=HOST:PEER_PORT,... [default: this node only]
-    #[arg(long, env = "REGISTRY_MEMBERS", value_delimiter = ',', value_parser = parse_member)]
+    #[arg(long, env = "REGISTRY_MEMBERS", value_delimiter = ',', value_parser = Value(values::member))]
     pub members: Vec<(u64, String)>,
     /// Join a running cluster as a learner, through the peer address of any member
-    #[arg(long, env = "REGISTRY_JOIN", value_name = "HOST:PEER_PORT", conflicts_with = "members")]
+    #[arg(long, env = "REGISTRY_JOIN", value_name = "HOST:PEER_PORT", conflicts_with = "members", value_parser = Value(values::peer_address))]
     pub join: Option<String>,
     /// Connect to peers at these addresses instead of their advertised ones: ID=HOST:PORT,...
-    #[arg(long, env = "REGISTRY_PEER_OVERRIDE", value_delimiter = ',', value_parser = parse_member)]
+    #[arg(long, env = "REGISTRY_PEER_OVERRIDE", value_delimiter = ',', value_parser = Value(values::member))]
     pub peer_override: Vec<(u64, String)>,
     /// Raft heartbeat interval in milliseconds
-    #[arg(long, env = "REGISTRY_HEARTBEAT_MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(10..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_HEARTBEAT_MS", default_value_t = 100, value_parser = number::<u64>(10..=TIMER_MS_MAX))]
     pub heartbeat_ms: u64,
     /// Minimum election timeout in milliseconds
-    #[arg(long, env = "REGISTRY_ELECTION_MIN_MS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_ELECTION_MIN_MS", default_value_t = 300, value_parser = number::<u64>(0..=TIMER_MS_MAX))]
     pub election_min_ms: u64,
     /// Maximum election timeout in milliseconds
-    #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = number::<u64>(0..=TIMER_MS_MAX))]
     pub election_max_ms: u64,
     /// Take a snapshot after this many log entries, or after 64 MiB of entries
-    #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = number::<u64>(1..=u64::MAX))]
     pub snapshot_every: u64,
     /// Log entries to keep after a snapshot, so that a slightly lagging node can catch up from the log
-    #[arg(long, env = "REGISTRY_LOG_KEEP", default_value_t = 1_000)]
+    #[arg(long, env = "REGISTRY_LOG_KEEP", default_value_t = 1_000, value_parser = number(0..=u64::MAX))]
     pub log_keep: u64,
     /// Minimum lease TTL in milliseconds. Must not exceed the default TTL of 30000
-    #[arg(long, env = "REGISTRY_TTL_MIN_MS", default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(100..=30_000))]
+    #[arg(long, env = "REGISTRY_TTL_MIN_MS", default_value_t = 3_000, value_parser = number::<u32>(100..=30_000))]
     pub ttl_min_ms: u32,
     /// Reject writes while the disk of --dir has less free space than this, in MiB. 0 disables the check
-    #[arg(long, env = "REGISTRY_DISK_FREE_MIN_MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(..=1 << 20))]
+    #[arg(long, env = "REGISTRY_DISK_FREE_MIN_MIB", default_value_t = 64, value_parser = number::<u64>(0..=1 << 20))]
     pub disk_free_min_mib: u64,
     /// Size in MiB of a ballast file in --dir, which is released so that the node can start on a full disk. 0 disables
     /// it
-    #[arg(long, env = "REGISTRY_BALLAST_MIB", default_value_t = 16, value_parser = clap::value_parser!(u64).range(..=1 << 10))]
+    #[arg(long, env = "REGISTRY_BALLAST_MIB", default_value_t = 16, value_parser = number::<u64>(0..=1 << 10))]
     pub ballast_mib: u64,
     /// Threads that serve clients and peers. Storage uses separate threads [default: half of the CPU cores, at least 1]
-    #[arg(long, env = "REGISTRY_WORKER_THREADS", value_parser = clap::value_parser!(u16).range(1..=1_024))]
+    #[arg(long, env = "REGISTRY_WORKER_THREADS", value_parser = number::<u16>(1..=1_024))]
     pub worker_threads: Option<u16>,
     /// Limits
     #[command(flatten)]
@@ -99,7 +104,7 @@ pub struct LimitArgs {
     #[arg(long, env = "REGISTRY_PEER_CONNECTIONS_MAX", default_value_t = 256, value_parser = at_least(16))]
     pub peer_connections_max: u64,
     /// Maximum watch and pipeline streams per connection. HTTP/2 allows 12.5% more streams for unary calls
-    #[arg(long, env = "REGISTRY_STREAMS_PER_CONNECTION_MAX", default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, env = "REGISTRY_STREAMS_PER_CONNECTION_MAX", default_value_t = 1_024, value_parser = number::<u32>(1..=u32::MAX))]
     pub streams_per_connection_max: u32,
     /// Timeout for a connection's first bytes, and for the headers of its first request, in milliseconds
     #[arg(long, env = "REGISTRY_HEAD_TIMEOUT_MS", default_value_t = 10_000, value_parser = at_least(100))]
@@ -130,16 +135,24 @@ pub struct LimitArgs {
     #[arg(long, env = "REGISTRY_MESSAGE_BYTES_MAX", default_value_t = 1 << 20, value_parser = at_least(32 << 10))]
     pub message_bytes_max: u64,
     /// Maximum record size in bytes, counted as the length of its strings plus 8 bytes per string
-    #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = clap::value_parser!(u64).range(1_024..=24 << 10))]
+    #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = number::<u64>(1_024..=24 << 10))]
     pub record_bytes_max: u64,
     /// Omit `service_registry_instance_alive`, which has one series per instance, from /metrics
     #[arg(long, env = "REGISTRY_NO_INSTANCE_METRICS", value_parser = clap::builder::BoolishValueParser::new())]
     pub no_instance_metrics: bool,
 }
 
-fn at_least(min: u64) -> clap::builder::RangedU64ValueParser {
+fn at_least(min: u64) -> impl TypedValueParser<Value = u64> {
     // The upper bound exceeds any practical value and fits in a usize on every platform.
-    clap::builder::RangedU64ValueParser::new().range(min..=1 << 31)
+    number(min..=1 << 31)
+}
+
+/// Returns the names of the `REGISTRY_*` variables that belong to a flag but hold a service link, and are ignored.
+pub fn ignored_variables() -> Vec<String> {
+    let command = Args::command();
+    let flags = command.get_arguments().filter_map(Arg::get_long);
+    let names = flags.map(|flag| format!("REGISTRY_{}", flag.to_uppercase().replace('-', "_")));
+    names.filter(|name| std::env::var(name).is_ok_and(|value| values::is_service_link(&value))).collect()
 }
 
 impl Args {
@@ -202,22 +215,11 @@ pub struct RecoverArgs {
     /// The data directory (--dir) of the surviving node
     pub dir: PathBuf,
     /// The node's id in the new cluster [default: its previous id]
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_parser = number::<u64>(1..=u64::MAX))]
     pub id: Option<u64>,
     /// Perform the recovery instead of only describing it
     #[arg(long)]
     pub yes: bool,
-}
-
-fn parse_member(text: &str) -> Result<(u64, String), String> {
-    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT, such as 2=10.0.0.2:7091")?;
-    let id = id.trim().parse().map_err(|_| format!("invalid node id {id:?}: expected a positive integer"))?;
-    let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-    match (id, port) {
-        (0, _) => Err("invalid node id 0: ids start at 1".into()),
-        (_, None) => Err(format!("{address:?} has no port: expected HOST:PORT")),
-        _ => Ok((id, address.trim().into())),
-    }
 }
 
 /// An invalid flag value or combination of flags.
@@ -236,6 +238,9 @@ pub enum Error {
         /// The ids in `--members`.
         members: Vec<u64>,
     },
+    /// `--members` is given but empty.
+    #[error("--members lists no node: expected ID=HOST:PEER_PORT,..., or omit the flag for a cluster of one")]
+    NoMembers,
     /// `--members` contains a duplicate id.
     #[error("--members lists node {0} twice: list each member once")]
     Duplicate(u64),
@@ -275,7 +280,7 @@ impl Args {
             origin: self.origin()?,
             timers: self.timers()?,
             limits: self.limits(),
-            peer_override: self.peer_override.into_iter().collect(),
+            peer_override: self.peer_override.into_iter().filter(|member| *member != NO_MEMBER).collect(),
             snapshot_every: self.snapshot_every,
             log_keep: self.log_keep,
             feature_level: FEATURE_LEVEL,
@@ -313,7 +318,7 @@ impl Args {
 
     fn url(&self, listen: SocketAddr) -> Result<String, Error> {
         let port = listen.port();
-        let url = match &self.advertise {
+        let url = match self.advertise.as_deref().map(|host| host.trim().trim_end_matches('/')) {
             Some(host) => match host.trim_matches(['[', ']']).parse() {
                 Ok(ip) => format!("http://{}", SocketAddr::new(ip, port)),
                 Err(_) if host.contains([':', '/']) => {
@@ -334,10 +339,13 @@ impl Args {
             return Ok(Origin::Join(peer.clone()));
         }
         let mut members = BTreeMap::new();
-        for (id, address) in &self.members {
+        for (id, address) in self.members.iter().filter(|member| **member != NO_MEMBER) {
             if members.insert(*id, address.clone()).is_some() {
                 return Err(Error::Duplicate(*id));
             }
+        }
+        if members.is_empty() && !self.members.is_empty() {
+            return Err(Error::NoMembers);
         }
         if members.is_empty() {
             members.insert(self.id, self.peer.to_string());

@@ -18,14 +18,14 @@ use registry_core::{
     watch::WatchableStore,
 };
 use registry_storage::{self as storage, Recovered, Space, Store};
-use tokio::{net::TcpListener, runtime};
+use tokio::{net::TcpListener, runtime, task::block_in_place};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, level_filters::LevelFilter, warn};
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
 
 use crate::{
     api,
-    cli::{Args, Command},
+    cli::{self, Args, Command},
     offline,
 };
 
@@ -68,6 +68,12 @@ pub fn main(args: Args) -> ExitCode {
     };
     log_to_stderr();
     flux_runtime::log_panics();
+    for variable in cli::ignored_variables() {
+        warn!(
+            variable,
+            "ignoring a variable that looks like a Kubernetes service link: remove its scheme to use it"
+        );
+    }
     if let Some(bug) = injected {
         error!(%bug, "A BUG IS INJECTED INTO THIS PROCESS: it is for tests only and will lose or corrupt data");
     }
@@ -125,12 +131,24 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let peer = listen("peers", config.peer).await?;
 
     let metrics = Arc::new(Metrics::new());
-    let space = Space::of(&config.dir, config.disk_free_min, config.ballast)
-        .map_err(|source| storage::Error::Io { dir: config.dir.clone(), source })?;
-    let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), exit_on_storage_error)?;
+    let limits = Arc::new(apply_file_limit(config.limits.clone()));
+    let (startup, clients) = (api::Startup::default(), TaskTracker::new());
+    for listener in [listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?] {
+        let (router, limits, metrics) = (startup.router(), limits.clone(), metrics.clone());
+        clients.spawn(api::serve(listener, router, limits, metrics, stop.clone(), clients.clone()));
+    }
+
+    // Opening the store and loading the snapshot can take many seconds. Both leave the worker threads to the probes.
+    let (space, store, recovered) = block_in_place(|| {
+        let space = Space::of(&config.dir, config.disk_free_min, config.ballast)
+            .map_err(|source| storage::Error::Io { dir: config.dir.clone(), source })?;
+        let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), exit_on_storage_error)?;
+        Ok::<_, storage::Error>((space, store, recovered))
+    })?;
     let store = store.within(space.clone());
     tracker.spawn(check_free_space(space, stop.clone()));
     let server = peer_server(&config, &store, &recovered)?;
+    startup.store_opened(server.clone());
     let peers_stop = CancellationToken::new();
     server.serve(peer, &tracker, peers_stop.clone())?;
 
@@ -144,10 +162,11 @@ async fn run(config: Config) -> anyhow::Result<()> {
         server: &server,
         tracker: &tracker,
     };
-    let consensus = tokio::select! {
-        started = Consensus::start(parts) => started?,
-        () = stop.cancelled() => return Ok(()),
+    let starting = Box::pin(stop.run_until_cancelled(Consensus::start(parts)));
+    let Some(started) = block_in_place(|| runtime::Handle::current().block_on(starting)) else {
+        return Ok(());
     };
+    let consensus = started?;
     let (keeper, queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     tracker.spawn(keeper.clone().run(queue, peers_stop.clone(), tracker.clone()));
     let forwarded = keeper.clone();
@@ -156,18 +175,10 @@ async fn run(config: Config) -> anyhow::Result<()> {
         Box::pin(async move { keeper.renew_here(&beats, tokio::time::Instant::now() + GRACE).await })
     }));
 
-    let limits = Arc::new(apply_file_limit(config.limits.clone()));
     let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
     registry.start_deploys(&server, &tracker, peers_stop.clone());
-    // Bind the client ports last. Until then clients get a connection error and fail over immediately.
-    let (rest, grpc) = (listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?);
-    let router = api::router(registry, metrics.clone(), limits.clone());
+    startup.finish(api::router(registry, metrics.clone(), limits.clone()));
     info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), "started");
-    let clients = TaskTracker::new();
-    for listener in [rest, grpc] {
-        let (router, limits, metrics) = (router.clone(), limits.clone(), metrics.clone());
-        clients.spawn(api::serve(listener, router, limits, metrics, stop.clone(), clients.clone()));
-    }
 
     tokio::select! {
         () = stop.cancelled() => {}

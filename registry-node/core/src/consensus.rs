@@ -12,8 +12,10 @@ mod disk_monitor;
 mod disk_space;
 mod error;
 mod feature_level;
+mod flag_check;
 mod forwarder;
 mod hash_checkpoints;
+mod heartbeat;
 mod leader_calls;
 mod log_store;
 mod low_disk_transfer;
@@ -22,15 +24,18 @@ mod message;
 mod metadata;
 mod network;
 mod offline;
+mod peer_monitor;
 mod peer_port;
 mod peer_server;
 mod peers;
 mod proposer;
 mod quarantine;
+mod readiness;
 mod reads;
 mod repair;
 mod runtime;
 mod snapshot_trigger;
+mod stale_stream;
 mod state_machine;
 mod status;
 #[cfg(any(test, feature = "test-support"))]
@@ -80,9 +85,11 @@ use self::{
     error::stopped,
     forwarder::Forwarder,
     hash_checkpoints::HashCheckpoints,
+    heartbeat::DiskWait,
     log_store::LogStore,
     membership::MEMBERSHIP_TIMEOUT,
     network::{Network, quorum_silence},
+    peer_monitor::Probes,
     peers::Peers,
     proposer::Proposer,
     quarantine::Quarantine,
@@ -92,7 +99,7 @@ use self::{
     types::{LogId, Types},
 };
 use crate::{
-    config::{self, Timers},
+    config::{self, Origin, Timers},
     ordered_watch,
     sim_context::scoped,
     watch::WatchableStore,
@@ -114,6 +121,8 @@ struct Inner {
     id: u64,
     /// This node's advertised addresses.
     own: Address,
+    /// The value of `--members` or `--join`.
+    origin: Origin,
     /// The newest feature level that this binary supports.
     feature_level: u32,
     /// True while a new cluster is raising its feature level for the first time.
@@ -126,6 +135,8 @@ struct Inner {
     proposer: Proposer,
     forwarder: Forwarder,
     peers: Peers,
+    probes: Probes,
+    disk_wait: DiskWait,
     reads: Reads,
     /// This node's catalog hashes, for the corruption check.
     checkpoints: HashCheckpoints,
@@ -189,6 +200,7 @@ impl Consensus {
         let damaged = |what: String| StartError::Damaged { dir: config.dir.clone(), what };
         let is_new = feature_level::is_new_cluster(config, &recovered);
         let bootstrapped = bootstrap::bootstrap(config, &recovered, server, &dial).await?;
+        server.set_startup_phase("loading the snapshot and replaying the log".into());
         let log = LogStore::open(store.clone(), &recovered).await.map_err(damaged)?;
         let mut machine =
             StateMachine::open(watchable.clone(), store.clone(), recovered.snapshot).map_err(damaged)?;
@@ -219,6 +231,7 @@ impl Consensus {
             quarantine: Quarantine::found(recovered.quarantine.as_ref()),
             id: config.id,
             own: Address::of(config),
+            origin: config.origin.clone(),
             feature_level: config.feature_level,
             raising_level: ordered_watch::channel(is_new).0,
             cluster_id: bootstrapped.cluster_id,
@@ -227,6 +240,8 @@ impl Consensus {
             lead: following,
             applied,
             peers,
+            probes: Probes::default(),
+            disk_wait: DiskWait::default(),
             reads,
             checkpoints,
             snapshot_disk_full,
@@ -253,6 +268,7 @@ impl Consensus {
         tracker.spawn(scoped(CorruptionCheck::new(consensus.clone()).run()));
         tracker.spawn(scoped(DiskMonitor::new(consensus.clone()).run()));
         server.open(consensus.clone());
+        tracker.spawn(scoped(consensus.clone().monitor_peers()));
         Ok(consensus)
     }
 
@@ -295,10 +311,12 @@ impl Consensus {
         self.0.halted.get().map_or(Ok(()), |why| Err(Error::NotReady { why: why.clone() }))
     }
 
-    /// Fails if this node has halted or is in quarantine, so that the client can try another node immediately.
+    /// Fails if this node has halted, is in quarantine or has not been added to the cluster, so that the client can try
+    /// another node immediately.
     pub fn check_serving(&self) -> Result<(), Error> {
         self.0.quarantine.check()?;
-        self.check_not_halted()
+        self.check_not_halted()?;
+        self.check_added()
     }
 
     /// Waits until the leader changes, a short retry delay passes or `deadline` is reached.

@@ -111,3 +111,76 @@ fn default_config_matches_default_flags() {
     let config = Args::parse_from(["registry-node"]).check().expect("no flag is required");
     assert_eq!(format!("{config:#?}"), format!("{:#?}", Config::default()));
 }
+
+fn config_of(flags: &[&str]) -> Result<String, String> {
+    let args = Args::try_parse_from(["node"].iter().chain(flags)).map_err(|error| error.to_string())?;
+    args.check().map(|config| format!("{config:?}")).map_err(|error| error.to_string())
+}
+
+#[test]
+fn other_spellings_give_the_same_configuration() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut pick = |choices: &[&'static str]| choices[rng.usize(..choices.len())];
+    let plain = |origin: [&str; 2]| {
+        let rest = ["--id", "2", "--rest", "127.0.0.1:81", "--advertise", "b", "--peer-override", "3=c:73"];
+        config_of(&[&origin[..], &rest].concat()).expect("the plain spelling is valid")
+    };
+    let (listing, joining) = (plain(["--members", "1=a:71,2=[fd00::2]:72"]), plain(["--join", "a:71"]));
+    for _ in 0..200 {
+        let [a, b, c, rest] = [
+            ["a:71", "A:71"],
+            ["[fd00::2]:72", "[FD00::2]:72"],
+            ["c:73", "C:73"],
+            ["127.0.0.1:81", "LocalHost:81"],
+        ]
+        .map(|forms| {
+            let scheme = pick(&["", " ", "http://", " HTTP://"]);
+            [scheme, pick(&forms), pick(&["", "/", " ", "/\n"])].concat()
+        });
+        let (equals, comma, end) =
+            (pick(&["=", " ="]), pick(&[",", ", ", ",\n", ",,"]), pick(&["", ",", ", "]));
+        let members = format!("1{equals}{a}{comma}2{equals}{b}{end}");
+        let (join, overrides) = (format!("{a}{end}"), format!("3{equals}{c}{end}"));
+        let (id, advertise) = (pick(&["2", " 2", "2\n", "02"]), pick(&["b", " b ", "b/"]));
+        for (flag, value, expected) in [("--members", &members, &listing), ("--join", &join, &joining)] {
+            let flags = [
+                flag,
+                value,
+                "--id",
+                id,
+                "--rest",
+                &rest,
+                "--advertise",
+                advertise,
+                "--peer-override",
+                &overrides,
+            ];
+            assert_eq!(config_of(&flags).as_ref(), Ok(expected), "{flags:?}");
+        }
+    }
+}
+
+#[test]
+fn errors_name_the_flag_and_the_fix() {
+    let cases = [
+        ("--heartbeat-ms", "100ms", "a whole number from 10 to 600000, without a unit"),
+        ("--id", "node-1", "expected a positive integer"),
+        ("--rest", "8081", "such as 10.0.0.1:8081"),
+        ("--rest", "registry-1:8081", "set --advertise NAME"),
+        ("--grpc", "https://10.0.0.1:9091", "without a scheme"),
+        ("--join", "registry-1", "has no port: expected HOST:PEER_PORT"),
+        ("--join", "a:7091,b:7091", "expected one address"),
+        ("--join", "fd00::1:7091", "[fd00::2]:7091"),
+        ("--join", "", "expected HOST:PEER_PORT"),
+        ("--members", "1=a:7091 2=b:7091", "with commas"),
+        ("--members", "a:7091", "expected ID=HOST:PORT"),
+        ("--members", "1=:7091", "has no valid host"),
+        ("--members", "1=a:70910", "has no valid port"),
+        ("--members", " , ", "lists no node"),
+        ("--peer-override", "2=a:7091/raft", "has no valid port"),
+    ];
+    for (flag, value, fix) in cases {
+        let why = config_of(&[flag, value]).expect_err(value);
+        assert!(why.contains(flag) && why.contains(fix), "{flag} {value:?}: {why}");
+    }
+}

@@ -327,6 +327,11 @@ impl Store {
         self.wait(|done| Job::Purge { purged, done }).await
     }
 
+    /// Like [`Store::purge`], but returns once the purge is queued. Later calls take effect after it.
+    pub async fn start_purge(&self, purged: Purged) -> io::Result<()> {
+        self.send(Job::Purge { purged, done: Box::new(drop) }).await
+    }
+
     /// Saves a snapshot in place of the previous one. Durable on return. Appends proceed between groups of chunks.
     pub async fn save_snapshot(&self, snapshot: Snapshot) -> io::Result<()> {
         let kept = SnapshotHandle::of(&snapshot);

@@ -24,5 +24,6 @@ mod reads;
 mod registryctl;
 mod requests;
 mod server_sent;
+mod startup;
 mod watches;
 mod wire;

@@ -229,6 +229,23 @@ impl Node {
         self.wait_ready().await;
     }
 
+    /// Sets or removes a flag for the next start.
+    pub fn set_flag(&mut self, flag: &str, value: Option<&str>) {
+        if let Some(at) = self.args.iter().position(|arg| arg == flag) {
+            self.args.drain(at..at + 2);
+        }
+        self.args.extend(value.into_iter().flat_map(|value| [flag.to_owned(), value.to_owned()]));
+    }
+
+    /// Changes all listen addresses for the next start.
+    pub fn move_to_new_ports(&mut self) {
+        let addresses: Vec<String> = free_ports(3).iter().map(|port| format!("{}:{port}", host())).collect();
+        for (flag, address) in ["--rest", "--grpc", "--peer"].into_iter().zip(&addresses) {
+            self.set_flag(flag, Some(address));
+        }
+        (self.rest, self.grpc) = (format!("http://{}", addresses[0]), format!("http://{}", addresses[1]));
+    }
+
     /// Returns the data directory.
     pub fn dir(&self) -> PathBuf {
         let flag = self.args.iter().position(|arg| arg == "--dir").expect("every node has a --dir flag");

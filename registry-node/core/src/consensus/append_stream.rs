@@ -28,6 +28,11 @@ struct Open {
 }
 
 impl AppendStream {
+    /// Returns whether the next append can use an existing stream.
+    pub fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// Sends an append and returns the peer's response.
     pub async fn append(
         &mut self,

@@ -70,6 +70,24 @@ pub enum Error {
         /// That peer's REST address.
         rest: String,
     },
+    /// The directory is empty, and a node in `--members` is in a running cluster that does not list this node.
+    #[error(
+        "{dir} is empty, but node {peer} already belongs to cluster {cluster} and does not list node {id} as a member. \
+         --members only creates a new cluster, from empty directories. To add this node, start it with --join {join} instead. \
+         If node {id} was a member, it has lost its data: replace it by a node with a new id, started with --join", dir = .dir.display()
+    )]
+    NotListed {
+        /// The directory.
+        dir: std::path::PathBuf,
+        /// This node.
+        id: u64,
+        /// The peer that reported the running cluster.
+        peer: u64,
+        /// The id of that cluster.
+        cluster: String,
+        /// That peer's address.
+        join: String,
+    },
     /// The node's id was removed from the cluster it wants to join.
     #[error("cannot join cluster {cluster}: {why}. Start this node again with another --id")]
     Removed {
@@ -154,6 +172,7 @@ pub async fn bootstrap(
 /// Fetches the cluster id from a member. The leader sends all other state once this node has been added.
 async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> Result<Bootstrapped, Error> {
     let refused = |why: String| Error::Join { peer: peer.into(), why };
+    server.set_startup_phase(format!("joining the cluster through {peer}"));
     let mut client = client_at(dial, peer);
     let mut question = tonic::Request::new(pb::IdentifyRequest { from: config.id, joining: true });
     metadata::set_feature_level(question.metadata_mut(), config.feature_level);
@@ -224,7 +243,7 @@ async fn found_cluster(
                 return Ok(Bootstrapped { cluster_id: cluster_id.into(), found_with: Some(found_with) });
             }
         }
-        reminder.waits_for(config, members, &answers);
+        reminder.report(server, waiting_for(config, members, &answers));
         tokio::time::sleep(ROUND).await;
     }
 }
@@ -245,7 +264,7 @@ async fn await_founding(
         if server.identity().is_none() {
             refuse_founding(config, members, &answers)?;
         }
-        reminder.waits_for(config, members, &answers);
+        reminder.report(server, waiting_for(config, members, &answers));
         tokio::time::sleep(ROUND).await;
     }
 }
@@ -274,6 +293,13 @@ fn refuse_founding(
     match answers.iter().find(|answer| answer.initialised) {
         None if members.len() > MEMBERS_MAX => Err(Error::TooMany(members.len())),
         None => Ok(()),
+        Some(answer) if !answer.knows_you => Err(Error::NotListed {
+            dir: config.dir.clone(),
+            id: config.id,
+            peer: answer.node_id,
+            cluster: answer.cluster_id.clone(),
+            join: members.get(&answer.node_id).cloned().unwrap_or_default(),
+        }),
         Some(answer) => Err(Error::Wiped {
             dir: config.dir.clone(),
             id: config.id,
@@ -318,7 +344,26 @@ fn addresses(config: &Config, answers: &[pb::IdentifyResponse]) -> Result<BTreeM
     Ok(addresses)
 }
 
-/// Periodically logs the peers that have not responded.
+/// Describes what a node that takes part in creating a cluster is waiting for.
+fn waiting_for(config: &Config, members: &BTreeMap<u64, String>, answers: &[pb::IdentifyResponse]) -> String {
+    let silent: Vec<_> = members
+        .iter()
+        .filter(|(id, _)| **id != config.id && answers.iter().all(|answer| answer.node_id != **id))
+        .map(|(id, address)| format!("{id}={}", config.peer_override.get(id).unwrap_or(address)))
+        .collect();
+    if silent.is_empty() {
+        let founder = members.keys().next().unwrap_or(&config.id);
+        return format!(
+            "waiting for node {founder} to create the cluster: every node needs the same --members"
+        );
+    }
+    format!(
+        "waiting for peers {}: a new cluster is created only after every member has reported an empty directory",
+        silent.join(", ")
+    )
+}
+
+/// Publishes what the node is waiting for, and logs it periodically.
 struct Reminder(Instant);
 
 impl Reminder {
@@ -326,22 +371,12 @@ impl Reminder {
         Self(Instant::now() + REMIND)
     }
 
-    fn waits_for(
-        &mut self,
-        config: &Config,
-        members: &BTreeMap<u64, String>,
-        answers: &[pb::IdentifyResponse],
-    ) {
-        if Instant::now() < self.0 {
-            return;
+    fn report(&mut self, server: &PeerServer, phase: String) {
+        if Instant::now() >= self.0 {
+            self.0 = Instant::now() + REMIND;
+            info!("{phase}");
         }
-        self.0 = Instant::now() + REMIND;
-        let silent: Vec<_> = members
-            .iter()
-            .filter(|(id, _)| **id != config.id && answers.iter().all(|answer| answer.node_id != **id))
-            .map(|(id, address)| format!("{id}={address}"))
-            .collect();
-        info!(waiting_for = ?silent, "waiting for peers: a new cluster is created only after every member has reported an empty directory");
+        server.set_startup_phase(phase);
     }
 }
 

@@ -17,7 +17,7 @@ use openraft::{
 use registry_storage::{Purged, Recovered, Slot, Store};
 
 use super::{
-    codec,
+    codec, stale_stream,
     types::{Entry, LogId, Types, Vote},
 };
 
@@ -152,12 +152,14 @@ impl RaftLogReader<Types> for LogStore {
         Ok(entries)
     }
 
-    /// Returns the entries from `start`, or none if `start` has been purged. Returning later entries would replicate a
-    /// gap.
+    /// Returns the entries from `start`, at least one unless the range is empty. See [`stale_stream`] for a `start`
+    /// that has been purged or truncated.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.try_get_log_entries(start..end).await?;
-        let whole = entries.first().is_some_and(|entry| entry.log_id.index == start);
-        Ok(if whole { entries } else { Vec::new() })
+        if start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start) {
+            return Ok(entries);
+        }
+        Err(stale_stream::entry_missing(start).await)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -238,6 +240,8 @@ impl RaftLogStorage<Types> for LogStore {
         self.store.truncate_from(from).await
     }
 
+    /// Does not wait for the disk, because Raft handles no heartbeat until this returns. A purge that a crash undoes is
+    /// repeated after the restart.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
             let mut shared = self.shared();
@@ -245,6 +249,6 @@ impl RaftLogStorage<Types> for LogStore {
             shared.purged = Some(upto);
             shared.last = shared.last.filter(|last| last.index > upto.index).or(Some(upto));
         }
-        self.store.purge(Purged { index: upto.index, log_id: codec::encode_log_id(&upto) }).await
+        self.store.start_purge(Purged { index: upto.index, log_id: codec::encode_log_id(&upto) }).await
     }
 }

@@ -284,12 +284,11 @@ impl Consensus {
     }
 }
 
-/// Builds the error message for adding an existing member with another name or address. openraft can replace an
-/// address, but the leader keeps using the old one until the next election.
+/// Builds the error message for adding an existing member with another name or address.
 fn existing_member_message(Member { id, name, peer, grpc, rest, .. }: &Member) -> String {
     format!(
-        "node {id} is already a member, as {name:?} at {peer}, {grpc} and {rest}, and that cannot be changed: start it there \
-         again, or replace it by a node with a new id: start `registry-node --id NEW --dir DIR --join HOST:PEER_PORT`, then \
+        "node {id} is already a member, as {name:?} at {peer}, {grpc} and {rest}, and cannot be added again. If it has moved, \
+         give the other nodes its peer address in --members or --peer-override. Otherwise replace it by a node with a new id: start `registry-node --id NEW --dir DIR --join HOST:PEER_PORT`, then \
          `registryctl cluster replace {id} REST_URL_OF_NEW`"
     )
 }

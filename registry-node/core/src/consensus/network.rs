@@ -3,10 +3,11 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, OnceLock},
+    task::Poll,
     time::Duration,
 };
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     ErrorSubject, ErrorVerb, OptionalSend, Raft, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
     StorageError,
@@ -31,6 +32,7 @@ use super::{
     error::Error,
     message::{self, to_log_id, to_vote},
     peers::{Peers, Purpose, Wire},
+    stale_stream::StaleFlag,
     state_machine::StateMachine,
     types::{Address, Payload, Snapshot, Types, Vote},
 };
@@ -102,11 +104,10 @@ impl Network {
         }
     }
 
-    /// Returns whether `index` has been purged from this node's log. A replication stream that started before the purge
-    /// would wait for the entry forever. Failing the stream makes openraft send a snapshot.
-    fn has_purged(&self, index: u64) -> bool {
-        let purged = |raft: &Raft<Types, StateMachine>| raft.data_metrics().borrow_watched().purged;
-        self.0.raft.get().and_then(purged).is_some_and(|purged| purged.index >= index)
+    /// Returns a client for the current address of member `id`, which may have changed since its link was created.
+    fn current_client(&self, id: u64, purpose: Purpose) -> Option<RaftClient<Wire>> {
+        let membership = self.0.raft.get()?.server_metrics().borrow_watched().membership_config.clone();
+        Some(self.0.peers.client(id, &membership.get_node(&id)?.peer, purpose))
     }
 
     /// Waits until a quorum has recently acknowledged this leader, and fails after `timeout`. If no quorum has yet,
@@ -219,14 +220,13 @@ impl RaftNetworkV2<Types> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
-        if self.purpose == Purpose::Log {
-            let next = request.prev_log_id.as_ref().map_or(0, |id| id.index + 1);
-            if !replicates && self.network.has_purged(next) {
-                return Err(RPCError::Network(NetworkError::from_string("the next entry has been purged")));
-            }
-            if self.answered.elapsed() >= self.network.0.timers.election_max {
-                self.network.wait_for_quorum(self.answered, timeout).await?;
-            }
+        if self.purpose == Purpose::Log && self.answered.elapsed() >= self.network.0.timers.election_max {
+            self.network.wait_for_quorum(self.answered, timeout).await?;
+        }
+        if !self.append_stream.is_open()
+            && let Some(client) = self.network.current_client(self.id, self.purpose)
+        {
+            self.client = client;
         }
         let call = pb::AppendRequest {
             header: self.header.clone(),
@@ -261,7 +261,15 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, coalesce_commits(appends), option)
+        let stale = StaleFlag::default();
+        let results = stream_append_sequential(self, coalesce_commits(stale.clone().guard(appends)), option);
+        // After a clean end, openraft would resume the stream at the same entry.
+        let failure = stream::poll_fn(move |_| {
+            let error =
+                || RPCError::Network(NetworkError::from_string("the next entry is no longer in the log"));
+            Poll::Ready(stale.is_set().then(|| Err(error())))
+        });
+        Box::pin(async move { Ok(results.await?.chain(failure.take(1)).boxed()) })
     }
 
     async fn vote(

@@ -66,6 +66,8 @@ struct Inner {
     identity: RwLock<Option<Identity>>,
     /// Whether this node's store holds a vote or a log.
     initialised: bool,
+    /// What the node is doing or waiting for until consensus has started.
+    startup_phase: RwLock<String>,
     consensus: OnceLock<Consensus>,
     renew: OnceLock<Renew>,
     deploys: OnceLock<ServeDeploy>,
@@ -80,6 +82,7 @@ impl PeerServer {
             store,
             identity,
             initialised,
+            startup_phase: RwLock::new("contacting the other nodes".into()),
             consensus: OnceLock::new(),
             renew: OnceLock::new(),
             deploys: OnceLock::new(),
@@ -134,6 +137,15 @@ impl PeerServer {
 
     pub(super) fn deploys(&self) -> Option<&ServeDeploy> {
         self.0.deploys.get()
+    }
+
+    /// Returns what the node is doing or waiting for until consensus has started.
+    pub fn startup_phase(&self) -> String {
+        self.0.startup_phase.read().expect("the lock is not poisoned").clone()
+    }
+
+    pub(super) fn set_startup_phase(&self, phase: String) {
+        *self.0.startup_phase.write().expect("the lock is not poisoned") = phase;
     }
 
     /// The cluster this node belongs to, if any.
@@ -215,7 +227,7 @@ impl PeerServer {
             // A failed append would stop this node, whereas the leader retries a rejected one.
             self.0.store.space().for_replication(0).map_err(full)?;
         }
-        let answer = consensus.0.raft.append_entries(append).await.map_err(stopped)?;
+        let answer = consensus.append(append).await.map_err(stopped)?;
         use pb::append_response::{Conflict, Result as Answer, Success};
         let result = match answer {
             AppendEntriesResponse::Success => Answer::Success(Success {}),

@@ -71,6 +71,8 @@ struct Inner {
     id: u64,
     cluster_id: Arc<str>,
     overrides: BTreeMap<u64, String>,
+    /// URLs of members that respond at their `--members` address instead of the recorded one.
+    redirects: Mutex<BTreeMap<u64, String>>,
     dial: Dial,
     channels: Mutex<BTreeMap<(u64, Purpose), (String, Wire)>>,
 }
@@ -78,17 +80,44 @@ struct Inner {
 impl Peers {
     pub fn new(config: &Config, cluster_id: Arc<str>, dial: Dial) -> Self {
         let overrides = config.peer_override.clone();
-        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, dial, channels: Mutex::default() }))
+        let (redirects, channels) = (Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, redirects, dial, channels }))
     }
 
-    /// Returns a client for the URL `peer`, or for the override address configured for `id`.
+    /// Returns the URL for calls to node `id`: its override, its redirect or else the `recorded` one.
+    pub fn url(&self, id: u64, recorded: &str) -> String {
+        let redirect = || self.0.redirects.lock().expect("the lock is not poisoned").get(&id).cloned();
+        let overridden = self.0.overrides.get(&id).map(|to| format!("http://{to}"));
+        overridden.or_else(redirect).unwrap_or_else(|| recorded.to_owned())
+    }
+
+    /// Returns whether `--peer-override` lists node `id`.
+    pub fn has_override(&self, id: u64) -> bool {
+        self.0.overrides.contains_key(&id)
+    }
+
+    /// Directs later calls to node `id` to `url`, or back to its recorded URL.
+    pub fn redirect(&self, id: u64, url: Option<String>) {
+        let mut redirects = self.0.redirects.lock().expect("the lock is not poisoned");
+        match url {
+            Some(url) => redirects.insert(id, url),
+            None => redirects.remove(&id),
+        };
+    }
+
+    /// Returns a client for `url` on a connection of its own.
+    pub fn client_at(&self, url: &str) -> RaftClient<Wire> {
+        client_on((self.0.dial)(url))
+    }
+
+    /// Returns a client for node `id`, whose recorded URL is `peer`.
     pub fn client(&self, id: u64, peer: &str, purpose: Purpose) -> RaftClient<Wire> {
         client_on(self.channel(id, peer, purpose))
     }
 
     /// Returns the channel that [`Peers::client`] uses.
     pub fn channel(&self, id: u64, peer: &str, purpose: Purpose) -> Wire {
-        let url = self.0.overrides.get(&id).map_or_else(|| peer.to_owned(), |to| format!("http://{to}"));
+        let url = self.url(id, peer);
         let mut channels = self.0.channels.lock().expect("the lock is not poisoned");
         let known =
             channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());

@@ -64,7 +64,7 @@ impl Reads {
 impl Consensus {
     /// Returns once this node has applied everything that was committed when the call began, proven by a quorum.
     pub async fn wait_for_read_index(&self, deadline: Instant) -> Result<(), Error> {
-        self.0.quarantine.check()?;
+        self.check_serving()?;
         self.read_point(deadline).await
     }
 

@@ -48,6 +48,12 @@ impl Member {
         let Address { name, peer, grpc, rest } = address;
         Self { id, name, peer, grpc, rest, role }
     }
+
+    /// Returns the member's name and URLs.
+    pub(super) fn address(&self) -> Address {
+        let Self { name, peer, grpc, rest, .. } = self.clone();
+        Address { name, peer, grpc, rest }
+    }
 }
 
 /// The header of every response.
@@ -136,7 +142,7 @@ impl Consensus {
 
     /// Returns the time since the last contact with a leader or, on the leader, with a quorum. It grows on an isolated
     /// leader.
-    fn age(&self, lead: &LeaderState) -> Duration {
+    pub(super) fn age(&self, lead: &LeaderState) -> Duration {
         let heard = Duration::from_millis(self.0.heard_ms.load(Ordering::Relaxed));
         let since_heard = self.0.started.elapsed().saturating_sub(heard);
         match lead {
@@ -175,7 +181,7 @@ impl Consensus {
             purged_index: metrics.purged.map_or(0, |id| id.index),
             instances,
             watchers: self.0.watchable.watchers(),
-            not_ready,
+            not_ready: not_ready.map(|symptom| self.explain_not_ready(symptom)),
             quarantined: self.quarantined().is_some(),
             catalog_hash,
             revision,
@@ -188,10 +194,11 @@ impl Consensus {
         }
     }
 
-    /// Returns a condition that needs an operator: a halt, a quarantine or a catalog hash mismatch.
+    /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch or a flag that
+    /// disagrees with the membership.
     pub fn alarm(&self) -> Option<String> {
         let halted = self.0.halted.get().cloned().or_else(|| self.quarantined());
-        halted.or_else(|| self.0.alarm.get())
+        halted.or_else(|| self.0.alarm.get()).or_else(|| self.flag_mismatch())
     }
 
     /// The members, in order of their ids.

@@ -31,6 +31,7 @@ mod fan_out;
 mod feature_level;
 mod forwarding;
 mod founding;
+mod heartbeats;
 mod leases;
 mod malformed_messages;
 mod membership;
@@ -39,6 +40,7 @@ mod packing;
 mod quarantine;
 mod slow_disk;
 mod snapshots;
+mod stale_stream;
 mod status;
 mod trio;
 

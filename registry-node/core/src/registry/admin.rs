@@ -9,6 +9,8 @@ use crate::consensus::{Member, NodeStatus};
 
 /// The timeout of the readiness check's read. A node that takes longer is not ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout if the read is likely to fail. A probe that gives up after one second then still receives the reason.
+const READY_TIMEOUT_OUT_OF_CONTACT: Duration = Duration::from_millis(250);
 
 impl Registry {
     /// This node's state, for operators.
@@ -18,8 +20,10 @@ impl Registry {
 
     /// Checks readiness by performing a linearizable read. The error is the reason that the node is not ready.
     pub async fn ready(&self) -> Result<(), String> {
-        let deadline = Instant::now() + READY_TIMEOUT;
-        let why = |error| Error::from(error).to_string();
+        let timeout =
+            if self.consensus.is_out_of_contact() { READY_TIMEOUT_OUT_OF_CONTACT } else { READY_TIMEOUT };
+        let deadline = Instant::now() + timeout;
+        let why = |error| self.consensus.explain_not_ready(Error::from(error).to_string());
         self.consensus.wait_for_read_index(deadline).await.map_err(why)?;
         self.consensus.await_initial_level(deadline).await.map_err(why)
     }

@@ -206,7 +206,11 @@ impl Node {
                 let builder = self.machine.try_create_snapshot_builder(true).await;
                 builder.expect("the snapshot is forced").build_snapshot().await.map(drop)
             }
-            Op::Purge(_) => self.log.purge(after.purged.expect("the model has a purge point")).await,
+            Op::Purge(_) => {
+                self.log.purge(after.purged.expect("the model has a purge point")).await?;
+                // The purge is only queued. This removes nothing, and returns once the purge is durable.
+                self.log.truncate_after(after.last()).await
+            }
             Op::Truncate(_) => self.log.truncate_after(after.last()).await,
             Op::Install(_) => {
                 let last_membership = StoredMembership::new(Some(id(1, 1, 0)), membership());

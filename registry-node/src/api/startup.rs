@@ -1,0 +1,78 @@
+//! Serves the client ports while the node starts, so that probes and clients learn why it is not ready.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    http::{StatusCode, Version},
+    response::{IntoResponse, Response},
+};
+use registry_core::{
+    consensus::{self, PeerServer},
+    registry::Error,
+};
+use tower::ServiceExt as _;
+
+use super::{
+    convert,
+    event_source::Reconnect,
+    reply::Problem,
+    request::{discard, is_grpc},
+};
+
+/// The progress of a starting node. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Startup(Arc<Stages>);
+
+#[derive(Default)]
+struct Stages {
+    peers: OnceLock<PeerServer>,
+    api: OnceLock<Router>,
+}
+
+impl Startup {
+    /// Records that the store is open. `peers` reports the later phases.
+    pub fn store_opened(&self, peers: PeerServer) {
+        self.0.peers.get_or_init(|| peers);
+    }
+
+    /// Passes all later requests to `api`, including those on open connections.
+    pub fn finish(&self, api: Router) {
+        self.0.api.get_or_init(|| api);
+    }
+
+    /// Returns the router for the client ports.
+    pub fn router(&self) -> Router {
+        let startup = self.clone();
+        Router::new().fallback(async move |request: Request| match startup.0.api.get() {
+            Some(api) => api.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
+            None => startup.respond(request).await,
+        })
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let opening = || "opening and verifying the data directory".to_owned();
+        let why = self.0.peers.get().map_or_else(opening, PeerServer::startup_phase);
+        let error = Error::from(consensus::Error::NotReady { why });
+        let verbose = request.uri().query().is_some_and(|query| query.contains("verbose"));
+        let response = match request.uri().path() {
+            "/livez" | "/healthz" => "ok\n".into_response(),
+            "/readyz" => {
+                let check = if verbose { "[-]startup failed: " } else { "" };
+                (StatusCode::SERVICE_UNAVAILABLE, format!("{check}{error}\n")).into_response()
+            }
+            _ if is_grpc(request.headers()) => {
+                convert::status(&error, None).into_http::<()>().map(|()| Body::empty())
+            }
+            _ => Reconnect::of(&request).apply(Problem::of(&error, None).into_response()),
+        };
+        if request.version() < Version::HTTP_2 {
+            // An unread body would reset the connection, and the client would lose the response.
+            let _ =
+                tokio::time::timeout(super::overload::REJECTION_TIMEOUT, discard(request.into_body())).await;
+        }
+        response
+    }
+}
