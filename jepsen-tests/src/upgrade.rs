@@ -23,7 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FEATURE_LEVEL_TIME: Duration = Duration::from_secs(3);
 
 /// The log is purged so early that a node that misses [`WRITES_WHILE_DOWN`] writes needs a snapshot.
-const NODE_ARGS: [&str; 4] = ["--snapshot-every", "20", "--log-keep", "1"];
+/// The election timeouts allow for an unoptimised earlier build, so that leadership moves only as planned.
+const NODE_ARGS: [&str; 4] =
+    ["--snapshot-every=20", "--log-keep=1", "--election-min-ms=1500", "--election-max-ms=3000"];
 const WRITES_WHILE_DOWN: u64 = 60;
 
 /// Upgrades a cluster in `dir` from the `cluster` executable `from` to the current executable. Prints each step.

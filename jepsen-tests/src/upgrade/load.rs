@@ -38,11 +38,13 @@ const KEYS: u64 = 16;
 pub struct Totals {
     requests: u64,
     writes: u64,
+    repeated: u64,
 }
 
 impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} requests, none failed; {} writes, none failed or lost", self.requests, self.writes)
+        let Totals { requests, writes, repeated } = self;
+        write!(f, "{requests} requests, none failed; {writes} writes, {repeated} repeated, none lost")
     }
 }
 
@@ -56,6 +58,7 @@ pub(super) struct Load {
 struct Shared {
     balancers: Vec<Balancer>,
     writes: AtomicU64,
+    repeated: AtomicU64,
     failure: OnceLock<String>,
     stop: CancellationToken,
 }
@@ -76,6 +79,7 @@ impl Load {
         let shared = Arc::new(Shared {
             balancers: balancers.into_iter().map(balancer).collect(),
             writes: 0.into(),
+            repeated: 0.into(),
             failure: OnceLock::new(),
             stop: CancellationToken::new(),
         });
@@ -136,7 +140,9 @@ impl Load {
         }
         let requests =
             shared.balancers.iter().map(|balancer| balancer.requests.load(Ordering::Relaxed)).sum();
-        Ok(Totals { requests, writes: shared.writes.load(Ordering::Relaxed) })
+        let [writes, repeated] =
+            [&shared.writes, &shared.repeated].map(|count| count.load(Ordering::Relaxed));
+        Ok(Totals { requests, writes, repeated })
     }
 }
 
@@ -191,21 +197,37 @@ impl Shared {
                 .status(Status::Maintenance)
                 .ttl(Duration::from_secs(3_600))
                 .version(number.to_string());
-            let written = client.put(&instance, WriteOptions::default()).await;
-            acknowledged
-                .insert(key, written.with_context(|| format!("a write over {transport} failed"))?.value);
+            let written = self.put(client, &instance).await;
+            acknowledged.insert(key, written.with_context(|| format!("a write over {transport} failed"))?);
             self.writes.fetch_add(1, Ordering::Relaxed);
             number += 1;
             sleep(PAUSE).await;
         }
         Ok(acknowledged.into_values().collect())
     }
+
+    /// Writes `instance`. A change of leader can leave the outcome unknown, and the write is then repeated.
+    async fn put(&self, client: &Client, instance: &Instance) -> Result<Instance> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match client.put(instance, WriteOptions::default()).await {
+                Err(error) if error.is_retryable() && Instant::now() < deadline => {
+                    self.repeated.fetch_add(1, Ordering::Relaxed);
+                    sleep(PAUSE).await;
+                }
+                written => return Ok(written?.value),
+            }
+        }
+    }
 }
 
-/// Fails unless a linearizable read returns `record`.
+/// Fails unless a linearizable read returns `record`. An earlier attempt at the same write may have been applied later.
 async fn check_stored(client: &Client, record: &Instance) -> Result<()> {
     let read = client.get(&record.id).await;
     let found = read.with_context(|| format!("cannot read the acknowledged write of {}", record.id))?.value;
-    ensure!(found == *record, "an acknowledged write was lost: expected {record:?}, found {found:?}");
+    ensure!(
+        found.version == record.version && found.mod_rev >= record.mod_rev,
+        "an acknowledged write was lost: expected {record:?}, found {found:?}"
+    );
     Ok(())
 }
