@@ -92,7 +92,9 @@ async fn damaged_node_does_not_help_elect_a_leader() {
     let base = cluster.nodes[victim].rest.clone();
     let deadline = Instant::now() + TEST_TIMEOUT;
     let readiness = loop {
-        if let Ok(reply) = try_call("GET", &format!("{base}/readyz"), "").await {
+        if let Ok(reply) = try_call("GET", &format!("{base}/readyz"), "").await
+            && String::from_utf8_lossy(&reply.body).contains("in quarantine")
+        {
             break reply;
         }
         assert!(Instant::now() < deadline, "{}", cluster.nodes[victim].log());
