@@ -126,8 +126,12 @@ pub struct Limits {
     pub upstream_idle_max: usize,
     /// Maximum client connections. Further connections wait in the kernel's accept queue.
     pub connections_max: usize,
-    /// Maximum size of a connection's read and write buffers, and therefore of a request head.
+    /// Maximum size of a request or response head. Read buffers are at least this large.
     pub buffer_bytes_max: usize,
+    /// Maximum number of fields in a request or response head.
+    pub fields_max: usize,
+    /// How long tunnels, event streams and gRPC calls may continue once their endpoint drains. `None` means no limit.
+    pub stream_drain: Option<Duration>,
     /// The time that requests in flight get to finish during a shutdown.
     pub drain_grace: Duration,
     /// Whether a response of 502, 503 or 504 counts as a failure of its endpoint.
@@ -144,6 +148,8 @@ impl Default for Limits {
             upstream_idle_max: 256,
             connections_max: 16_384,
             buffer_bytes_max: 64 * 1024,
+            fields_max: balancer_http1::FIELDS_MAX,
+            stream_drain: None,
             drain_grace: Duration::from_secs(10),
             gateway_failures: false,
         }

@@ -5,6 +5,7 @@
 //!   ├─▶ forwarded, response_head      the real client of a request; cookies and `Location` in a response
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
+//!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
 //!         ├─▶ relay                                            the state of both body transfers
 //!         └─▶ context ─▶ headers, affinity, worker             the state of a request and of its thread
 //! ```
@@ -18,8 +19,10 @@ mod context;
 mod date;
 mod debug_headers;
 mod downstream;
+mod endpoint_monitor;
 mod exchange;
 pub mod explain;
+mod failover;
 mod failure;
 mod forwarded;
 pub(crate) mod h1;
@@ -29,12 +32,14 @@ mod headers;
 mod local_reply;
 mod location;
 mod max_forwards;
+mod message_boundary;
 mod mirror;
 mod pick;
 mod prefix;
 mod relay;
 mod response_head;
 mod select;
+mod stream_drain;
 mod tunnel;
 pub(crate) mod worker;
 

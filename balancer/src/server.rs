@@ -23,6 +23,9 @@ mod accept;
 /// Interval between sweeps of idle upstream connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Interval between checks for endpoints that have gone down or started to drain.
+const ENDPOINT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// Starts `count` workers. They accept connections until `stop` is cancelled, and exit once their requests have finished
 /// or `abort` is cancelled. A worker that exits for any other reason cancels `stop`, so that the whole process shuts down.
 pub fn spawn(
@@ -67,7 +70,8 @@ fn run_worker(
     runtime.block_on(async move {
         let deadlines = worker.deadlines.clone();
         let background = [
-            tokio::task::spawn_local(sweep_periodically(worker.clone())),
+            tokio::task::spawn_local(periodically(SWEEP_INTERVAL, worker.clone(), Worker::sweep)),
+            tokio::task::spawn_local(periodically(ENDPOINT_CHECK_INTERVAL, worker.clone(), Worker::check_endpoints)),
             tokio::task::spawn_local(async move { deadlines.run().await }),
             tokio::task::spawn_local(flush_access_log(worker.clone())),
         ];
@@ -97,11 +101,11 @@ fn run_worker(
     Ok(())
 }
 
-async fn sweep_periodically(worker: Rc<Worker>) {
-    let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
+async fn periodically(interval: Duration, worker: Rc<Worker>, job: fn(&Worker)) {
+    let mut ticks = tokio::time::interval(interval);
     loop {
         ticks.tick().await;
-        worker.sweep();
+        job(&worker);
     }
 }
 

@@ -1,7 +1,9 @@
 //! The backend side of the proxy: connection pools for HTTP/1 and h2c, and the rules for retrying a failed attempt.
 
+pub mod binding;
 pub mod connection;
 pub mod error;
 mod h2c;
 pub mod pool;
 pub mod retry;
+pub mod reuse;

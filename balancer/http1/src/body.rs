@@ -255,7 +255,7 @@ fn extension(size: u64, place: Extension, byte: u8) -> Result<State, Malformed> 
         (Within(_) | Unquoted, b'\r') => return Ok(State::SizeEnd { size }),
         (Quoted, b'"') => Unquoted,
         (Quoted, b'\\') => Escaped,
-        (Quoted | Escaped, b'\t' | b' '..=b'~') => Quoted,
+        (Quoted | Escaped, b'\t' | b' '..=b'~' | 0x80..) => Quoted,
         _ => return Err(Malformed::ChunkExtension),
     };
     Ok(State::Extension { size, place })

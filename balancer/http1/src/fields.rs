@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-/// Maximum fields per head: twice what browsers and tracing systems send together.
+/// The default limit on fields per head: twice what browsers and tracing systems send together.
 pub const FIELDS_MAX: usize = 128;
 
 /// A field name that the proxy interprets. Other fields are forwarded unchanged.
@@ -113,13 +113,30 @@ struct Slot {
 }
 
 /// The header fields of one message, stored in one buffer in the order received.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Fields {
     bytes: Vec<u8>,
     slots: Vec<Slot>,
+    limit: usize,
+}
+
+impl Default for Fields {
+    fn default() -> Fields {
+        Fields { bytes: Vec::new(), slots: Vec::new(), limit: FIELDS_MAX }
+    }
 }
 
 impl Fields {
+    /// Sets how many fields the heads that are parsed from now on may have. The default is [`FIELDS_MAX`].
+    #[inline]
+    pub fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.limit
+    }
+
     /// Removes all fields and keeps the allocation.
     pub fn clear(&mut self) {
         self.bytes.clear();

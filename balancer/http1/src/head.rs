@@ -2,18 +2,24 @@
 
 use std::mem::MaybeUninit;
 use std::net::Ipv6Addr;
+use std::time::Duration;
 
 use http::{Method, StatusCode};
 
 use crate::body::Framing;
+use crate::connection::{has_connection_scheme, keep_alive_timeout};
 use crate::fields::{FIELDS_MAX, Fields, Name, Span, hyphenated, is_token, list_items};
 use crate::malformed::Malformed;
+use crate::target;
 
 /// Maximum options in `Connection`, counting empty ones. Real clients send few, and each is compared with every field.
 pub const OPTIONS_MAX: usize = 32;
 
 /// Maximum digits in a Content-Length. Any such number fits in 64 bits.
 const LENGTH_DIGITS_MAX: usize = 18;
+
+/// Space for the fields that httparse finds.
+type FieldBuffer<'a> = [MaybeUninit<httparse::Header<'a>>];
 
 /// A request head. [`Request::parse`] overwrites it, so it can be reused.
 #[derive(Clone, Debug)]
@@ -28,6 +34,8 @@ pub struct Request {
     pub keep_alive: bool,
     /// Whether the client waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
+    /// Whether `Authorization` uses a scheme that authenticates the connection, such as NTLM or Negotiate.
+    pub authenticates_connection: bool,
     /// All fields, in order.
     pub fields: Fields,
     target: String,
@@ -45,6 +53,7 @@ impl Default for Request {
             framing: Framing::Empty,
             keep_alive: true,
             expects_continue: false,
+            authenticates_connection: false,
             fields: Fields::default(),
             target: String::new(),
             path_len: 0,
@@ -57,9 +66,27 @@ impl Default for Request {
 impl Request {
     /// Parses a complete head, including the final empty line, as found by [`crate::HeadScanner`].
     pub fn parse(&mut self, head: &[u8]) -> Result<(), Malformed> {
-        let mut buffer = [const { MaybeUninit::uninit() }; FIELDS_MAX];
+        match self.parse_using(head, &mut [const { MaybeUninit::uninit() }; FIELDS_MAX]) {
+            Ok(()) => Ok(()),
+            Err(why) => self.parse_unusual(head, why),
+        }
+    }
+
+    /// Parses a head that the fast path rejected with `why`. It may have more fields than fit on the stack, or a target
+    /// that is not UTF-8, which httparse requires.
+    #[cold]
+    fn parse_unusual(&mut self, head: &[u8], why: Malformed) -> Result<(), Malformed> {
+        let encoded = target::encode_in_head(head);
+        if encoded.is_none() && why != Malformed::TooMany {
+            return Err(why);
+        }
+        let head = encoded.as_deref().unwrap_or(head);
+        self.parse_using(head, &mut Box::new_uninit_slice(self.fields.limit()))
+    }
+
+    fn parse_using<'a>(&mut self, head: &'a [u8], buffer: &mut FieldBuffer<'a>) -> Result<(), Malformed> {
         let mut parsed = httparse::Request::new(&mut []);
-        match parsed.parse_with_uninit_headers(head, &mut buffer) {
+        match parsed.parse_with_uninit_headers(head, buffer) {
             Ok(httparse::Status::Complete(n)) if n == head.len() => {}
             // httparse and the scanner disagree about where the head ends.
             Ok(_) => return Err(Malformed::StartLine),
@@ -87,7 +114,7 @@ impl Request {
         self.fields.clear();
         self.take_target(target)?;
         for (nth, (name, value)) in fields.enumerate() {
-            if nth == FIELDS_MAX {
+            if nth == self.fields.limit() {
                 return Err(Malformed::TooMany);
             }
             self.fields.push(name, value.trim_ascii());
@@ -95,7 +122,7 @@ impl Request {
         self.interpret_fields()
     }
 
-    /// The path and the query; `*` for `OPTIONS *`; the authority for CONNECT.
+    /// The path and the query; `*` for `OPTIONS *`; the authority for CONNECT. Non-ASCII bytes are percent-encoded.
     #[inline]
     pub fn target(&self) -> &str {
         &self.target
@@ -135,7 +162,10 @@ impl Request {
     fn take_target(&mut self, target: &[u8]) -> Result<(), Malformed> {
         // Clients never send fragments, and parsers would disagree about where the path ends.
         if !target.iter().all(|&b| b.is_ascii_graphic() && b != b'#') {
-            return Err(Malformed::Target);
+            return match target.is_ascii() {
+                true => Err(Malformed::Target),
+                false => self.take_target(&target::encode_non_ascii(target)),
+            };
         }
         self.authority = None;
         if self.method == Method::CONNECT || target.starts_with(b"/") {
@@ -203,6 +233,7 @@ impl Request {
             }
             Some(_) => return Err(Malformed::Expect),
         };
+        self.authenticates_connection = summary.authenticates_connection;
         self.upgrade = None;
         if summary.upgrade && self.is_http11 && self.method == Method::GET && self.framing == Framing::Empty {
             self.upgrade = self.protocol();
@@ -233,6 +264,10 @@ pub struct Response {
     pub framing: Option<Framing>,
     /// Whether the connection may be reused after the body.
     pub keep_alive: bool,
+    /// How long the server keeps the connection open while it is idle, if `Keep-Alive` says so.
+    pub idle_timeout: Option<Duration>,
+    /// Whether the fields describe a body that this response must not have, as in a response to HEAD.
+    pub omits_body: bool,
     /// All fields, in order.
     pub fields: Fields,
     reason: Span,
@@ -241,10 +276,23 @@ pub struct Response {
 impl Response {
     /// Parses the complete head of the response to a `method` request.
     pub fn parse(&mut self, head: &[u8], method: &Method) -> Result<(), Malformed> {
+        let limit = self.fields.limit();
         let mut buffer = [const { MaybeUninit::uninit() }; FIELDS_MAX];
+        match self.parse_using(head, method, &mut buffer[..limit.min(FIELDS_MAX)]) {
+            Err(Malformed::TooMany) => self.parse_using(head, method, &mut Box::new_uninit_slice(limit)),
+            result => result,
+        }
+    }
+
+    fn parse_using<'a>(
+        &mut self,
+        head: &'a [u8],
+        method: &Method,
+        buffer: &mut FieldBuffer<'a>,
+    ) -> Result<(), Malformed> {
         let mut parsed = httparse::Response::new(&mut []);
         let config = httparse::ParserConfig::default();
-        match config.parse_response_with_uninit_headers(&mut parsed, head, &mut buffer) {
+        match config.parse_response_with_uninit_headers(&mut parsed, head, buffer) {
             Ok(httparse::Status::Complete(n)) if n == head.len() => {}
             Ok(_) => return Err(Malformed::StartLine),
             Err(error) => return Err(from_httparse(error)),
@@ -253,7 +301,11 @@ impl Response {
         let status = code.and_then(|code| StatusCode::from_u16(code).ok());
         self.status = status.ok_or(Malformed::StartLine)?;
         self.fields.clear();
-        self.reason = self.fields.keep(parsed.reason.unwrap_or_default().as_bytes());
+        self.reason = self.fields.keep(match parsed.reason {
+            // httparse validates a phrase with non-ASCII bytes, but returns it empty.
+            None | Some("") => reason_phrase(head),
+            Some(reason) => reason.as_bytes(),
+        });
         for field in parsed.headers.iter() {
             self.fields.push(field.name.as_bytes(), field.value);
         }
@@ -272,7 +324,20 @@ impl Response {
             (false, None) => Framing::UntilClose,
         });
         self.keep_alive = !summary.close && (is_http11 || summary.keep_alive);
+        self.idle_timeout = summary.idle_timeout;
+        self.omits_body = bodiless && (summary.chunked || summary.length.is_some_and(|length| length > 0));
         Ok(())
+    }
+
+    /// Whether this is a challenge to authenticate the connection, with a scheme such as NTLM or Negotiate.
+    #[inline]
+    pub fn challenges_connection(&self) -> bool {
+        let name: &[u8] = match self.status {
+            StatusCode::UNAUTHORIZED => b"www-authenticate",
+            StatusCode::PROXY_AUTHENTICATION_REQUIRED => b"proxy-authenticate",
+            _ => return false,
+        };
+        self.fields.get_all(name).flat_map(list_items).any(has_connection_scheme)
     }
 
     /// Whether the Upgrade header names exactly `protocol` (RFC 9110 §7.8).
@@ -298,6 +363,8 @@ struct FramingHeaders {
     close: bool,
     keep_alive: bool,
     upgrade: bool,
+    idle_timeout: Option<Duration>,
+    authenticates_connection: bool,
     /// Whether a field is an underscore spelling of a reserved name. A CGI application would mistake a client's
     /// `X_Forwarded_For` for the proxy's header.
     disguised: bool,
@@ -316,6 +383,10 @@ impl FramingHeaders {
                 }
                 Name::TransferEncoding => (coded, summary.chunked) = (true, true),
                 Name::Host => summary.hosts = summary.hosts.saturating_add(1),
+                Name::KeepAlive => {
+                    summary.idle_timeout = summary.idle_timeout.or(keep_alive_timeout(field.value))
+                }
+                Name::Authorization => summary.authenticates_connection |= has_connection_scheme(field.value),
                 Name::Connection => summary.connection(field.value)?,
                 Name::Other if field.text.contains(&b'_') => match Name::of(&hyphenated(field.text)) {
                     Name::ContentLength | Name::TransferEncoding => return Err(Malformed::Field),
@@ -339,6 +410,12 @@ impl FramingHeaders {
         }
         Ok(())
     }
+}
+
+/// Returns the reason phrase of a valid response head.
+fn reason_phrase(head: &[u8]) -> &[u8] {
+    let line = head.split(|b| b"\r\n".contains(b)).next().unwrap_or_default();
+    line.get("HTTP/1.1 200 ".len()..).unwrap_or_default()
 }
 
 fn length(value: &[u8]) -> Result<u64, Malformed> {

@@ -20,6 +20,7 @@
 //! cannot detect either case. Its two tasks and channels per request also cost more than all of the parsing.
 
 mod body;
+mod connection;
 #[cfg(any(test, feature = "differential"))]
 pub mod differential;
 mod fields;
@@ -27,6 +28,7 @@ mod head;
 mod lines;
 mod malformed;
 mod requests;
+mod target;
 mod trailer;
 mod write;
 
@@ -34,7 +36,7 @@ mod write;
 mod tests;
 
 pub use body::{BodyDecoder, BodyRanges, Framing, chunk_header};
-pub use fields::{Field, Fields, Name, list_items};
+pub use fields::{FIELDS_MAX, Field, Fields, Name, list_items};
 pub use head::{Request, Response};
 pub use lines::HeadScanner;
 pub use malformed::Malformed;

@@ -39,8 +39,8 @@ const TOP_LEVEL: &str = "top level";
 const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
 
 /// The pages of the manual that show balancer configuration.
-const PAGES: [&str; 6] =
-    ["balancer", "configuration", "forwarding", "load-balancing", "migration", "routing"];
+const PAGES: [&str; 7] =
+    ["balancer", "configuration", "connections", "forwarding", "load-balancing", "migration", "routing"];
 
 fn page(name: &str) -> String {
     let path = format!("{}/../docs/{name}.md", env!("CARGO_MANIFEST_DIR"));

@@ -104,6 +104,15 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             header_timeout: span("headerTimeout", file.header_timeout, defaults.header_timeout)?,
             keep_alive: span("keepAliveTimeout", file.keep_alive_timeout, defaults.keep_alive)?,
             connect_timeout: span("connectTimeout", file.connect_timeout, defaults.connect_timeout)?,
+            upstream_idle: span("upstreamIdleTimeout", file.upstream_idle_timeout, defaults.upstream_idle)?,
+            stream_drain: file.stream_drain_timeout.map(|s| s.0),
+            buffer_bytes_max: within(
+                "maxHeaderBytes",
+                file.max_header_bytes.unwrap_or(defaults.buffer_bytes_max),
+                1024,
+                1 << 20,
+            )?,
+            fields_max: within("maxHeaders", file.max_headers.unwrap_or(defaults.fields_max), 16, 4096)?,
             gateway_failures,
             drain_grace: file.drain_grace.map_or(defaults.drain_grace, |s| s.0),
             connections_max: within(

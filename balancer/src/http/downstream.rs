@@ -9,6 +9,7 @@ use super::headers::LocalReplyParts;
 use super::relay::{Download, DownloadError, Upload, UploadError};
 use crate::net::deadline::Deadline;
 use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
 
 /// How a request ended on the client's side.
@@ -54,7 +55,10 @@ pub trait Downstream {
     /// Returns whether the request is a gRPC call, which may be a stream that stays idle for a long time.
     fn is_grpc(&self) -> bool;
 
-    /// Ready when the client has closed the connection. Call it only when no request body remains to be read. An
+    /// Returns the upstream connections that belong to the client's connection.
+    fn bindings(&self) -> &Bindings;
+
+    /// Ready when the client can no longer receive a response. Call it only when no request body remains to be read. An
     /// implementation that cancels the whole exchange in that case is never ready.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 

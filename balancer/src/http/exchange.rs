@@ -16,6 +16,7 @@
 
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,11 +25,13 @@ use http::StatusCode;
 
 use super::context::RequestContext;
 use super::downstream::{Downstream, Outcome, UpstreamResponse};
+use super::failover::Failover;
 use super::failure::{self, AttemptError};
 use super::headers::{self, LocalReplyParts};
 use super::local_reply::{self, LocalReply};
-use super::relay::{ClientError, Download, DownloadError, Upload, UploadError};
+use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, UploadError};
 use super::select::{Selection, UpstreamSelector};
+use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
 use super::{debug_headers, mirror};
 use crate::clock;
@@ -36,7 +39,9 @@ use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
 use crate::upstream::connection::UpstreamConnection;
-use crate::upstream::retry::RequestBody;
+use crate::upstream::pool::ConnectionPool;
+use crate::upstream::retry::{Fault, RequestBody};
+use crate::upstream::reuse::SentRequest;
 
 /// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
 const INTERIM_RESPONSES_MAX: u32 = 16;
@@ -64,6 +69,11 @@ pub struct Exchange<'a, D> {
     head: &'a mut Vec<u8>,
     /// The number of 1xx responses in the current attempt.
     interim_responses: u32,
+    /// The client's own pool, if the current attempt uses it instead of the worker's.
+    private_pool: Option<Rc<ConnectionPool>>,
+    failover: Failover,
+    /// Present for a gRPC call that must end if its endpoint drains.
+    call_drain: Option<Box<StreamDrain>>,
 }
 
 impl<'a, D: Downstream> Exchange<'a, D> {
@@ -75,6 +85,12 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         Exchange {
             upload: Upload::new(context.mirror.is_some()),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
+            call_drain: match worker.limits.stream_drain.is_some() && downstream.is_grpc() {
+                true => StreamDrain::new(&context).map(Box::new),
+                false => None,
+            },
+            private_pool: None,
+            failover: Failover::default(),
             context,
             downstream,
             response,
@@ -88,7 +104,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let (request, client) = (self.downstream.request(), self.downstream.client());
         let mut selection = match local_reply::filter_request(&mut self.context, request, &client) {
             Some(reply) => Selection::LocalReply(reply),
-            None => self.selector.first(&mut self.context),
+            None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
+                Some(selection) => selection,
+                None => self.selector.first(&mut self.context),
+            },
         };
         let mut is_retry = false;
         loop {
@@ -109,7 +128,15 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     Some(reply) => Selection::LocalReply(reply),
                     None => return self.client_closed(),
                 },
+                Err(AttemptError::Drained) => {
+                    self.context.set_reason(Reason::Drained);
+                    Selection::LocalReply(LocalReply::plain(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        "The backend is draining",
+                    ))
+                }
                 Err(AttemptError::Upstream(fault, detail)) => {
+                    self.downstream.bindings().unbind(&endpoint);
                     let body = self.body_for_retry();
                     self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
                 }
@@ -134,11 +161,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// connection.
     async fn attempt(
         &mut self,
-        endpoint: &Endpoint,
+        endpoint: &Arc<Endpoint>,
         is_retry: bool,
     ) -> Result<UpstreamConnection, AttemptError> {
-        let pool = &self.context.worker.upstreams;
-        let idle = if is_retry { None } else { pool.take(endpoint.key, self.selector.retry.is_idempotent()) };
+        self.private_pool = match self.downstream.request().authenticates_connection {
+            true => Some(self.bind(endpoint)),
+            false => self.downstream.bindings().pool(endpoint),
+        };
+        let idle = if is_retry { None } else { self.take_idle(endpoint) };
         let mut upstream = match idle {
             Some(upstream) => upstream,
             // Rare paths are boxed, because a task occupies the memory of its largest state for its whole life.
@@ -153,15 +183,35 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             endpoint,
             self.head,
         );
-        poll_fn(|cx| self.poll_response_head(cx, &mut upstream)).await?;
+        poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
         failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
         self.context.metrics.response_received(self.response);
+        if self.response.challenges_connection() {
+            self.private_pool = Some(self.bind(endpoint));
+        }
         Ok(upstream)
+    }
+
+    /// Binds the client's connection to `endpoint`, and returns its private pool.
+    fn bind(&self, endpoint: &Arc<Endpoint>) -> Rc<ConnectionPool> {
+        self.downstream.bindings().bind(endpoint, &self.context.worker.upstreams)
+    }
+
+    /// Returns the connection pool of the current attempt.
+    fn pool(&self) -> &ConnectionPool {
+        self.private_pool.as_deref().unwrap_or(&self.context.worker.upstreams)
+    }
+
+    /// Phase 4: takes an idle connection to `endpoint`.
+    fn take_idle(&self, endpoint: &Endpoint) -> Option<UpstreamConnection> {
+        let retry = &self.selector.retry;
+        let can_retry = || retry.allows(Fault::Stale, ReplayBuffer::forecast(self.downstream.request()));
+        self.pool().take_for(endpoint.key, retry.is_idempotent(), can_retry)
     }
 
     /// Phase 4: opens a new connection to `endpoint`.
     async fn connect(&mut self, endpoint: &Endpoint) -> Result<UpstreamConnection, AttemptError> {
-        let pool = &self.context.worker.upstreams;
+        let pool = self.pool();
         let connected = match self.context.deadline {
             None => pool.connect(endpoint).await,
             Some(deadline) => pool.connect_until(endpoint, deadline).await,
@@ -175,10 +225,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     fn poll_response_head(
         &mut self,
         cx: &mut Context<'_>,
+        endpoint: &Endpoint,
         upstream: &mut UpstreamConnection,
     ) -> Poll<Result<(), AttemptError>> {
         if self.upload.is_active(upstream) {
             match self.downstream.poll_upload(cx, &mut self.upload, upstream, self.head) {
+                Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) => {
+                    self.upload.truncate(cx, upstream)
+                }
                 Poll::Ready(Err(UploadError::Client(error))) => {
                     return Poll::Ready(Err(AttemptError::Client(error)));
                 }
@@ -197,11 +251,36 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if let Poll::Ready(result) = self.poll_read_heads(cx, upstream) {
             return Poll::Ready(result);
         }
-        if self.upload.complete && self.downstream.poll_closed(cx).is_ready() {
+        if self.poll_client_gone(cx).is_ready() {
             self.context.metrics.attempt_abandoned();
             return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
         }
+        if let Poll::Ready(error) = self.poll_endpoint_state(cx, endpoint) {
+            return Poll::Ready(Err(error));
+        }
         self.poll_attempt_timeout(cx, upstream).map(Err)
+    }
+
+    /// Ready when the client has gone after the end of its upload. Until then, the upload detects that.
+    fn poll_client_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.upload.complete || self.upload.truncated {
+            self.downstream.poll_closed(cx)
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Ready when the attempt should end because `endpoint` is down or draining.
+    fn poll_endpoint_state(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
+        if self.call_drain.as_mut().is_some_and(|drain| drain.phase(cx, &self.context) != Phase::Open) {
+            return Poll::Ready(AttemptError::Drained);
+        }
+        let give_up_at = self.context.worker.endpoints.give_up_at(endpoint.key);
+        let Some(give_up_at) = give_up_at.filter(|_| !self.upload.truncated) else { return Poll::Pending };
+        let body = self.body_for_retry();
+        ready!(self.failover.poll(cx, &self.context, &self.selector, body, give_up_at));
+        self.context.metrics.attempt_abandoned();
+        Poll::Ready(AttemptError::Upstream(Fault::EndpointDown, "went down before it responded".to_owned()))
     }
 
     /// Reads response heads and forwards the interim ones (RFC 9110 §15.2). Ready when the final head has been read.
@@ -213,6 +292,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let detail = loop {
             let request = self.downstream.request();
             if let Err(error) = ready!(upstream.poll_head(cx, self.response, &request.method)) {
+                // An endpoint may close the connection of an incomplete request.
+                if self.upload.truncated {
+                    return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
+                }
                 return Poll::Ready(Err(failure::no_response(
                     &self.context,
                     request,
@@ -295,8 +378,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return Outcome::Truncated;
         }
         let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
-        if is_drained && download.decoder.is_done() && self.response.keep_alive {
-            self.context.worker.upstreams.give_back(upstream);
+        if download.is_cut() {
+            self.context.set_reason(Reason::Drained);
+        } else if is_drained && download.decoder.is_done() {
+            self.pool().release(upstream, SentRequest::of(self.downstream.request()), self.response);
         }
         Outcome::Complete
     }
@@ -316,8 +401,23 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         self.upload.upstream_closed = false;
         if !is_buffered {
             self.context.release_pools();
+            // A body of known length cannot end early.
+            if self.context.worker.limits.stream_drain.is_some()
+                && matches!(framing, Framing::Chunked | Framing::UntilClose)
+                && self.is_stream()
+            {
+                let drain =
+                    self.call_drain.take().map(|drain| *drain).or_else(|| StreamDrain::new(&self.context));
+                download.closer =
+                    drain.map(|drain| Box::new(BodyCloser::new(drain, self.downstream.is_grpc())));
+            }
         }
         Some(download)
+    }
+
+    /// Whether the response is an event stream or belongs to a gRPC call.
+    fn is_stream(&self) -> bool {
+        headers::is_event_stream(&self.response.fields) || self.downstream.is_grpc()
     }
 
     /// Sends the response and the rest of the request body. Fails with the reason for the access log.
@@ -327,11 +427,21 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         upstream: &mut UpstreamConnection,
         download: &mut Download,
     ) -> Poll<Result<(), Reason>> {
+        if let Some(closer) = &mut download.closer {
+            match closer.drain.phase(cx, &self.context) {
+                Phase::Open => {}
+                Phase::Closing => closer.is_closing = true,
+                Phase::Overdue => return Poll::Ready(Err(Reason::Drained)),
+            }
+        }
         let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
         self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
         match downloaded {
             Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
             Poll::Ready(Err(DownloadError::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
+            Poll::Ready(Err(DownloadError::Upstream)) if self.upload.truncated => {
+                return Poll::Ready(Err(Reason::ClientLeft));
+            }
             Poll::Ready(Err(DownloadError::Upstream)) => {
                 self.context.metrics.report_failure(Failure::Aborted);
                 return Poll::Ready(Err(Reason::UpstreamBroke));
@@ -343,6 +453,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if self.upload.is_active(upstream) {
             // `self.head` now holds the response head, which must not go to the endpoint.
             match self.downstream.poll_upload(cx, &mut self.upload, upstream, &[]) {
+                Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) => {
+                    self.upload.truncate(cx, upstream)
+                }
                 Poll::Ready(Err(UploadError::Client(_))) => return Poll::Ready(Err(Reason::ClientLeft)),
                 Poll::Ready(Err(UploadError::UpstreamClosed | UploadError::NothingSent)) => {
                     self.upload.upstream_closed = true;
@@ -350,7 +463,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 Poll::Ready(Ok(())) | Poll::Pending => {}
             }
         }
-        if self.upload.complete && self.downstream.poll_closed(cx).is_ready() {
+        if self.poll_client_gone(cx).is_ready() {
             return Poll::Ready(Err(Reason::ClientLeft));
         }
         self.poll_response_timeout(cx, download).map(Err)
@@ -360,7 +473,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     fn poll_response_timeout(&self, cx: &mut Context<'_>, download: &Download) -> Poll<Reason> {
         let limits = self.context.limits();
         // Event streams and gRPC streams may be idle for a long time. A gRPC client sets its own deadline if it needs one.
-        let is_stream = headers::is_event_stream(&self.response.fields) || self.downstream.is_grpc();
+        let is_stream = self.is_stream();
         let timeout =
             if is_stream && download.awaiting_upstream { limits.tunnel_idle } else { limits.body_idle };
         let idle_at = download.last_progress.max(self.upload.last_progress) + timeout;
@@ -397,7 +510,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Returns the reply to a client that failed to send its body, or `None` if the client has closed the connection.
     fn client_error_reply(&mut self, error: ClientError) -> Option<LocalReply> {
         match error {
-            ClientError::Closed => None,
+            ClientError::Closed | ClientError::HalfClosed => None,
             ClientError::Timeout => {
                 self.context.set_reason(Reason::ClientSilent);
                 Some(LocalReply::plain(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body"))

@@ -19,6 +19,8 @@ pub enum AttemptError {
     Upstream(Fault, String),
     /// The client closed the connection or failed to send its body. This never counts against the endpoint.
     Client(ClientError),
+    /// The request is a gRPC call, and its endpoint has been draining for `streamDrainTimeout`.
+    Drained,
 }
 
 /// Connecting to the endpoint failed.

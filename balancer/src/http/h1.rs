@@ -20,6 +20,7 @@ use crate::net::stream::{self, Stream};
 mod body;
 mod client;
 mod downstream;
+mod half_close;
 
 /// Serves `stream` until it ends. A connection that starts with the HTTP/2 preface continues as HTTP/2.
 pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {
@@ -32,20 +33,23 @@ pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {
     let after = loop {
         match connection.serve_next().await {
             After::KeepAlive => connection.is_first_request = false,
-            After::Http2 => return Box::pin(serve_http2(connection.client)).await,
+            After::Http2 => break Box::pin(serve_http2(&mut connection.client)).await,
             after => break after,
         }
     };
     connection.client.close(after).await;
 }
 
-async fn serve_http2(client: Client) {
-    let Client { stream, input, timer, address, worker, .. } = client;
-    timer.clear();
-    let already_read = input.bytes().to_vec();
-    drop(input);
-    let scheme = stream::scheme(&stream);
-    h2::serve(worker, stream, already_read, h2::Peer { address, scheme }).await;
+async fn serve_http2(client: &mut Client) -> After {
+    client.timer.clear();
+    let already_read = client.input.bytes().to_vec();
+    client.input.consume(already_read.len());
+    let peer = h2::Peer { address: client.address.clone(), scheme: stream::scheme(&client.stream) };
+    // A client sends WINDOW_UPDATE frames while it receives the end of its last response.
+    match h2::serve(client.worker.clone(), &mut client.stream, already_read, peer).await {
+        true => After::Linger,
+        false => After::Close,
+    }
 }
 
 struct Connection {
@@ -74,7 +78,7 @@ impl Connection {
             (self.waiting_since, self.timeout) = (clock::now(), self.client.worker.limits.header_timeout);
         }
         // Take the request buffer only now, so that an idle connection does not hold one.
-        let mut request = self.client.worker.requests.take();
+        let mut request = self.client.worker.take_request();
         let head = poll_fn(|cx| self.poll_head(cx, &mut request)).await;
         let after = match head {
             Head::Closed => After::Close,
@@ -137,8 +141,12 @@ impl Connection {
     }
 
     async fn reject(&mut self, why: Malformed) -> After {
-        let reply =
-            local_reply::reject_malformed(&self.client.worker, &self.client.address, why.status(), why);
+        let Client { worker, address, .. } = &self.client;
+        let text = match why {
+            Malformed::TooLong => format!("{why}; maxHeaderBytes is {}", worker.limits.buffer_bytes_max),
+            _ => why.to_string(),
+        };
+        let reply = local_reply::reject_malformed(worker, address, why.status(), text);
         self.client.send_local_reply(&reply, true, false, false).await;
         After::Linger
     }

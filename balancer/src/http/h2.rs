@@ -33,6 +33,7 @@ use self::writer::Writer;
 use super::worker::Worker;
 use crate::clock;
 use crate::net::deadline::Deadline;
+use crate::upstream::binding::Bindings;
 
 mod body;
 mod client;
@@ -77,14 +78,15 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves `stream` until it ends. `already_read` holds the bytes that were consumed while detecting the preface.
-pub async fn serve<S>(worker: Rc<Worker>, stream: S, already_read: Vec<u8>, peer: Peer)
+/// Returns whether the connection ended without an error.
+pub async fn serve<S>(worker: Rc<Worker>, stream: S, already_read: Vec<u8>, peer: Peer) -> bool
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let streams = Streams::new(clock::now());
     let wire = Wire::new(stream, already_read, streams.clone());
     let timer = worker.deadlines.add();
-    let client = Rc::new(Client { worker, peer, streams });
+    let client = Rc::new(Client { worker, peer, streams, bindings: Bindings::default() });
     let result = match handshake(&client.worker, &wire, &timer).await {
         Ok(Some(connection)) => accept_streams(&client, connection, &wire, &timer).await,
         Ok(None) => Ok(()),
@@ -94,7 +96,10 @@ where
         debug!(peer = client.peer.address, %why, "closed an HTTP/2 connection because of a client error");
     } else if let Err(error) = result {
         debug!(peer = client.peer.address, %error, "an HTTP/2 connection failed");
+    } else {
+        return true;
     }
+    false
 }
 
 /// Waits for the client's preface. Returns `None` if a write fails or the header timeout expires.

@@ -112,7 +112,8 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
 pub fn request_id(fields: &Fields) -> Option<&str> {
     let mut ids = fields.all(Name::XRequestId);
     let (Some(id), None) = (ids.next(), ids.next()) else { return None };
-    let is_good = !id.is_empty() && id.len() <= REQUEST_ID_BYTES_MAX && id.iter().all(u8::is_ascii_graphic);
+    let is_good =
+        !id.is_empty() && id.len() <= REQUEST_ID_BYTES_MAX && id.iter().all(|&b| b > b' ' && b != 0x7f);
     std::str::from_utf8(id).ok().filter(|_| is_good)
 }
 

@@ -20,9 +20,19 @@ use crate::telemetry::metrics::MirrorResult;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::pool::ConnectionPool;
+use crate::upstream::reuse::SentRequest;
 
 /// An endpoint with this many requests in flight gets no copy, so that a hung endpoint cannot exhaust file descriptors.
 const IN_FLIGHT_MAX: u32 = 100;
+
+/// The copy of a request.
+struct MirrorRequest {
+    method: Method,
+    /// The serialised head and body.
+    bytes: Vec<u8>,
+    summary: SentRequest,
+    authenticates_connection: bool,
+}
 
 /// Sends a copy of `request` if it is mirrored. `body` returns the body with the framing that the head announces, or `None`
 /// if the body is not completely buffered.
@@ -43,8 +53,13 @@ pub fn spawn(
     let mut bytes = Vec::new();
     context.write_request_head(request, client, slot.endpoint(), &mut bytes);
     bytes.extend_from_slice(&body);
-    let (method, timeout) = (request.method.clone(), context.limits().response_timeout);
-    tokio::task::spawn_local(run(context.worker.clone(), slot, method, bytes, timeout));
+    let copy = MirrorRequest {
+        method: request.method.clone(),
+        bytes,
+        summary: SentRequest::of(request),
+        authenticates_connection: request.authenticates_connection,
+    };
+    tokio::task::spawn_local(run(context.worker.clone(), slot, copy, context.limits().response_timeout));
 }
 
 /// Picks by load regardless of the route's strategy, so that copies neither advance the round robin nor start sessions.
@@ -60,10 +75,12 @@ fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, 
     entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)
 }
 
-/// Sends the serialised request in `bytes` and counts the result.
-async fn run(worker: Rc<Worker>, slot: InFlight, method: Method, bytes: Vec<u8>, timeout: Duration) {
-    let status =
-        tokio::time::timeout(timeout, round_trip(&worker.upstreams, slot.endpoint(), &method, &bytes));
+/// Sends `copy` and counts the result.
+async fn run(worker: Rc<Worker>, slot: InFlight, copy: MirrorRequest, timeout: Duration) {
+    // The copies of other clients' requests must not run on a connection that this one authenticates.
+    let private = copy.authenticates_connection.then(|| worker.upstreams.private());
+    let pool = private.as_ref().unwrap_or(&worker.upstreams);
+    let status = tokio::time::timeout(timeout, round_trip(pool, slot.endpoint(), &copy));
     worker.metrics.count_mirror(match status.await {
         Ok(Some(status)) if status.is_server_error() => MirrorResult::ServerError,
         Ok(Some(_)) => MirrorResult::Answered,
@@ -72,28 +89,23 @@ async fn run(worker: Rc<Worker>, slot: InFlight, method: Method, bytes: Vec<u8>,
 }
 
 /// Returns the response status, or `None` if no complete response arrived.
-async fn round_trip(
-    pool: &ConnectionPool,
-    endpoint: &Endpoint,
-    method: &Method,
-    bytes: &[u8],
-) -> Option<StatusCode> {
+async fn round_trip(pool: &ConnectionPool, endpoint: &Endpoint, copy: &MirrorRequest) -> Option<StatusCode> {
     let mut upstream = match pool.take(endpoint.key, false) {
         Some(upstream) => upstream,
         None => pool.connect(endpoint).await.ok()?,
     };
-    upstream.stream.write_all(bytes).await.ok()?;
+    upstream.stream.write_all(&copy.bytes).await.ok()?;
     let mut response = Response::default();
     loop {
-        poll_fn(|cx| upstream.poll_head(cx, &mut response, method)).await.ok()?;
+        poll_fn(|cx| upstream.poll_head(cx, &mut response, &copy.method)).await.ok()?;
         if !response.status.is_informational() {
             break;
         }
     }
     let mut body = BodyDecoder::new(response.framing.unwrap_or(Framing::UntilClose));
     discard_body(&mut body, &mut upstream).await?;
-    if body.is_done() && upstream.input.is_empty() && response.keep_alive {
-        pool.give_back(upstream);
+    if body.is_done() && upstream.input.is_empty() && !response.challenges_connection() {
+        pool.release(upstream, copy.summary, &response);
     }
     Some(response.status)
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use super::context::RequestContext;
 use crate::picker::{self, Key, PickError, PickRequest, Strategy};
-use crate::pool::{InFlight, Pool};
+use crate::pool::{Endpoint, InFlight, Pool};
 use crate::route::{Route, Target};
 use crate::table::Table;
 
@@ -104,6 +104,16 @@ pub fn fallback(context: &mut RequestContext, tried: &[u64]) -> Option<InFlight>
         let in_flight = entry.endpoint.try_begin(route.load_balancing.requests_max)?;
         context.affinity.update_session(route, pool, entry);
         Some(in_flight)
+    })
+}
+
+/// Whether `endpoint` belongs to one of the route's targets and may get new requests.
+pub fn is_eligible(context: &RequestContext, endpoint: &Endpoint) -> bool {
+    let latest = context.worker.table.latest();
+    context.route().targets(context.target_draw).any(|target| {
+        let pool = context.local.table.pool(target.selector, &latest.table);
+        let index = pool.index_of(endpoint.id_hash);
+        index.is_some_and(|i| pool.entries()[i].endpoint.key == endpoint.key && pool.is_eligible(i))
     })
 }
 

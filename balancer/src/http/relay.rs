@@ -5,12 +5,14 @@
 //! sender down. Only a short request body is buffered, for retries and mirroring.
 
 use std::io;
+use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 use balancer_http1::{BodyDecoder, Framing, Malformed, Request};
 use tokio::io::AsyncWrite;
 
+use super::stream_drain::BodyCloser;
 use crate::clock;
 use crate::net::buffer::WriteBuffer;
 use crate::upstream::connection::UpstreamConnection;
@@ -42,6 +44,8 @@ pub fn poll_flush(
 pub enum ClientError {
     /// The client closed the connection or reset the stream.
     Closed,
+    /// The client closed its sending side before the end of the body. It may still read a response.
+    HalfClosed,
     /// The body is not valid HTTP.
     Malformed(Malformed),
     /// The body idle timeout expired.
@@ -105,6 +109,15 @@ impl ReplayBuffer {
         (!self.is_discarded).then_some(&self.bytes)
     }
 
+    /// Returns whether the body of `request` will be available for a retry after all of it has been sent.
+    pub fn forecast(request: &Request) -> RequestBody {
+        match request.framing {
+            Framing::Empty => RequestBody::None,
+            Framing::Length(length) if length <= REPLAY_BYTES_MAX as u64 => RequestBody::Whole,
+            _ => RequestBody::Consumed,
+        }
+    }
+
     /// Returns whether the body of `request` is available for a retry.
     pub fn availability(&self, request: &Request) -> RequestBody {
         match (request.has_body(), self.is_discarded) {
@@ -123,6 +136,8 @@ pub struct Upload {
     pub complete: bool,
     /// A write to the endpoint failed.
     pub upstream_closed: bool,
+    /// The client closed its sending side before the end of the body, and the endpoint has been told so.
+    pub truncated: bool,
     /// The last poll stopped because the client had sent no more data.
     pub awaiting_client: bool,
     /// The client has been sent `100 Continue`.
@@ -142,6 +157,7 @@ impl Upload {
             head_sent: false,
             complete: false,
             upstream_closed: false,
+            truncated: false,
             awaiting_client: false,
             continue_sent: false,
             last_progress: clock::now(),
@@ -158,7 +174,7 @@ impl Upload {
 
     /// Returns whether part of the request remains to be sent and `upstream` still accepts it.
     pub fn is_active(&self, upstream: &UpstreamConnection) -> bool {
-        !self.upstream_closed && (!self.complete || !upstream.output.is_empty())
+        !self.upstream_closed && !self.truncated && (!self.complete || !upstream.output.is_empty())
     }
 
     /// Returns whether the upload needs more data from the client to continue.
@@ -181,6 +197,13 @@ impl Upload {
         (self.head_sent, self.complete) = (true, complete);
         self.body_bytes += body_bytes as u64;
         self.last_progress = clock::now();
+    }
+
+    /// Passes on the client's half-close in the middle of the body. The endpoint may still respond.
+    pub fn truncate(&mut self, cx: &mut Context<'_>, upstream: &mut UpstreamConnection) {
+        self.truncated = true;
+        // If this fails, reading the response fails too.
+        let _ = Pin::new(&mut upstream.stream).poll_shutdown(cx);
     }
 
     /// Returns the error for a failed write to the endpoint.
@@ -211,6 +234,8 @@ pub struct Download {
     pub last_progress: Instant,
     /// The number of body bytes forwarded.
     pub body_bytes: u64,
+    /// Present for a stream that must end if its endpoint drains.
+    pub closer: Option<Box<BodyCloser>>,
 }
 
 impl Download {
@@ -222,16 +247,34 @@ impl Download {
             awaiting_upstream: false,
             last_progress: clock::now(),
             body_bytes: 0,
+            closer: None,
+        }
+    }
+
+    /// Returns whether the balancer ends the body here, although the endpoint has more.
+    pub fn is_cut(&self) -> bool {
+        self.closer.as_ref().is_some_and(|closer| closer.is_closing && closer.boundary.is_reached())
+            && !self.decoder.is_done()
+    }
+
+    /// Returns the trailer section of a body that has ended.
+    pub fn trailer(&self) -> &[u8] {
+        match &self.closer {
+            Some(closer) if self.is_cut() => closer.trailer,
+            _ => self.decoder.trailer(),
         }
     }
 
     /// Reads more of the body into the input buffer of `upstream`. Ready with `false` if the endpoint ended the body by
-    /// closing the connection.
+    /// closing the connection, or if the body [is cut](Download::is_cut).
     pub fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
         upstream: &mut UpstreamConnection,
     ) -> Poll<Result<bool, DownloadError>> {
+        if self.is_cut() {
+            return Poll::Ready(Ok(false));
+        }
         self.awaiting_upstream = true;
         upstream.input.poll_fill(cx, &mut upstream.stream).map(|read| match read {
             Ok(1..) => Ok(true),

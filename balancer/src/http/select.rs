@@ -15,6 +15,7 @@ use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
 use crate::pool::{Endpoint, InFlight, QueueTicket};
 use crate::telemetry::access::reason::Reason;
+use crate::upstream::binding::Bindings;
 use crate::upstream::retry::{Fault, RequestBody, RetryDecision, RetryState};
 
 /// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.
@@ -77,6 +78,18 @@ impl UpstreamSelector {
         let must_queue = queue.waiting() > 0 && queue.has_waiters(pick::queue_key(context));
         let picked = if must_queue { Err(PickError::Full) } else { pick::endpoint(context, &self.tried) };
         self.start(context, picked)
+    }
+
+    /// Selects an endpoint to which the client's connection is bound, if the route may use it and it has a free slot.
+    pub fn bound(&mut self, context: &mut RequestContext, bindings: &Bindings) -> Option<Selection> {
+        let endpoint = bindings.endpoint(|endpoint| pick::is_eligible(context, endpoint))?;
+        let in_flight = endpoint.try_begin(context.route().load_balancing.requests_max)?;
+        Some(self.start(context, Ok(in_flight)))
+    }
+
+    /// Returns the keys of the endpoints at which an attempt has failed.
+    pub fn tried(&self) -> &[u64] {
+        &self.tried
     }
 
     /// Selects the next endpoint after an attempt at `endpoint` failed, or returns the error reply if the request cannot be

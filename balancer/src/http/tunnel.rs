@@ -1,109 +1,193 @@
 //! Relays an upgraded connection in both directions until both sides close or it times out.
+//!
+//! The directions are independent. If one side resets its connection, the bytes that it sent before are still delivered.
 
-use std::cell::Cell;
-use std::io;
-use std::pin::Pin;
-use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy_bidirectional};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, sleep};
 use tracing::debug;
+
+use super::message_boundary::{Format, MessageBoundary};
+use super::stream_drain::Phase;
 
 #[cfg(test)]
 mod tests;
 
+/// The size of each direction's buffer.
+const BUFFER_BYTES: usize = 8 * 1024;
+
+/// A WebSocket Close frame with status 1001, "going away" (RFC 6455 §7.4.1).
+const GOING_AWAY: &[u8] = &[0x88, 2, 0x03, 0xe9];
+
 /// One side of a tunnel: its stream and the bytes already read from it.
 type Side<'a, S> = (&'a mut S, &'a mut Vec<u8>);
+
+/// Tells a tunnel when to close because its endpoint is draining.
+pub struct Closer<'a> {
+    /// The value of `Upgrade`.
+    pub protocol: &'a [u8],
+    /// Returns the current phase, and arranges for the task to be woken for the next one.
+    pub phase: &'a mut dyn FnMut(&mut Context<'_>) -> Phase,
+}
 
 /// Relays bytes until both sides close or the tunnel is inactive for `idle`. Returns the bytes sent upstream and
 /// downstream.
 ///
-/// Once the endpoint has closed and all its data is sent, the shorter `close_timeout` applies. Otherwise a vanished
-/// client would count as in flight until the kernel gives up, about 15 minutes later. It does not apply when the client
-/// closes first, because the endpoint's output may continue long after the input ends.
+/// Once the endpoint has closed and all its data is sent, or a connection has broken, the shorter `close_timeout` applies.
+/// Otherwise a vanished client would count as in flight until the kernel gives up, about 15 minutes later. It does not
+/// apply when the client closes first, because the endpoint's output may continue long after the input ends.
+///
+/// A `closer` ends the direction towards the client as the endpoint would. A WebSocket client is sent a Close frame, and
+/// its reply tells the endpoint.
 pub async fn run(
-    downstream: Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
-    upstream: Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
+    (client, from_client): Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
+    (endpoint, from_endpoint): Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
     idle: Duration,
     close_timeout: Duration,
+    mut closer: Option<Closer<'_>>,
 ) -> (u64, u64) {
-    let last = Rc::new(Cell::new(Instant::now()));
-    let (went_up, went_down, sent_all) = (Cell::new(0), Cell::new(0), Notify::new());
-    let ended = Some(&sent_all);
-    let mut down = Watched { stream: downstream.0, last: last.clone(), taken: &went_down, ended };
-    let mut up = Watched { stream: upstream.0, last: last.clone(), taken: &went_up, ended: None };
-    let joined = async {
-        up.write_all(downstream.1).await?;
-        down.write_all(upstream.1).await?;
-        // TLS would buffer these bytes until the next write.
-        up.flush().await?;
-        down.flush().await?;
-        copy_bidirectional(&mut down, &mut up).await
-    };
-    let half_closed = async {
-        sent_all.notified().await;
-        silence(&last, close_timeout).await;
-    };
-    tokio::select! {
-        // An error means that one side disconnected abruptly, which also ends the tunnel.
-        _ = joined => {}
-        () = silence(&last, idle) => debug!("tunnel was idle for too long"),
-        () = half_closed => debug!("a client did not close a tunnel that its endpoint had closed"),
+    let is_websocket = closer.as_ref().is_some_and(|c| c.protocol.eq_ignore_ascii_case(b"websocket"));
+    let mut up = Direction::new(std::mem::take(from_client), Format::Opaque);
+    let mut down = Direction::new(
+        std::mem::take(from_endpoint),
+        if is_websocket { Format::WebSocket } else { Format::Opaque },
+    );
+    let (mut timer, mut last_activity) = (pin!(sleep(idle)), Instant::now());
+    poll_fn(|cx| {
+        match closer.as_mut().map_or(Phase::Open, |closer| (closer.phase)(cx)) {
+            Phase::Open => {}
+            Phase::Closing => down.farewell = Some(if is_websocket { GOING_AWAY } else { &[] }),
+            Phase::Overdue => return Poll::Ready(()),
+        }
+        let (is_up_done, is_down_done) =
+            (up.poll(cx, client, endpoint).is_ready(), down.poll(cx, endpoint, client).is_ready());
+        // Nothing more can be sent to a side whose connection is broken.
+        if is_up_done && (is_down_done || up.source_failed) || is_down_done && down.source_failed {
+            return Poll::Ready(());
+        }
+        if std::mem::take(&mut up.was_active) | std::mem::take(&mut down.was_active) {
+            last_activity = Instant::now();
+        }
+        let is_ending = is_down_done || up.has_failed() || down.has_failed();
+        let until = last_activity + if is_ending { close_timeout.min(idle) } else { idle };
+        // Moving the timer is expensive, so it is moved forward only when it has fired.
+        if until < timer.deadline() {
+            timer.as_mut().reset(until);
+        }
+        loop {
+            ready!(timer.as_mut().poll(cx));
+            if timer.deadline() >= until {
+                debug!(is_ending, "a tunnel was idle for too long");
+                return Poll::Ready(());
+            }
+            timer.as_mut().reset(until);
+        }
+    })
+    .await;
+    (up.bytes_sent, down.bytes_sent)
+}
+
+/// The state of copying from a source to a sink.
+struct Direction {
+    buffer: Vec<u8>,
+    /// The part of `buffer` that the sink has not accepted.
+    unsent: Range<usize>,
+    boundary: MessageBoundary,
+    /// If set, these bytes replace the rest of the source from the next message boundary on.
+    farewell: Option<&'static [u8]>,
+    source_ended: bool,
+    source_failed: bool,
+    sink_closed: bool,
+    sink_failed: bool,
+    was_active: bool,
+    bytes_sent: u64,
+}
+
+impl Direction {
+    /// Starts with the bytes that were read together with the head.
+    fn new(mut buffer: Vec<u8>, format: Format) -> Direction {
+        let mut boundary = MessageBoundary::new(format);
+        let unsent = 0..boundary.advance(&buffer, false);
+        buffer.resize(buffer.len().max(BUFFER_BYTES), 0);
+        Direction {
+            buffer,
+            unsent,
+            boundary,
+            farewell: None,
+            source_ended: false,
+            source_failed: false,
+            sink_closed: false,
+            sink_failed: false,
+            was_active: false,
+            bytes_sent: 0,
+        }
     }
-    (went_up.get(), went_down.get())
-}
 
-async fn silence(last: &Cell<Instant>, idle: Duration) {
-    while last.get().elapsed() < idle {
-        sleep_until(last.get() + idle).await;
+    fn has_failed(&self) -> bool {
+        self.source_failed || self.sink_failed
     }
-}
 
-/// A stream that records the time of its last activity and the number of bytes written.
-struct Watched<'a, S> {
-    stream: &'a mut S,
-    last: Rc<Cell<Instant>>,
-    taken: &'a Cell<u64>,
-    /// Notified when the write side has been flushed and shut down.
-    ended: Option<&'a Notify>,
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<'_, S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
+    /// Ready when the sink has all of the source's bytes and has been shut down, or when it accepts no more.
+    fn poll(
+        &mut self,
         cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
+        source: &mut (impl AsyncRead + Unpin),
+        sink: &mut (impl AsyncWrite + Unpin),
+    ) -> Poll<()> {
+        if !self.sink_closed {
+            self.sink_failed = ready!(self.poll_copy(cx, source, Pin::new(sink))).is_err();
+            (self.sink_closed, self.was_active) = (true, true);
+        }
+        Poll::Ready(())
+    }
+
+    fn poll_copy(
+        &mut self,
+        cx: &mut Context<'_>,
+        source: &mut (impl AsyncRead + Unpin),
+        mut sink: Pin<&mut impl AsyncWrite>,
     ) -> Poll<io::Result<()>> {
-        let result = Pin::new(&mut *self.stream).poll_read(cx, buf);
-        if result.is_ready() {
-            self.last.set(Instant::now());
+        loop {
+            while !self.unsent.is_empty() {
+                let sent = ready!(sink.as_mut().poll_write(cx, &self.buffer[self.unsent.clone()]))?;
+                if sent == 0 {
+                    return Poll::Ready(Err(ErrorKind::WriteZero.into()));
+                }
+                self.unsent.start += sent;
+                self.bytes_sent += sent as u64;
+                self.was_active = true;
+            }
+            if self.source_ended {
+                return sink.poll_shutdown(cx);
+            }
+            if self.poll_fill(cx, source).is_pending() {
+                // TLS would hold the bytes until the next write.
+                ready!(sink.poll_flush(cx))?;
+                return Poll::Pending;
+            }
         }
-        result
     }
-}
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<'_, S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let result = Pin::new(&mut *self.stream).poll_write(cx, buf);
-        if let Poll::Ready(written) = &result {
-            self.last.set(Instant::now());
-            self.taken.set(self.taken.get() + written.as_ref().map_or(0, |&n| n as u64));
+    /// Refills the empty buffer.
+    fn poll_fill(&mut self, cx: &mut Context<'_>, source: &mut (impl AsyncRead + Unpin)) -> Poll<()> {
+        if let Some(farewell) = self.farewell.filter(|_| self.boundary.is_reached()) {
+            self.buffer[..farewell.len()].copy_from_slice(farewell);
+            (self.unsent, self.source_ended) = (0..farewell.len(), true);
+            return Poll::Ready(());
         }
-        result
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let result = Pin::new(&mut *self.stream).poll_shutdown(cx);
-        if let Some(ended) = self.ended.filter(|_| result.is_ready()) {
-            ended.notify_one();
-        }
-        result
+        let mut read = ReadBuf::new(&mut self.buffer);
+        let result = ready!(Pin::new(source).poll_read(cx, &mut read));
+        // Many TLS clients send a FIN without `close_notify`.
+        self.source_failed = result.is_err_and(|error| error.kind() != ErrorKind::UnexpectedEof);
+        self.source_ended = read.filled().is_empty();
+        self.unsent = 0..self.boundary.advance(read.filled(), self.farewell.is_some());
+        self.was_active = true;
+        Poll::Ready(())
     }
 }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::date::DateCache;
+use super::endpoint_monitor::EndpointMonitor;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;
@@ -110,6 +111,8 @@ pub struct Worker {
     pub telemetry: Option<Telemetry>,
     /// Connections to endpoints.
     pub upstreams: ConnectionPool,
+    /// The endpoints that are down or draining.
+    pub endpoints: EndpointMonitor,
     /// Read buffers.
     pub buffers: Rc<BufferPool>,
     /// Short writes that are sent with one system call.
@@ -132,7 +135,8 @@ pub struct Worker {
 impl Worker {
     /// Creates the state of one worker thread.
     pub fn new(shared: &Shared) -> Worker {
-        let buffers = BufferPool::new(shared.limits.buffer_bytes_max);
+        // Bodies pass through the same buffers, so a low limit on heads does not shrink them.
+        let buffers = BufferPool::new(shared.limits.buffer_bytes_max.max(Limits::default().buffer_bytes_max));
         let write_batch = Rc::<WriteBatch>::default();
         let local_metrics = WorkerMetrics::new(
             shared.metrics.clone(),
@@ -150,6 +154,7 @@ impl Worker {
             catalog_age: shared.age.clone(),
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
+            endpoints: EndpointMonitor::default(),
             buffers,
             write_batch,
             deadlines: Rc::default(),
@@ -181,6 +186,20 @@ impl Worker {
         let routes: HashSet<u64> =
             table.routes.all().iter().map(|route| hash(route.name.as_bytes())).collect();
         self.retry_budgets.borrow_mut().retain(|key, _| routes.contains(key));
+    }
+
+    /// Wakes the requests in flight if one of their endpoints has gone down or started to drain.
+    pub fn check_endpoints(&self) {
+        if self.endpoints.update(&self.table.latest().table, Instant::now()) {
+            self.deadlines.wake_all();
+        }
+    }
+
+    /// Returns an unused request head, set to the configured limit on fields.
+    pub fn take_request(&self) -> Box<Request> {
+        let mut request = self.requests.take();
+        request.fields.set_limit(self.limits.fields_max);
+        request
     }
 
     /// Makes all client connections close after their current requests.

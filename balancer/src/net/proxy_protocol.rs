@@ -1,5 +1,5 @@
-//! Version 2 of HAProxy's PROXY protocol, by which a TCP load balancer in front of this one passes on the client's
-//! address. Version 1, the text format, is rejected.
+//! HAProxy's PROXY protocol, by which a TCP load balancer in front of this one passes on the client's address. Version 1
+//! is a line of text, and version 2 is binary.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,11 +18,15 @@ const FIXED_BYTES: usize = 16;
 /// Maximum length of the addresses and TLVs. The longest TLVs in use carry client certificates.
 const PAYLOAD_BYTES_MAX: usize = 4096;
 
+/// The start of a version 1 header, and its maximum length including the CRLF.
+const TEXT_PREFIX: &[u8] = b"PROXY ";
+const TEXT_BYTES_MAX: usize = 107;
+
 /// The reason for rejecting a header.
 #[derive(Debug, thiserror::Error)]
 pub enum HeaderError {
-    /// The connection does not start with the version 2 signature.
-    #[error("missing PROXY protocol version 2 header")]
+    /// The connection does not start with the signature of either version.
+    #[error("missing PROXY protocol header")]
     Signature,
     /// The version, command, address family or length is invalid.
     #[error("invalid PROXY protocol header: {0}")]
@@ -41,11 +45,15 @@ pub fn is_trusted(trust: &TrustedPeers, peer: IpAddr) -> bool {
 }
 
 /// Reads exactly one header and returns the client's address. Returns `None` if the header names no client, as in a
-/// health check.
+/// health check, or a client without an IP address.
 pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, HeaderError> {
     let mut header = vec![0; FIXED_BYTES];
     // Check the signature first, so that another protocol is rejected without waiting for more bytes.
     stream.read_exact(&mut header[..SIGNATURE.len()]).await?;
+    if header.starts_with(TEXT_PREFIX) {
+        header.truncate(SIGNATURE.len());
+        return read_text(stream, header).await;
+    }
     if !header.starts_with(SIGNATURE) {
         return Err(HeaderError::Signature);
     }
@@ -59,10 +67,43 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Socket
     source_address(&header)
 }
 
-/// Parses a complete header.
+/// Reads the rest of the version 1 header that starts with `line`. It has no length field, and the bytes after it belong
+/// to TLS or HTTP, so it is read one byte at a time.
+async fn read_text(
+    stream: &mut (impl AsyncRead + Unpin),
+    mut line: Vec<u8>,
+) -> Result<Option<SocketAddr>, HeaderError> {
+    const MALFORMED: HeaderError = HeaderError::Invalid(
+        "expected PROXY TCP4 or PROXY TCP6 with two addresses and two ports, or PROXY UNKNOWN",
+    );
+    while !line.contains(&b'\n') {
+        if line.len() == TEXT_BYTES_MAX {
+            return Err(HeaderError::Invalid("too long"));
+        }
+        line.push(stream.read_u8().await?);
+    }
+    let words: Vec<&str> = match line.strip_suffix(b"\r\n").map(std::str::from_utf8) {
+        Some(Ok(text)) => text.split(' ').collect(),
+        _ => return Err(MALFORMED),
+    };
+    let (family, source, destination) = match words[1..] {
+        ["UNKNOWN", ..] => return Ok(None),
+        [family, from, to, from_port, to_port] => (family, (from, from_port), (to, to_port)),
+        _ => return Err(MALFORMED),
+    };
+    let parse = |(ip, port): (&str, &str)| {
+        let ip = match family {
+            "TCP4" => IpAddr::V4(ip.parse().ok()?),
+            "TCP6" => IpAddr::V6(ip.parse().ok()?),
+            _ => return None,
+        };
+        Some(SocketAddr::new(ip.to_canonical(), port.parse().ok()?))
+    };
+    parse(destination).and(parse(source)).map(Some).ok_or(MALFORMED)
+}
+
+/// Parses a complete version 2 header.
 fn source_address(header: &[u8]) -> Result<Option<SocketAddr>, HeaderError> {
-    const UNSUPPORTED_FAMILY: HeaderError =
-        HeaderError::Invalid("the address family is not TCP over IPv4 or IPv6");
     // The receiver of a LOCAL command ignores the address family and the addresses, but `ppp` would validate them.
     if header[SIGNATURE.len()] == Version::Two | Command::Local {
         return Ok(None);
@@ -70,14 +111,14 @@ fn source_address(header: &[u8]) -> Result<Option<SocketAddr>, HeaderError> {
     let header = Header::try_from(header).map_err(|error| match error {
         ParseError::Version(_) | ParseError::Command(_) => HeaderError::Invalid("unknown version or command"),
         ParseError::InvalidAddresses(..) => HeaderError::Invalid("too short for its addresses"),
-        _ => UNSUPPORTED_FAMILY,
+        _ => HeaderError::Invalid("unknown address family or transport protocol"),
     })?;
     match (header.protocol, header.addresses) {
         (Protocol::Stream, Addresses::IPv4(v4)) => Ok(Some((v4.source_address, v4.source_port).into())),
         (Protocol::Stream, Addresses::IPv6(v6)) => {
             Ok(Some((v6.source_address.to_canonical(), v6.source_port).into()))
         }
-        (Protocol::Unspecified, Addresses::Unspecified) => Ok(None),
-        _ => Err(UNSUPPORTED_FAMILY),
+        // The specification lets a receiver treat the combinations that it does not use as unspecified.
+        _ => Ok(None),
     }
 }

@@ -29,7 +29,7 @@ pub use chain::CertificateError;
 use chain::Chain;
 
 /// ALPN protocols, in order of preference.
-const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
 
 /// The ctime (seconds and nanoseconds) and size of each file, used to detect changes. The ctime also covers ownership
 /// and permissions, which tools often set last.

@@ -118,7 +118,11 @@ impl ValueRule {
         match self {
             ValueRule::Present => true,
             ValueRule::Exact(text) => text.as_bytes() == value,
-            ValueRule::Regex(regex) => regex.is_match(value),
+            // In Unicode mode, `.` does not match a byte that is not UTF-8. Such a byte must not hide the rest of the value.
+            ValueRule::Regex(regex) => {
+                regex.is_match(value)
+                    || !value.is_ascii() && regex.is_match(String::from_utf8_lossy(value).as_bytes())
+            }
         }
     }
 

@@ -27,7 +27,7 @@ pub use traffic::{Bucket, RouteTraffic, Traffic};
 pub const NO_BACKEND: &str = "none";
 
 /// The `reason` labels of `balancer_retries_total`.
-pub const RETRY_REASONS: [&str; 4] = ["connect", "unsent", "stale", "broke"];
+pub const RETRY_REASONS: [&str; 5] = ["connect", "unsent", "stale", "broke", "endpoint_down"];
 
 /// The `reason` labels of `balancer_refused_total`.
 pub const REFUSAL_REASONS: [&str; 9] =

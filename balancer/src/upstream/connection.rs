@@ -1,6 +1,7 @@
 //! An upstream connection while one request uses it.
 
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use balancer_http1::{Framing, HeadScanner, Response};
 use http::Method;
@@ -33,6 +34,9 @@ pub struct UpstreamConnection {
     pub(super) key: u64,
     pub(super) lines: HeadScanner,
     pub(super) head_bytes_max: usize,
+    pub(super) fields_max: usize,
+    /// How long the connection may stay idle after this request.
+    pub(super) idle_limit: Duration,
 }
 
 impl UpstreamConnection {
@@ -70,6 +74,7 @@ impl UpstreamConnection {
         loop {
             let head = self.lines.scan(self.input.bytes(), self.head_bytes_max);
             if let Some(place) = head.map_err(HeadError::Malformed)? {
+                response.fields.set_limit(self.fields_max);
                 response.parse(&self.input.bytes()[place.clone()], method).map_err(HeadError::Malformed)?;
                 self.input.consume(place.end);
                 self.lines = HeadScanner::default();

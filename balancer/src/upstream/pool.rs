@@ -11,7 +11,7 @@ use std::mem::MaybeUninit;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use balancer_http1::HeadScanner;
+use balancer_http1::{HeadScanner, Response};
 use foldhash::fast::RandomState;
 use socket2::SockRef;
 use tokio::net::TcpStream;
@@ -20,6 +20,7 @@ use tokio_util::either::Either;
 use super::connection::{Transport, UpstreamConnection};
 use super::error::ConnectError;
 use super::h2c;
+use super::reuse::{self, Reuse, SentRequest, UNRETRYABLE_IDLE_MAX};
 use crate::clock;
 use crate::config::Limits;
 use crate::net::buffer::{BufferPool, ReadBuffer, WriteBuffer};
@@ -37,9 +38,17 @@ const NO_DESCRIPTORS: [i32; 2] = [24, 23];
 /// connections. Under load, connections are reused sooner and skip the check.
 const PEEK_AFTER_IDLE: Duration = Duration::from_secs(1);
 
+/// Maximum connections to one endpoint that wait out a [pause](Reuse::AfterPause). Beyond that the pause is cut short, so
+/// that a flood of HEAD requests does not need a connection each.
+const PAUSED_MAX: usize = 64;
+
 struct IdleConnection {
     stream: Socket,
     since: Instant,
+    /// How long it may stay idle.
+    limit: Duration,
+    /// Whether it should stay idle for [`PEEK_AFTER_IDLE`] first.
+    is_paused: bool,
 }
 
 /// The connections of one worker.
@@ -53,6 +62,9 @@ pub struct ConnectionPool {
     connect_timeout: Duration,
     idle: Duration,
     idle_max: usize,
+    fields_max: usize,
+    /// Whether all connections belong to one client. They hold its login, so they are kept as long as possible.
+    is_private: bool,
 }
 
 impl ConnectionPool {
@@ -67,6 +79,20 @@ impl ConnectionPool {
             connect_timeout: limits.connect_timeout,
             idle: limits.upstream_idle,
             idle_max: limits.upstream_idle_max,
+            fields_max: limits.fields_max,
+            is_private: false,
+        }
+    }
+
+    /// Creates an empty pool with the same settings, for the connections of one client.
+    pub fn private(&self) -> ConnectionPool {
+        ConnectionPool {
+            pooled: RefCell::default(),
+            shared: h2c::Connections::new(self.idle, self.head_bytes_max),
+            buffers: self.buffers.clone(),
+            batch: self.batch.clone(),
+            is_private: true,
+            ..*self
         }
     }
 
@@ -75,20 +101,37 @@ impl ConnectionPool {
     /// The write is batched only if `may_repeat` is set. Any other request would be lost if the endpoint closed during
     /// the delay, and its caller must know whether any byte was sent.
     pub fn take(&self, key: u64, may_repeat: bool) -> Option<UpstreamConnection> {
+        self.take_for(key, may_repeat, || may_repeat)
+    }
+
+    /// Like [`ConnectionPool::take`]. `can_retry` tells whether the request would survive a close by the endpoint.
+    pub fn take_for(
+        &self,
+        key: u64,
+        may_repeat: bool,
+        can_retry: impl Fn() -> bool,
+    ) -> Option<UpstreamConnection> {
         if let Some(permit) = self.shared.take(key) {
             return Some(self.stream(key, permit, true));
         }
         let mut pooled = self.pooled.borrow_mut();
         let list = pooled.get_mut(&key)?;
         // Take the most recently used connection, so that surplus ones expire.
-        while let Some(mut pooled) = list.pop() {
+        while let Some(mut pooled) = pop_newest(list) {
             let idle_for = clock::now().duration_since(pooled.since);
-            let is_free = if idle_for < PEEK_AFTER_IDLE { is_idle } else { is_idle_by_peek };
-            if idle_for < self.idle && is_free(&pooled.stream) {
+            if idle_for >= UNRETRYABLE_IDLE_MAX && !self.is_private && !can_retry() {
+                // The others are older still. This one is closed, because a new connection is about to replace it.
+                return None;
+            }
+            let is_free =
+                if idle_for < PEEK_AFTER_IDLE && !pooled.is_paused { is_idle } else { is_idle_by_peek };
+            if idle_for < pooled.limit && is_free(&pooled.stream) {
                 if may_repeat {
                     pooled.stream.batch_next();
                 }
-                return Some(self.link(key, Either::Left(pooled.stream), true));
+                let mut link = self.link(key, Either::Left(pooled.stream), true);
+                link.idle_limit = pooled.limit;
+                return Some(link);
             }
         }
         None
@@ -124,9 +167,25 @@ impl ConnectionPool {
         Ok(self.link(key, Either::Left(socket), false))
     }
 
-    /// Returns `link` to the pool, or closes it if the pool is full. Its response must be complete, with no bytes after
-    /// it.
-    pub fn give_back(&self, link: UpstreamConnection) {
+    /// Returns `link` to the pool if it is safe to reuse and the pool has room. Both `request` and `response` must be
+    /// complete, with no bytes after them.
+    pub fn release(&self, mut link: UpstreamConnection, request: SentRequest, response: &Response) {
+        if let Some(announced) = response.idle_timeout {
+            link.idle_limit = self.idle.min(reuse::idle_limit(announced));
+        }
+        let is_isolated = self.is_private || link.guard.is_some();
+        let reuse = if is_isolated { Reuse::Now } else { request.reuse_after(response) };
+        if response.keep_alive && reuse != Reuse::Never {
+            self.store(link, reuse == Reuse::AfterPause);
+        }
+    }
+
+    #[cfg(test)]
+    fn give_back(&self, link: UpstreamConnection) {
+        self.store(link, false);
+    }
+
+    fn store(&self, link: UpstreamConnection, is_paused: bool) {
         assert!(
             link.input.is_empty() && link.output.is_empty(),
             "a connection was returned to the pool with buffered data"
@@ -138,7 +197,7 @@ impl ConnectionPool {
         let mut pooled = self.pooled.borrow_mut();
         let list = pooled.entry(link.key).or_default();
         if list.len() < self.idle_max && stream.is_flushed() {
-            list.push(IdleConnection { stream, since: clock::now() });
+            list.push(IdleConnection { stream, since: clock::now(), limit: link.idle_limit, is_paused });
         }
     }
 
@@ -148,7 +207,7 @@ impl ConnectionPool {
         let keys: HashSet<u64> = table.entries().map(|e| e.endpoint.key).collect();
         self.pooled.borrow_mut().retain(|key, pooled| {
             let known = keys.contains(key);
-            pooled.retain(|k| known && now.duration_since(k.since) < self.idle && is_idle(&k.stream));
+            pooled.retain(|k| known && now.duration_since(k.since) < k.limit && is_idle(&k.stream));
             !pooled.is_empty()
         });
         self.shared.sweep(&keys, now);
@@ -176,6 +235,8 @@ impl ConnectionPool {
             key,
             lines: HeadScanner::default(),
             head_bytes_max: self.head_bytes_max,
+            fields_max: self.fields_max,
+            idle_limit: self.idle,
         }
     }
 }
@@ -187,6 +248,17 @@ async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectE
     // A failure to disable Nagle's algorithm only adds latency.
     let _ = stream.set_nodelay(true);
     Ok(stream)
+}
+
+/// Removes the most recently used connection that is not pausing, or the oldest one if too many are.
+fn pop_newest(list: &mut Vec<IdleConnection>) -> Option<IdleConnection> {
+    let is_ready =
+        |c: &IdleConnection| !c.is_paused || clock::now().duration_since(c.since) >= PEEK_AFTER_IDLE;
+    if is_ready(list.last()?) {
+        return list.pop();
+    }
+    let index = list.iter().rposition(is_ready).or((list.len() >= PAUSED_MAX).then_some(0))?;
+    Some(list.remove(index))
 }
 
 /// Whether the connection is open and has no unsolicited data, which the next request would mistake for its response.

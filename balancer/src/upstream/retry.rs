@@ -33,6 +33,8 @@ pub enum Fault {
     Stale,
     /// A new connection closed after bytes were written, or the response was not valid HTTP.
     Broke,
+    /// The endpoint was found to be down while the request was waiting for its response.
+    EndpointDown,
     /// The response timed out.
     Timeout,
     /// The request cannot be represented in HTTP/2 and was not sent.
@@ -47,6 +49,7 @@ impl Fault {
             Fault::Unsent | Fault::Declined => Reason::Unsent,
             Fault::Stale => Reason::Stale,
             Fault::Broke => Reason::Broke,
+            Fault::EndpointDown => Reason::EndpointDown,
             Fault::Timeout => Reason::Timeout,
             Fault::InvalidForHttp2 => Reason::Malformed,
         }
@@ -119,10 +122,11 @@ impl RetryState {
                 self.replayed = true;
                 RetryDecision::Elsewhere
             }
+            Fault::EndpointDown if self.allowed.broke && self.idempotent => RetryDecision::Elsewhere,
             Fault::Connect | Fault::Unsent | Fault::Declined | Fault::Stale | Fault::Broke => {
                 RetryDecision::GiveUp
             }
-            Fault::Timeout | Fault::InvalidForHttp2 => RetryDecision::GiveUp,
+            Fault::EndpointDown | Fault::Timeout | Fault::InvalidForHttp2 => RetryDecision::GiveUp,
         }
     }
 
@@ -156,6 +160,11 @@ impl RetryBudget {
     /// Adds the tokens for one request.
     pub fn deposit(&mut self) {
         self.tokens = (self.tokens + SHARE).min(SAVED_MAX);
+    }
+
+    /// Whether [`RetryBudget::withdraw`] would succeed.
+    pub fn can_withdraw(&self, now: Instant) -> bool {
+        self.clone().withdraw(now)
     }
 
     /// Withdraws the token for one retry. Returns false if the budget is exhausted.

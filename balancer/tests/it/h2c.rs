@@ -679,3 +679,19 @@ async fn grpc_instance_gets_grpc_health_checks() {
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::NotServing).await;
     lb.wait_for_rotation(&[]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_that_authenticates_its_connection_gets_a_private_one() {
+    let (_registry, peer, lb) = plain_system(100).await;
+    let mut users = Vec::new();
+    for connections in 1..=2 {
+        let mut user = client::Client::connect(lb.http).await.unwrap();
+        let login = client::request(Method::GET, "/", &[("authorization", "Negotiate ticket")], "");
+        assert_eq!(user.send(login).await.unwrap().status, 200);
+        assert_eq!(user.get("/").await.unwrap().status, 200);
+        assert_eq!(peer.connections(), connections);
+        users.push(user);
+    }
+    assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
+    assert_eq!(peer.connections(), 3);
+}

@@ -137,6 +137,26 @@ async fn tls_negotiates_http2_and_enforces_the_minimum_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn tls_serves_http_1_0_and_half_closed_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    let a = certificate(dir.path(), "a.example");
+    certificate(dir.path(), "b.example");
+    let (_registry, _backend, lb) = system(dir, TLS).await;
+    for sends_close_notify in [true, false] {
+        let mut stream = connect_with(ALL_VERSIONS, &[b"http/1.0"], lb.http, "a.example", &a).await.unwrap();
+        stream.write_all(b"GET /slow?ms=500 HTTP/1.0\r\n\r\n").await.unwrap();
+        stream.flush().await.unwrap();
+        match sends_close_notify {
+            true => stream.shutdown().await.unwrap(),
+            false => stream.get_mut().0.shutdown().await.unwrap(),
+        }
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.0 200 ") && response.ends_with("b0"), "{response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tls_carries_upgraded_connections() {
     let dir = tempfile::tempdir().unwrap();
     let a = certificate(dir.path(), "a.example");
@@ -290,6 +310,13 @@ headerTimeout: 3s
     let get = b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
     let answer = client::raw(lb.http, &[&header[..], get].concat()).await;
     assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains("203.0.113.9"), "{answer}");
+    let unix = [&header[..13], b"\x31\0\xd8", &[0; 216]].concat();
+    for (header, client) in
+        [(&b"PROXY TCP4 203.0.113.8 10.0.0.1 1 80\r\n"[..], "203.0.113.8"), (&unix, "127.0.0.1")]
+    {
+        let answer = client::raw(lb.http, &[header, get].concat()).await;
+        assert!(answer.contains(&format!(r#"["x-forwarded-for","{client}"]"#)), "{answer}");
+    }
     let seen = backend.requests();
     assert_eq!(client::raw(lb.http, get).await, "", "without a header");
     assert_eq!(client::raw(lb.http, &header[..20]).await, "", "with a truncated header");

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use balancer_http1::{BodyDecoder, BodyRanges, Framing, Request, chunk_header};
 use tokio::io::AsyncWrite;
 
-use super::client::Client;
+use super::client::{Client, Input};
 use crate::clock;
 use crate::http::relay::{self, ClientError, Download, DownloadError, Upload, UploadError};
 use crate::net::buffer::WriteBuffer;
@@ -59,8 +59,10 @@ pub fn poll_upload(
             // Flush interim responses without waiting: a client that does not read may still be sending.
             let write_failed =
                 matches!(client.output.poll_flush(cx, &mut client.stream), Poll::Ready(Err(_)));
-            if write_failed || !ready!(client.poll_read(cx)) {
-                return Poll::Ready(Err(UploadError::Client(ClientError::Closed)));
+            match if write_failed { Input::Failed } else { ready!(client.poll_input(cx)) } {
+                Input::Data => {}
+                Input::End => return Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))),
+                Input::Failed => return Poll::Ready(Err(UploadError::Client(ClientError::Closed))),
             }
             upload.last_progress = clock::now();
             continue;
@@ -144,7 +146,7 @@ impl ResponseWriter {
             let mut slices = Slices::new(if self.head_sent { &[] } else { head });
             slices.push_data(&ranges, upstream.input.bytes(), chunk);
             if self.is_chunked && is_end {
-                slices.push_last_chunk(download.decoder.trailer());
+                slices.push_last_chunk(download.trailer());
             }
             output.send(cx, stream, slices.all()).map_err(|_| DownloadError::Client)?;
             upstream.input.consume(consumed);

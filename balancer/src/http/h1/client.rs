@@ -1,10 +1,11 @@
 //! The socket and buffers of an HTTP/1 client, and the ways to close its connection.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use balancer_http1::RequestDecoder;
@@ -16,10 +17,15 @@ use crate::http::worker::Worker;
 use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::deadline::Deadline;
 use crate::net::stream::{self, Stream};
+use crate::upstream::binding::Bindings;
 
-/// How long, and up to how many bytes, client input is discarded before the connection is closed.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
-const LINGER_BYTES_MAX: usize = 1024 * 1024;
+/// After a response, client input is discarded until it pauses for `LINGER_IDLE`, and for `LINGER_TOTAL` at most. Many
+/// clients read nothing until they have sent their whole request. These are the defaults of nginx.
+const LINGER_IDLE: Duration = Duration::from_secs(5);
+const LINGER_TOTAL: Duration = Duration::from_secs(30);
+
+/// The time limit for each step of any other close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A local reply is written in parts of this size, which bounds what is copied for a client that does not read.
 const REPLY_WRITE_BYTES: usize = 64 * 1024;
@@ -31,13 +37,26 @@ pub enum After {
     KeepAlive,
     /// Close normally.
     Close,
-    /// Close after briefly discarding what the client still sends. Closing a socket with unread data makes the kernel send a
+    /// Close after discarding what the client still sends. Closing a socket with unread data makes the kernel send a
     /// reset, which could keep the client from reading the response.
     Linger,
+    /// Like `Linger`, but for a second at most, because the client has already timed out.
+    LingerBriefly,
     /// Reset the connection, because the response is incomplete or the client is gone.
     Reset,
     /// Continue as HTTP/2. The preface is still in the read buffer.
     Http2,
+}
+
+/// The result of a read from a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// Bytes were added to the read buffer.
+    Data,
+    /// The client has closed its sending side. It may still be reading.
+    End,
+    /// The connection is broken.
+    Failed,
 }
 
 /// An HTTP/1 client.
@@ -56,6 +75,10 @@ pub struct Client {
     pub address: String,
     /// The worker that serves the connection.
     pub worker: Rc<Worker>,
+    /// The upstream connections on which this client has authenticated.
+    pub bindings: Bindings,
+    /// How many bytes of the next response head have already been sent, to [probe](super::half_close) the connection.
+    pub head_bytes_sent: usize,
 }
 
 impl Client {
@@ -69,16 +92,36 @@ impl Client {
             timer: worker.deadlines.add(),
             address: peer.ip().to_canonical().to_string(),
             worker,
+            bindings: Bindings::default(),
+            head_bytes_sent: 0,
         }
     }
 
     /// Reads once into `input`. Ready with `false` at the end of the stream or on an error.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
-        self.input.poll_fill(cx, &mut self.stream).map(|read| matches!(read, Ok(1..)))
+        self.poll_input(cx).map(|input| input == Input::Data)
+    }
+
+    /// Reads once into `input`.
+    pub fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<Input> {
+        self.input.poll_fill(cx, &mut self.stream).map(|read| match read {
+            Ok(1..) => Input::Data,
+            Ok(0) => Input::End,
+            // Many TLS clients send a FIN without `close_notify`.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Input::End,
+            Err(_) => Input::Failed,
+        })
+    }
+
+    /// Whether the client has sent bytes that no request has consumed. Makes a system call only if the runtime has seen
+    /// a readiness event.
+    pub fn has_input(&mut self) -> bool {
+        !self.input.is_empty() || self.poll_read(&mut Context::from_waker(Waker::noop())) == Poll::Ready(true)
     }
 
     /// Sends a 1xx response without waiting. Errors are ignored, because sending the final response will fail as well.
     pub fn send_interim(&mut self, cx: &mut Context<'_>, head: &[u8]) {
+        let head = &head[std::mem::take(&mut self.head_bytes_sent)..];
         let _ = self.output.send(cx, &mut self.stream, &[head]);
         let _ = self.output.poll_flush(cx, &mut self.stream);
     }
@@ -96,7 +139,8 @@ impl Client {
         let until = clock::now() + self.worker.body_idle_timeout();
         let body: &[u8] = if head_only { &[] } else { &reply.body };
         let (first, rest) = body.split_at(body.len().min(REPLY_WRITE_BYTES));
-        let mut is_sent = self.write_all(&[&head, first], until).await;
+        let head = &head[std::mem::take(&mut self.head_bytes_sent)..];
+        let mut is_sent = self.write_all(&[head, first], until).await;
         for part in rest.chunks(REPLY_WRITE_BYTES) {
             is_sent = is_sent && self.write_all(&[part], until).await;
         }
@@ -132,16 +176,16 @@ impl Client {
                     self.shutdown().await;
                 }
             }
-            After::Linger | After::Close | After::KeepAlive | After::Http2 => {
+            After::Linger | After::LingerBriefly | After::Close | After::KeepAlive | After::Http2 => {
                 self.shutdown().await;
-                self.linger().await;
+                self.linger(if after == After::Linger { LINGER_TOTAL } else { CLOSE_TIMEOUT }).await;
             }
         }
     }
 
     /// Closes the sending side. It needs a timeout, because the client might not read the TLS `close_notify`.
     async fn shutdown(&mut self) {
-        let until = clock::now() + LINGER_TIMEOUT;
+        let until = clock::now() + CLOSE_TIMEOUT;
         poll_fn(|cx| match Pin::new(&mut self.stream).poll_shutdown(cx) {
             Poll::Ready(_) => Poll::Ready(()),
             Poll::Pending => self.timer.poll(cx, until),
@@ -149,19 +193,22 @@ impl Client {
         .await;
     }
 
-    /// Discards input until the client closes the connection or a linger limit is reached.
-    async fn linger(&mut self) {
-        let (until, mut remaining) = (clock::now() + LINGER_TIMEOUT, LINGER_BYTES_MAX);
+    /// Discards input until the client closes the connection or pauses, and for `total` at most.
+    async fn linger(&mut self, total: Duration) {
+        let (mut last_read, until) = (clock::now(), clock::now() + total);
+        // The upstream connections are not needed for this.
+        self.bindings = Bindings::default();
         poll_fn(|cx| {
-            while remaining > 0 {
+            loop {
                 self.input.consume(self.input.bytes().len());
-                match self.input.poll_fill(cx, &mut self.stream) {
-                    Poll::Ready(Ok(n @ 1..)) => remaining = remaining.saturating_sub(n),
-                    Poll::Ready(_) => break,
-                    Poll::Pending => return self.timer.poll(cx, until),
+                match self.poll_read(cx) {
+                    Poll::Ready(true) if clock::now() < until => last_read = clock::now(),
+                    Poll::Ready(_) => return Poll::Ready(()),
+                    Poll::Pending => break,
                 }
             }
-            Poll::Ready(())
+            let idle = LINGER_IDLE.min(until.saturating_duration_since(last_read));
+            self.worker.poll_client_timeout(cx, &self.timer, last_read, idle)
         })
         .await;
     }

@@ -1,25 +1,34 @@
 //! [`Downstream`] for one request on an HTTP/1 connection.
 
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use balancer_http1::{Framing, Request, Response};
-use http::Method;
+use http::{Method, StatusCode};
 
 use super::body::{self, ResponseWriter};
-use super::client::{After, Client};
+use super::client::{After, Client, Input};
+use super::half_close::{HalfClose, NextByte};
 use crate::clock;
 use crate::http::context::RequestContext;
 use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
 use crate::http::exchange::Exchange;
 use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
-use crate::http::relay::{Download, DownloadError, Upload, UploadError};
+use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
+use crate::http::stream_drain::{Phase, StreamDrain};
+use crate::http::tunnel::Closer;
 use crate::http::{response_head, tunnel};
 use crate::net::deadline::Deadline;
 use crate::net::stream;
+use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
+
+/// A response with a longer body may still be in the socket's send buffer when the connection is closed. This is a little
+/// less than TCP's initial congestion window.
+const SENT_AT_ONCE_BYTES_MAX: u64 = 12 * 1024;
 
 /// Serves `request`, whose head has been read from `client`.
 pub async fn serve(client: &mut Client, request: &mut Request) -> After {
@@ -28,14 +37,29 @@ pub async fn serve(client: &mut Client, request: &mut Request) -> After {
     let scheme = stream::scheme(&client.stream);
     let real_client =
         forwarded::resolve(worker.table.latest().table.routes.forwarding(), request, &client.address, scheme);
-    let downstream =
-        H1Downstream { client, real_client, request, writer: ResponseWriter::new(false), keep_alive: false };
+    let downstream = H1Downstream {
+        client,
+        real_client,
+        request,
+        writer: ResponseWriter::new(false),
+        keep_alive: false,
+        framing: None,
+        next_byte: NextByte::StatusLine,
+        half_close: None,
+        must_linger: false,
+    };
     let mut exchange = Exchange::new(&worker, downstream, &mut buffers);
     exchange.downstream.request.limit_upgrade(|protocol| exchange.context.route().allows_upgrade(protocol));
     let after = match exchange.run().await {
+        Outcome::Truncated if exchange.downstream.must_linger => After::Linger,
         Outcome::ClientGone | Outcome::Truncated => After::Reset,
         Outcome::Complete if exchange.downstream.keep_alive => exchange.downstream.finish_request(),
-        Outcome::Complete if exchange.is_request_complete() => After::Close,
+        Outcome::Complete if exchange.is_request_complete() && exchange.downstream.can_close_at_once() => {
+            After::Close
+        }
+        Outcome::Complete if exchange.context.metrics.status() == StatusCode::REQUEST_TIMEOUT => {
+            After::LingerBriefly
+        }
         Outcome::Complete => After::Linger,
     };
     drop(exchange);
@@ -50,6 +74,13 @@ struct H1Downstream<'a> {
     writer: ResponseWriter,
     /// Whether the response head announced that the connection stays open.
     keep_alive: bool,
+    /// The framing of the response for the client, once it has started.
+    framing: Option<Framing>,
+    next_byte: NextByte,
+    /// Present once the client has closed its sending side.
+    half_close: Option<Box<HalfClose>>,
+    /// Whether the response has ended with bytes that a reset could keep from the client.
+    must_linger: bool,
 }
 
 impl H1Downstream<'_> {
@@ -59,6 +90,19 @@ impl H1Downstream<'_> {
         self.request.keep_alive && request_complete && !self.client.worker.is_draining()
     }
 
+    /// Returns whether the connection can be closed without lingering. A client that expects it to stay open may be sending
+    /// another request, and some clients send an empty line after a body.
+    fn can_close_at_once(&mut self) -> bool {
+        !self.request.keep_alive && !self.must_linger && !self.client.has_input()
+    }
+
+    /// Ready when a client that has closed its sending side turns out to be gone.
+    #[cold]
+    fn poll_half_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let half_close = self.half_close.get_or_insert_with(|| Box::new(HalfClose::new(self.client)));
+        half_close.poll_gone(cx, self.client, self.next_byte)
+    }
+
     /// Prepares the decoder for the next request.
     fn finish_request(&mut self) -> After {
         if self.client.decoder.finish(self.request) { After::KeepAlive } else { After::Close }
@@ -66,7 +110,7 @@ impl H1Downstream<'_> {
 
     /// Replaces the contents of `head` with the response head for the client.
     fn write_response_head(
-        &self,
+        &mut self,
         context: &RequestContext,
         response: &Response,
         framing: Framing,
@@ -84,6 +128,11 @@ impl H1Downstream<'_> {
         head.clear();
         headers::to_downstream(response, &parts, head);
         response_head::finish(context, self.request, &self.client(), response, head);
+        if self.client.head_bytes_sent > 0 {
+            head.drain(..std::mem::take(&mut self.client.head_bytes_sent));
+        }
+        self.framing = Some(framing);
+        self.next_byte = if framing == Framing::Chunked { NextByte::ChunkSize } else { NextByte::Unknown };
     }
 }
 
@@ -109,12 +158,23 @@ impl Downstream for H1Downstream<'_> {
         false
     }
 
+    fn bindings(&self) -> &Bindings {
+        &self.client.bindings
+    }
+
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        // Any data is a pipelined request, and nothing more is read until that request is served.
-        if self.client.input.is_empty() && self.client.poll_read(cx) == Poll::Ready(false) {
-            return Poll::Ready(());
+        if self.half_close.is_some() {
+            return self.poll_half_closed(cx);
         }
-        Poll::Pending
+        // Any data is a pipelined request, and nothing more is read until that request is served.
+        if !self.client.input.is_empty() {
+            return Poll::Pending;
+        }
+        match ready!(self.client.poll_input(cx)) {
+            Input::Data => Poll::Pending,
+            Input::End => self.poll_half_closed(cx),
+            Input::Failed => Poll::Ready(()),
+        }
     }
 
     fn rewind_body(&mut self, _: &mut Upload) {
@@ -128,7 +188,18 @@ impl Downstream for H1Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
-        body::poll_upload(cx, upload, self.client, self.request, upstream, head)
+        let result = ready!(body::poll_upload(cx, upload, self.client, self.request, upstream, head));
+        if result != Err(UploadError::Client(ClientError::HalfClosed)) {
+            return Poll::Ready(result);
+        }
+        // Most such clients have gone. Find out first, so that the endpoint's error is not recorded as their response.
+        if self.poll_half_closed(cx).is_ready() {
+            return Poll::Ready(Err(UploadError::Client(ClientError::Closed)));
+        }
+        match self.half_close.as_deref().is_some_and(HalfClose::is_confirmed) {
+            true => Poll::Ready(result),
+            false => Poll::Pending,
+        }
     }
 
     fn frame_body(&self, buffered: &[u8]) -> Vec<u8> {
@@ -184,7 +255,18 @@ impl Downstream for H1Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), DownloadError>> {
-        self.writer.poll(cx, download, (&mut self.client.output, &mut self.client.stream), upstream, head)
+        let client = (&mut self.client.output, &mut self.client.stream);
+        let polled = self.writer.poll(cx, download, client, upstream, head);
+        if download.complete {
+            self.next_byte = NextByte::Unknown;
+        }
+        self.must_linger = match polled {
+            Poll::Ready(Ok(())) => download.body_bytes > SENT_AT_ONCE_BYTES_MAX,
+            // The client gets all that the endpoint sent. Unless the close ends the body, it still sees the truncation.
+            Poll::Ready(Err(DownloadError::Upstream)) => self.framing != Some(Framing::UntilClose),
+            Poll::Ready(Err(DownloadError::Client)) | Poll::Pending => false,
+        };
+        polled
     }
 
     fn is_write_batched(&mut self) -> bool {
@@ -207,7 +289,9 @@ impl Downstream for H1Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &mut Vec<u8>,
     ) -> Outcome {
-        self.write_response_head(context, response, Framing::Empty, self.request.upgrade(), head);
+        let protocol = self.request.upgrade().unwrap_or_default().to_vec();
+        self.write_response_head(context, response, Framing::Empty, Some(&protocol), head);
+        self.half_close = None;
         context.release_pools();
         let (idle_timeout, body_idle) = (context.limits().tunnel_idle, context.limits().body_idle);
         // Either side may have sent bytes of the new protocol directly after its head.
@@ -224,9 +308,20 @@ impl Downstream for H1Downstream<'_> {
         upstream.input.consume(from_upstream.len());
         self.client.input.consume(from_client.len());
         self.client.timer.clear();
+        self.must_linger = true;
         let client_side = (&mut self.client.stream, &mut from_client);
         let upstream_side = (&mut upstream.stream, &mut from_upstream);
-        let (sent, received) = tunnel::run(client_side, upstream_side, idle_timeout, body_idle).await;
+        let (mut drain, mut phase) = (StreamDrain::new(context), Phase::Open);
+        let is_enabled = drain.is_some();
+        let mut poll_phase = |cx: &mut Context<'_>| {
+            phase = drain.as_mut().map_or(Phase::Open, |drain| drain.phase(cx, context));
+            phase
+        };
+        let closer = is_enabled.then_some(Closer { protocol: &protocol, phase: &mut poll_phase });
+        let (sent, received) = tunnel::run(client_side, upstream_side, idle_timeout, body_idle, closer).await;
+        if phase != Phase::Open {
+            context.set_reason(Reason::Drained);
+        }
         context.set_body_bytes(sent, received);
         Outcome::Complete
     }

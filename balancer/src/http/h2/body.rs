@@ -167,7 +167,7 @@ pub fn poll_download(
             return Poll::Ready(Ok(()));
         }
         ranges.clear();
-        let mut is_end = download.decoder.is_done();
+        let mut is_end = download.decoder.is_done() || download.is_cut();
         if !is_end && upstream.input.is_empty() {
             is_end = !ready!(download.poll_read(cx, upstream))?;
         }
@@ -179,6 +179,10 @@ pub fn poll_download(
             data = concat(&ranges, upstream.input.bytes());
             upstream.input.consume(consumed);
             is_end = download.decoder.is_done();
+            if let Some(closer) = &mut download.closer {
+                let stop = closer.is_closing && !is_end;
+                data.truncate(closer.boundary.advance(&data, stop));
+            }
         }
         send_data(download, writer, data, is_end)?;
     }
@@ -193,15 +197,15 @@ fn send_data(
     is_end: bool,
 ) -> Result<(), DownloadError> {
     download.body_bytes += data.len() as u64;
-    let trailer: &[u8] = if is_end { download.decoder.trailer() } else { b"" };
+    let trailer: &[u8] = if is_end { download.trailer() } else { b"" };
     if trailer.is_empty() {
         download.complete = is_end;
         if is_end || !data.is_empty() {
             writer.send(data, is_end);
         }
     } else if data.is_empty() {
-        download.complete = true;
         writer.trailers(header_map::parse(trailer).ok_or(DownloadError::Upstream)?);
+        download.complete = true;
     } else {
         writer.send(data, false);
     }

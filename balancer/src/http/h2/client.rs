@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::streams::Streams;
 use crate::http::worker::Worker;
+use crate::upstream::binding::Bindings;
 
 /// The remote end of a connection.
 pub struct Peer {
@@ -21,4 +22,6 @@ pub struct Client {
     pub peer: Peer,
     /// The activity of the connection's streams.
     pub streams: Rc<Streams>,
+    /// The upstream connections on which this client has authenticated.
+    pub bindings: Bindings,
 }

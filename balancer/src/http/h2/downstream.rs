@@ -25,6 +25,7 @@ use crate::http::{local_reply, response_head};
 use crate::net::deadline::Deadline;
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
 use crate::{clock, grpc};
 
@@ -33,7 +34,7 @@ pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<Re
     let _active = stream;
     let worker = &client.worker;
     let (parts, body) = request.into_parts();
-    let mut request = worker.requests.take();
+    let mut request = worker.take_request();
     let mut buffers = worker.exchange_buffers.take();
     match heads::read(&parts, body.is_end_stream(), &mut request) {
         Err(why) => {
@@ -133,6 +134,10 @@ impl Downstream for H2Downstream<'_> {
 
     fn is_grpc(&self) -> bool {
         grpc::is_call(&self.request.fields)
+    }
+
+    fn bindings(&self) -> &Bindings {
+        &self.client.bindings
     }
 
     fn poll_closed(&mut self, _: &mut Context<'_>) -> Poll<()> {

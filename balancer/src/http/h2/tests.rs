@@ -318,7 +318,7 @@ async fn slow_reader_is_not_disconnected() {
     let both = async {
         tokio::select! {
             () = reading => {}
-            () = serve(worker, stream, GET_METRICS.to_vec(), peer) => panic!("the slow client was disconnected"),
+            _ = serve(worker, stream, GET_METRICS.to_vec(), peer) => panic!("the slow client was disconnected"),
         }
     };
     LocalSet::new().run_until(both).await;

@@ -26,14 +26,15 @@ fn header_names_the_client() {
         (header(0x20, 0x00, b"whatever"), "None, 0 left"),
         (header(0x21, 0x00, &[]), "None, 0 left"),
         (header(0x21, 0x11, &v4[..11]), "invalid PROXY protocol header: too short for its addresses"),
+        (header(0x21, 0x31, &[0; 216]), "None, 0 left"),
+        (header(0x21, 0x01, &[]), "None, 0 left"),
         (
-            header(0x21, 0x31, &[0; 216]),
-            "invalid PROXY protocol header: the address family is not TCP over IPv4 or IPv6",
+            header(0x21, 0x41, &v4),
+            "invalid PROXY protocol header: unknown address family or transport protocol",
         ),
         (header(0x11, 0x11, &v4), "invalid PROXY protocol header: unknown version or command"),
         (header(0x21, 0x11, &[0; 5000]), "invalid PROXY protocol header: too long"),
-        (b"PROXY TCP4 1.1.1.1 2.2.2.2 1 2\r\n".to_vec(), "missing PROXY protocol version 2 header"),
-        (b"GET / HTTP/1.1\r\n\r\n".to_vec(), "missing PROXY protocol version 2 header"),
+        (b"GET / HTTP/1.1\r\n\r\n".to_vec(), "missing PROXY protocol header"),
         (header(0x21, 0x11, &v4)[..20].to_vec(), "early eof"),
     ];
     for (bytes, want) in cases {
@@ -42,12 +43,36 @@ fn header_names_the_client() {
 }
 
 #[test]
-fn only_local_unspecified_and_tcp_headers_are_accepted() {
+fn text_header_names_the_client() {
+    let malformed = "invalid PROXY protocol header: \
+        expected PROXY TCP4 or PROXY TCP6 with two addresses and two ports, or PROXY UNKNOWN";
+    let long = format!("PROXY UNKNOWN {}\r\n", "f".repeat(92));
+    let cases = [
+        ("PROXY TCP4 1.1.1.1 2.2.2.2 1 2\r\nGET", "Some(1.1.1.1:1), 3 left"),
+        ("PROXY TCP6 2001:db8::1 ::1 65535 443\r\n", "Some([2001:db8::1]:65535), 0 left"),
+        ("PROXY TCP6 ::ffff:1.1.1.1 ::1 1 2\r\n", "Some(1.1.1.1:1), 0 left"),
+        ("PROXY UNKNOWN\r\n\r\n", "None, 2 left"),
+        ("PROXY UNKNOWN a b c\r\n", "None, 0 left"),
+        ("PROXY TCP4 ::1 ::1 1 2\r\n", malformed),
+        ("PROXY TCP4 1.1.1.1 2.2.2.2 1 65536\r\n", malformed),
+        ("PROXY TCP4 1.1.1.1 2.2.2.2 1\r\n", malformed),
+        ("PROXY TCP4 1.1.1.1 2.2.2.2 1 2\n", malformed),
+        ("PROXY \r\nGET / HTTP/1.1\r\n", malformed),
+        (&long, "invalid PROXY protocol header: too long"),
+    ];
+    for (text, want) in cases {
+        assert_eq!(describe(text.as_bytes()), want, "{text:?}");
+    }
+}
+
+#[test]
+fn only_defined_commands_and_families_are_accepted() {
     for command in 0..=u8::MAX {
         for family in 0..=u8::MAX {
             for len in [0, 11, 12, 35, 36, 216] {
                 let expected = match (command, family, len) {
-                    (0x20, ..) | (0x21, 0x00, _) => Some(false),
+                    (0x20, ..) | (0x21, 0x00..=0x02, _) | (0x21, 0x30..=0x32, 216) => Some(false),
+                    (0x21, 0x10 | 0x12, 12..) | (0x21, 0x20 | 0x22, 36..) => Some(false),
                     (0x21, 0x11, 12..) | (0x21, 0x21, 36..) => Some(true),
                     _ => None,
                 };

@@ -31,6 +31,10 @@ pub enum Reason {
     Broke,
     /// The endpoint did not respond in time.
     Timeout,
+    /// The endpoint was found to be down while the request was waiting for its response.
+    EndpointDown,
+    /// The balancer ended a stream because its endpoint is draining.
+    Drained,
     /// The client closed the connection (nginx's 499).
     ClientLeft,
     /// The request body was idle for too long.
@@ -45,7 +49,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 19] = [
+    pub const ALL: [Reason; 21] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
@@ -60,6 +64,8 @@ impl Reason {
         Reason::Stale,
         Reason::Broke,
         Reason::Timeout,
+        Reason::EndpointDown,
+        Reason::Drained,
         Reason::ClientLeft,
         Reason::ClientSilent,
         Reason::UpstreamBroke,
@@ -84,6 +90,8 @@ impl Reason {
             Reason::Stale => "stale",
             Reason::Broke => "broke",
             Reason::Timeout => "timeout",
+            Reason::EndpointDown => "endpoint_down",
+            Reason::Drained => "drained",
             Reason::ClientLeft => "client_left",
             Reason::ClientSilent => "client_silent",
             Reason::UpstreamBroke => "upstream_broke",

@@ -1,0 +1,95 @@
+//! Tracks which endpoints are down or draining, for the requests that are already in flight there.
+//!
+//! Each worker compares the table with the previous one a few times a second. Requests register nowhere: when an endpoint
+//! with requests in flight changes, the worker wakes all of its tasks, and each looks up its own endpoint.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use foldhash::fast::RandomState;
+
+use crate::pool::{Endpoint, Entry, HealthStatus};
+use crate::table::Table;
+
+#[cfg(test)]
+mod tests;
+
+/// How long requests keep waiting at an endpoint that is down. A server that is shutting down refuses connections and
+/// fails its health checks, but still finishes its requests.
+const DOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The same for an endpoint that left the catalog without draining. A frozen process does so when its lease expires, and
+/// is no longer probed. So does a working process that deregisters before it finishes its requests.
+const REMOVED_GRACE: Duration = Duration::from_secs(5);
+
+/// The endpoints that are not in normal service.
+#[derive(Default)]
+pub struct EndpointMonitor {
+    previous: RefCell<Option<Arc<Table>>>,
+    states: RefCell<HashMap<u64, State, RandomState>>,
+}
+
+struct State {
+    endpoint: Arc<Endpoint>,
+    give_up_at: Option<Instant>,
+    draining_since: Option<Instant>,
+}
+
+impl EndpointMonitor {
+    /// Returns when requests should stop waiting for a response from the endpoint `key`, if it is down.
+    #[inline]
+    pub fn give_up_at(&self, key: u64) -> Option<Instant> {
+        self.states.borrow().get(&key)?.give_up_at
+    }
+
+    /// Returns since when the endpoint `key` has been draining, or otherwise out of service.
+    pub fn draining_since(&self, key: u64) -> Option<Instant> {
+        self.states.borrow().get(&key)?.draining_since
+    }
+
+    /// Applies `table`. Returns whether an endpoint with requests in flight has gone down or started to drain.
+    pub fn update(&self, table: &Arc<Table>, now: Instant) -> bool {
+        let previous = self.previous.replace(Some(table.clone()));
+        if previous.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, table)) {
+            return false;
+        }
+        let before = self.states.take();
+        let known = |key: &u64| before.get(key).map_or((None, None), |s| (s.give_up_at, s.draining_since));
+        // The endpoints with requests in flight by instance, minus those that the loop finds in the table.
+        let mut removed: HashMap<u64, Vec<&Arc<Endpoint>>> = HashMap::new();
+        let listed = previous.iter().flat_map(|previous| previous.entries()).map(|entry| &entry.endpoint);
+        for endpoint in
+            listed.chain(before.values().map(|state| &state.endpoint)).filter(|e| e.in_flight() > 0)
+        {
+            removed.entry(endpoint.id_hash).or_default().push(endpoint);
+        }
+        let (mut states, mut has_news) = (self.states.borrow_mut(), false);
+        let mut record = |endpoint: &Arc<Endpoint>, health: Option<HealthStatus>| {
+            let old = known(&endpoint.key);
+            let (give_up_at, draining_since) = match health {
+                Some(HealthStatus::Failing | HealthStatus::Down) => (old.0.or(Some(now + DOWN_GRACE)), None),
+                Some(health) if health.tier().is_some() => (None, None),
+                None if old == (None, None) => (Some(now + REMOVED_GRACE), Some(now)),
+                _ => (old.0, old.1.or(Some(now))),
+            };
+            has_news |= (give_up_at, draining_since) != old && endpoint.in_flight() > 0;
+            states.insert(endpoint.key, State { endpoint: endpoint.clone(), give_up_at, draining_since });
+        };
+        for Entry { endpoint, health, .. } in table.entries() {
+            if *health != HealthStatus::Up {
+                record(endpoint, Some(*health));
+            }
+            // An instance gets a new endpoint when its host name resolves differently. The old one shares its state.
+            let Some(busy) = removed.get_mut(&endpoint.id_hash) else { continue };
+            for same in busy.extract_if(.., |other| other.address == endpoint.address) {
+                if same.key != endpoint.key {
+                    record(same, Some(*health));
+                }
+            }
+        }
+        removed.into_values().flatten().for_each(|endpoint| record(endpoint, None));
+        has_news
+    }
+}

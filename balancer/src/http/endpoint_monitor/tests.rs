@@ -1,0 +1,46 @@
+use super::*;
+use crate::pool::{Address, Pool};
+
+/// Applies tables in which the endpoint has each of `steps` in turn, ten seconds apart. `None` removes it. Returns the
+/// two times of the endpoint in seconds.
+fn times(steps: &[Option<HealthStatus>]) -> (Option<u64>, Option<u64>) {
+    let endpoint = Arc::new(Endpoint::new(1, "e", "s", Address::parse("http://127.0.0.1:1").unwrap()));
+    let (_request, monitor, start) = (endpoint.begin(), EndpointMonitor::default(), Instant::now());
+    for (n, health) in (0..).zip(steps) {
+        let entries = health.iter().map(|&health| Entry::new(endpoint.clone(), 1, health, String::new()));
+        let mut table = Table::default();
+        table.services.insert_mut("s".into(), Arc::new(Pool::new(1, entries.collect())));
+        monitor.update(&Arc::new(table), start + Duration::from_secs(10 * n));
+    }
+    let seconds = |at: Instant| (at - start).as_secs();
+    (monitor.give_up_at(1).map(seconds), monitor.draining_since(1).map(seconds))
+}
+
+#[test]
+fn only_endpoints_that_fail_or_vanish_are_given_up() {
+    let [up, ejected, failing, draining] =
+        [HealthStatus::Up, HealthStatus::Ejected, HealthStatus::Failing, HealthStatus::Draining].map(Some);
+    assert_eq!(times(&[up, ejected]), (None, None));
+    assert_eq!(times(&[up, failing, failing]), (Some(11), None));
+    assert_eq!(times(&[up, failing, up]), (None, None));
+    assert_eq!(times(&[up, failing, None]), (Some(11), Some(20)));
+    assert_eq!(times(&[up, None, None]), (Some(15), Some(10)));
+    assert_eq!(times(&[up, draining, None]), (None, Some(10)));
+    assert_eq!(times(&[up, draining, up]), (None, None));
+}
+
+#[test]
+fn replaced_endpoint_shares_the_state_of_its_instance() {
+    let endpoint = |key| Arc::new(Endpoint::new(key, "e", "s", Address::parse("http://a:1").unwrap()));
+    let (old, new, monitor, now) = (endpoint(1), endpoint(2), EndpointMonitor::default(), Instant::now());
+    let _request = old.begin();
+    let (up, draining) = (HealthStatus::Up, HealthStatus::Draining);
+    for (current, health, since) in
+        [(&old, up, None), (&new, up, None), (&new, up, None), (&new, draining, Some(now))]
+    {
+        let (mut table, entry) = (Table::default(), Entry::new(current.clone(), 1, health, String::new()));
+        table.services.insert_mut("s".into(), Arc::new(Pool::new(1, vec![entry])));
+        monitor.update(&Arc::new(table), now);
+        assert_eq!((monitor.give_up_at(1), monitor.draining_since(1)), (None, since));
+    }
+}
