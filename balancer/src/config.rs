@@ -73,6 +73,10 @@ pub struct Config {
     pub io_uring: bool,
     /// The directory that caches the endpoints.
     pub state_dir: Option<PathBuf>,
+    /// The file that holds the id of the process that serves requests.
+    pub pid_file: Option<PathBuf>,
+    /// How long the new process of an upgrade may take to become ready.
+    pub upgrade_timeout: Duration,
     /// Settings for active and passive health checks.
     pub health: state::Policy,
     /// The DNS servers for the host names of instances, or empty for those of the system.

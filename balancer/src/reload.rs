@@ -192,6 +192,7 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
             ),
         ),
         ("connection limits and time-outs, maxConnections or drainGrace", format!("{limits:?}")),
+        ("upgradeTimeout", format!("{:?}", config.upgrade_timeout)),
         ("accessLog", format!("{:?}", config.access_log)),
         ("debugHeaders or serverTiming", format!("{:?}", config.debug_config)),
         ("tracing", format!("{:?}", config.tracing)),

@@ -17,8 +17,11 @@ use crate::preflight;
 mod listeners;
 mod shutdown;
 mod signals;
+mod sockets;
 mod startup;
+mod supervisor;
 mod telemetry;
+mod upgrade;
 mod workers;
 
 /// The exit code for an invalid configuration: `EX_CONFIG` in sysexits(3).

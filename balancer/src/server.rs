@@ -26,25 +26,36 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between checks for endpoints that have gone down or started to drain.
 const ENDPOINT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Starts `count` workers. They accept connections until `stop` is cancelled, and exit once their requests have finished
-/// or `abort` is cancelled. A worker that exits for any other reason cancels `stop`, so that the whole process shuts down.
+/// The steps of stopping the workers, in order.
+#[derive(Clone, Default)]
+pub struct Stop {
+    /// Makes the workers stop accepting, and close each connection after its next response.
+    pub accepting: CancellationToken,
+    /// Makes them close idle connections too.
+    pub idle_connections: CancellationToken,
+    /// Makes them close all remaining connections.
+    pub requests: CancellationToken,
+}
+
+/// Starts `count` workers. They accept connections until `stop` ends that, and exit once their connections have closed.
+/// A worker that exits for any other reason cancels `stop.accepting`, so that the whole process shuts down.
 pub fn spawn(
     listeners: &Listeners,
     count: usize,
     shared: &Shared,
-    stop: &CancellationToken,
-    abort: &CancellationToken,
+    stop: &Stop,
 ) -> io::Result<Vec<JoinHandle<io::Result<()>>>> {
     let connections_max = shared.limits.connections_max.div_ceil(count.max(1));
     let listening_workers = TaskTracker::new();
     listening_workers.close();
     let start = |n| {
         let (listeners, shared, stop_on_exit) =
-            (listeners.for_worker(n), shared.clone(), stop.clone().drop_guard());
-        let (stop, abort, listening) = (stop.child_token(), abort.clone(), listening_workers.token());
+            (listeners.for_worker(n), shared.clone(), stop.accepting.clone().drop_guard());
+        let stop = Stop { accepting: stop.accepting.child_token(), ..stop.clone() };
+        let listening = listening_workers.token();
         std::thread::Builder::new().name(format!("worker-{n}")).spawn(move || {
             let _stop_on_exit = stop_on_exit;
-            run_worker(listeners, &shared, connections_max, listening, stop, abort)
+            run_worker(listeners, &shared, connections_max, listening, stop)
         })
     };
     (0..count).map(start).collect()
@@ -56,9 +67,9 @@ fn run_worker(
     shared: &Shared,
     connections_max: usize,
     listening: TaskTrackerToken,
-    stop: CancellationToken,
-    abort: CancellationToken,
+    stop: Stop,
 ) -> io::Result<()> {
+    let Stop { accepting: stop, idle_connections: close_idle, requests: abort } = stop;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
     let (worker, ready) = (Rc::new(Worker::new(shared)), shared.open.clone());
@@ -88,6 +99,8 @@ fn run_worker(
             () = listening_workers.wait() => {}
             () = abort.cancelled() => {}
         }
+        worker.disable_keep_alive();
+        close_idle.run_until_cancelled(worker.tasks.wait()).await;
         worker.start_draining();
         tokio::select! {
             () = worker.tasks.wait() => {}

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::middleware::map_response;
+use axum::response::Response;
+use http::HeaderValue;
+use http::header::CONNECTION;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -36,7 +40,14 @@ const CLOSE_GRACE: Duration = Duration::from_secs(5);
 
 /// Serves the admin API on `listener`, with one task in `tasks` per connection. Never returns.
 pub async fn serve(admin: Arc<Admin>, listener: TcpListener, tasks: Tasks) {
-    let router = api::router(admin);
+    let replaced = admin.replaced.clone();
+    let router = api::router(admin).layer(map_response(move |mut response: Response| {
+        // The client's next connection reaches the new process.
+        if replaced.is_cancelled() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        std::future::ready(response)
+    }));
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");

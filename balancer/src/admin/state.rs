@@ -34,6 +34,8 @@ pub struct Admin {
     pub drain_grace: Duration,
     /// Whether a shutdown has started.
     pub draining: AtomicBool,
+    /// Cancelled when a new process has taken over the admin socket.
+    pub replaced: CancellationToken,
 }
 
 impl Admin {

@@ -30,6 +30,7 @@ Status:
   curl http://127.0.0.1:8060/v1/endpoints    the state of each endpoint, with the reason
 
 SIGTERM finishes requests in flight, then exits with 0. A second SIGTERM exits immediately.
+SIGUSR2 replaces the process with a new one, from the same path, without dropping requests.
 Other exit codes: 78 invalid configuration, 2 invalid arguments, 1 any other error.";
 
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -95,6 +96,10 @@ pub struct Flags {
     /// Directory that caches the endpoints, so that the balancer can restart while the registry is down
     #[arg(long, env = "BALANCER_STATE_DIR", value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
+
+    /// File that holds the process id, which changes with each upgrade
+    #[arg(long, env = "BALANCER_PID_FILE", value_name = "FILE")]
+    pub pid_file: Option<PathBuf>,
 }
 
 /// Ignores an environment variable that is empty, or that Kubernetes has set: a Service named `balancer` puts

@@ -44,6 +44,7 @@ pub struct File {
     pub stream_drain_timeout: Option<GoDuration>,
     pub max_header_bytes: Option<usize>,
     pub max_headers: Option<usize>,
+    pub upgrade_timeout: Option<GoDuration>,
     pub drain_grace: Option<GoDuration>,
     pub max_connections: Option<usize>,
     pub access_log: Option<String>,

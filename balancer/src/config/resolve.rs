@@ -87,6 +87,8 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         io_uring: file.io_uring.unwrap_or(true),
         state_dir: flags.state_dir.or(file.state_dir.map(|dir| paths::existing(dir, &file.origin))),
         name_servers,
+        pid_file: flags.pid_file,
+        upgrade_timeout: span("upgradeTimeout", file.upgrade_timeout, Duration::from_secs(30))?,
         probe_timeout: span("healthCheckTimeout", file.health_check_timeout, Duration::from_secs(2))?,
         probe_method: file.health_check_type.map_or(Probe::Http, |kind| kind.0),
         probe_statuses: statuses(file.healthy_statuses.unwrap_or_else(|| vec![200]))?,

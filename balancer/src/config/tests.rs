@@ -81,7 +81,7 @@ fn errors_name_problem_and_position() {
     refused(
         "port: 8080\nbanana: 1\n",
         expect![[
-            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, streamDrainTimeout, maxHeaderBytes, maxHeaders, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes"#
+            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, streamDrainTimeout, maxHeaderBytes, maxHeaders, upgradeTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes"#
         ]],
     );
     refused(

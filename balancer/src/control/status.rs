@@ -30,6 +30,11 @@ impl DiscoveryStatus {
         }
     }
 
+    /// Waits until a catalog has been received from the registry.
+    pub async fn received(&self) {
+        self.received.wait().await;
+    }
+
     /// Waits until the published table first contains no endpoint that awaits its first probe.
     pub async fn probed(&self) {
         self.probed.wait().await;

@@ -88,6 +88,9 @@ impl Store {
 
     /// Replaces the cache atomically: a crash leaves either the old or the new file. Blocks.
     pub fn save(&self, saved: &Saved) -> io::Result<()> {
+        // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
+        let lock = std::fs::File::create(self.path.with_extension("lock"))?;
+        let _ = lock.lock();
         let fresh = self.path.with_extension("json.new");
         std::fs::write(&fresh, serde_json::to_vec(saved)?)?;
         std::fs::File::open(&fresh)?.sync_all()?;

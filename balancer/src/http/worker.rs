@@ -129,6 +129,8 @@ pub struct Worker {
     pub tasks: TaskTracker,
     /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
     retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
+    is_draining: Cell<bool>,
+    /// When idle connections started to be closed early.
     draining_since: Cell<Option<Instant>>,
 }
 
@@ -163,6 +165,7 @@ impl Worker {
             date: DateCache::default(),
             tasks: TaskTracker::new(),
             retry_budgets: RefCell::default(),
+            is_draining: Cell::default(),
             draining_since: Cell::default(),
         }
     }
@@ -205,13 +208,19 @@ impl Worker {
     /// Makes all client connections close after their current requests.
     pub fn start_draining(&self) {
         self.draining_since.set(Some(Instant::now()));
+        self.disable_keep_alive();
+    }
+
+    /// Like [`Worker::start_draining`], but an idle HTTP/1 connection may wait for its last request as long as usual.
+    pub fn disable_keep_alive(&self) {
+        self.is_draining.set(true);
         self.deadlines.wake_all();
         self.tasks.close();
     }
 
     /// Returns whether the worker is shutting down.
     pub fn is_draining(&self) -> bool {
-        self.draining_since.get().is_some()
+        self.is_draining.get()
     }
 
     /// Ready when a wait for the client that started at `since` has lasted for `timeout`. A draining worker waits at most

@@ -7,6 +7,7 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 
@@ -17,10 +18,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, warn};
 
+pub use self::handover::ListenerSockets;
+use self::handover::SocketSet;
 use super::acceptor::Acceptor;
 use super::tls::{CertificateError, Certificates};
 use crate::config::listeners::{Listener, is_ipv6_only};
 
+mod handover;
 #[cfg(test)]
 mod tests;
 
@@ -46,7 +50,7 @@ fn acceptor(listener: &Listener) -> Result<Arc<Acceptor>, ListenError> {
     Acceptor::new(listener).map(Arc::new).map_err(|e| ListenError::Tls(listener.address, e))
 }
 
-/// An address with one socket per worker. The kernel distributes connections among the sockets.
+/// An address with at least one socket per worker. The kernel distributes connections among the sockets.
 struct BoundListener {
     /// The configured address, where port 0 means any free port.
     configured: SocketAddr,
@@ -54,17 +58,12 @@ struct BoundListener {
     /// Whether the sockets leave IPv4 to another listener.
     ipv6_only: bool,
     acceptor: ArcSwap<Acceptor>,
-    /// The sockets that workers have not taken yet, by worker index.
-    sockets: Mutex<Vec<Option<std::net::TcpListener>>>,
+    sockets: SocketSet,
 }
 
 impl BoundListener {
     fn url(&self) -> String {
         format!("{}://{}", self.acceptor.load().settings().scheme(), self.address)
-    }
-
-    fn take(&self, worker: usize) -> Option<std::net::TcpListener> {
-        self.sockets.lock().unwrap_or_else(PoisonError::into_inner).get_mut(worker)?.take()
     }
 }
 
@@ -83,12 +82,19 @@ pub struct Listeners {
     bound_listeners: watch::Sender<Vec<Arc<BoundListener>>>,
     /// Removed listeners on which workers may still be accepting the last connections.
     leaving: Mutex<Vec<Weak<BoundListener>>>,
+    /// The sockets of the previous process, during [`Listeners::inherit`].
+    inherited: Mutex<Option<Vec<ListenerSockets<OwnedFd>>>>,
 }
 
 impl Listeners {
     /// Creates an empty set for `workers` workers.
     pub fn new(workers: usize) -> Listeners {
-        Listeners { workers, bound_listeners: watch::Sender::default(), leaving: Mutex::default() }
+        Listeners {
+            workers,
+            bound_listeners: watch::Sender::default(),
+            leaving: Mutex::default(),
+            inherited: Mutex::default(),
+        }
     }
 
     /// Replaces the set of listeners with `wanted`. On error, nothing changes.
@@ -170,9 +176,11 @@ impl Listeners {
         ipv6_only: bool,
     ) -> Result<BoundListener, ListenError> {
         let acceptor = acceptor(listener)?;
-        let sockets = sockets(listener.address, self.workers, is_ours, ipv6_only);
+        let sockets = self
+            .adopt(listener.address, is_ours, ipv6_only)
+            .unwrap_or_else(|| sockets(listener.address, self.workers, is_ours, ipv6_only))
+            .and_then(|(address, sockets)| Ok((address, SocketSet::new(sockets, self.workers)?)));
         let (address, sockets) = sockets.map_err(|e| ListenError::Address(listener.address, e))?;
-        let sockets = Mutex::new(sockets.into_iter().map(Some).collect());
         Ok(BoundListener {
             configured: listener.address,
             address,
@@ -264,6 +272,7 @@ pub struct WorkerListeners {
 struct OwnSocket {
     bound_listener: Arc<BoundListener>,
     socket: TcpListener,
+    _duplicate: Arc<OwnedFd>,
 }
 
 impl WorkerListeners {
@@ -271,27 +280,30 @@ impl WorkerListeners {
     pub fn refresh(&mut self) -> Vec<ClosingListener> {
         let bound_listeners = self.bound_listeners.borrow_and_update().clone();
         for bound_listener in &bound_listeners {
-            match bound_listener.take(self.worker).map(TcpListener::from_std) {
-                Some(Ok(socket)) => {
-                    self.own.push(OwnSocket { bound_listener: bound_listener.clone(), socket })
+            for (socket, _duplicate) in bound_listener.sockets.take(self.worker) {
+                match TcpListener::from_std(socket) {
+                    Ok(socket) => self.own.push(OwnSocket {
+                        bound_listener: bound_listener.clone(),
+                        socket,
+                        _duplicate,
+                    }),
+                    // The socket is now closed, so the kernel sends its connections to other workers.
+                    Err(error) => {
+                        warn!(%error, address = %bound_listener.address, "worker cannot use its listening socket")
+                    }
                 }
-                // The socket is now closed, so the kernel sends its connections to other workers.
-                Some(Err(error)) => {
-                    warn!(%error, address = %bound_listener.address, "worker cannot use its listening socket")
-                }
-                None => {}
             }
         }
         let stays = |own: &OwnSocket| {
             bound_listeners.iter().any(|bound_listener| Arc::ptr_eq(bound_listener, &own.bound_listener))
         };
-        self.own.extract_if(.., |own| !stays(own)).map(OwnSocket::close).collect()
+        self.own.extract_if(.., |own| !stays(own)).filter_map(OwnSocket::close).collect()
     }
 
     /// Starts closing all sockets and returns them.
     pub fn close(mut self) -> Vec<ClosingListener> {
         let mut all = self.refresh();
-        all.extend(self.own.into_iter().map(OwnSocket::close));
+        all.extend(self.own.into_iter().filter_map(OwnSocket::close));
         all
     }
 
@@ -314,7 +326,7 @@ impl WorkerListeners {
 fn poll_accept(own: &[OwnSocket], turn: &mut usize, cx: &mut Context<'_>) -> Poll<io::Result<Accepted>> {
     for _ in 0..own.len() {
         *turn = (*turn + 1) % own.len();
-        let OwnSocket { bound_listener, socket } = &own[*turn];
+        let OwnSocket { bound_listener, socket, .. } = &own[*turn];
         if let Poll::Ready(accepted) = socket.poll_accept(cx) {
             let acceptor = bound_listener.acceptor.load_full();
             return Poll::Ready(accepted.map(|(stream, peer)| Accepted { stream, peer, acceptor }));
@@ -324,11 +336,19 @@ fn poll_accept(own: &[OwnSocket], turn: &mut usize, cx: &mut Context<'_>) -> Pol
 }
 
 impl OwnSocket {
-    fn close(self) -> ClosingListener {
+    /// Returns `None` if another process accepts the socket's connections.
+    fn close(self) -> Option<ClosingListener> {
+        if self.bound_listener.sockets.is_shared() {
+            return None;
+        }
         if let Err(error) = drop_new_syns(&self.socket) {
             debug!(%error, "cannot block new connections on a closing listener");
         }
-        ClosingListener { socket: self.socket, bound_listener: self.bound_listener, late_left: LATE_MAX }
+        Some(ClosingListener {
+            socket: self.socket,
+            bound_listener: self.bound_listener,
+            late_left: LATE_MAX,
+        })
     }
 }
 

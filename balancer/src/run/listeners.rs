@@ -1,7 +1,7 @@
 //! Applies changes of the listener configuration and of certificate files while the balancer runs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio_util::sync::CancellationToken;
@@ -9,18 +9,60 @@ use tracing::{info, warn};
 
 use crate::config::Error;
 use crate::net::listeners::Listeners;
-use crate::reload::ApplyListeners;
+use crate::reload::{ApplyListeners, Reloader};
 use crate::telemetry::metrics::Metrics;
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Holds back reloads during an upgrade, because closing a shared listener would block it for the other process too.
+#[derive(Default)]
+pub struct ReloadGate(Mutex<GateState>);
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum GateState {
+    #[default]
+    Open,
+    Paused,
+    /// Paused, and a reload has been refused.
+    Pending,
+}
+
+impl ReloadGate {
+    /// Refuses reloads from now on. Waits for a change of listeners that is in progress.
+    pub fn pause(&self) {
+        *self.state() = GateState::Paused;
+    }
+
+    /// Allows reloads again, and repeats one that was refused.
+    pub fn resume(&self, reloader: &Reloader) {
+        let before = std::mem::take(&mut *self.state());
+        if before == GateState::Pending {
+            // `reload` logs its own errors.
+            let _ = reloader.reload();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, GateState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Returns the callback that opens and closes listeners on reload. It fails once `stop_accepting` is cancelled.
-pub fn updater(listeners: Arc<Listeners>, stop_accepting: CancellationToken) -> ApplyListeners {
+pub fn updater(
+    listeners: Arc<Listeners>,
+    gate: Arc<ReloadGate>,
+    stop_accepting: CancellationToken,
+) -> ApplyListeners {
     Box::new(move |wanted| {
         if stop_accepting.is_cancelled() {
             // The workers would not accept on a new address, and the replacement process could not bind it.
             return Err(Error::Value("cannot reload while the balancer is draining".into()));
+        }
+        let mut gate = gate.state();
+        if *gate != GateState::Open {
+            *gate = GateState::Pending;
+            return Err(Error::Value("cannot reload during an upgrade; try again when it has ended".into()));
         }
         let changed = listeners.change(wanted);
         let changed = changed.map_err(|e| Error::Value(format!("{:#}", anyhow::Error::from(e))))?;

@@ -1,5 +1,7 @@
 //! Graceful shutdown, in this order: report not ready, stop accepting, finish requests in flight until the grace period
 //! ends, leave the roster, save the endpoints, flush spans and the access log, exit.
+//!
+//! After an upgrade, the process stays ready and first lets its connections end by themselves.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -8,29 +10,35 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::telemetry::Exporters;
+use super::upgrade::Upgrader;
 use super::workers::Workers;
 use crate::admin::Admin;
+use crate::server::Stop;
 use crate::tasks::Tasks;
 
 /// The time allowed for each final step: saving the endpoints, exporting spans and writing the access log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The minimum time from an upgrade to the exit, in which admin clients can finish and a supervisor can learn the new pid.
+const UPGRADE_LINGER: Duration = Duration::from_secs(1);
+
 /// The handles needed to stop a running balancer.
 pub struct Running {
     pub signals: flux_runtime::ShutdownSignals,
+    pub upgrader: Upgrader,
+    /// The time after which an idle client connection is closed.
+    pub keep_alive: Duration,
     pub admin: Arc<Admin>,
     pub workers: Workers,
     pub control: JoinHandle<()>,
     pub participant: flux::Participant,
     pub exporters: Exporters,
     pub tasks: Tasks,
-    /// Makes the workers stop accepting and drain. A worker that exits also cancels it.
-    pub stop_accepting: CancellationToken,
-    /// Makes the workers close the connections that remain after the grace period.
-    pub abort_requests: CancellationToken,
+    /// Stops the workers.
+    pub stop: Stop,
     /// Makes the control task save the endpoints and return.
     pub stop_control: CancellationToken,
 }
@@ -40,12 +48,22 @@ pub struct Running {
 enum Trigger {
     Signal,
     AdminApi,
+    /// A new process has taken over.
+    Upgrade,
+    /// This process was started for an upgrade and cannot take over.
+    FailedTakeover,
 }
 
 impl Running {
     /// Waits for a request to drain, then shuts down. Fails if a worker or the control task exits first.
     pub async fn wait(mut self) -> anyhow::Result<ExitCode> {
-        let trigger = self.drain_requested().await?;
+        let trigger = self.drain_requested().await;
+        self.upgrader.cancel().await;
+        let mut trigger = trigger?;
+        match trigger {
+            Trigger::Upgrade => trigger = self.retire().await,
+            _ => self.admin.draining.store(true, Ordering::Relaxed),
+        }
         if let Err(signal) = self.drain(trigger).await {
             warn!(signal, "received another signal; exiting without finishing requests");
             return Ok(ExitCode::FAILURE);
@@ -60,30 +78,57 @@ impl Running {
         self.exporters.flush(FLUSH_TIMEOUT).await;
         self.tasks.shutdown().await;
         info!("stopped");
-        Ok(ExitCode::SUCCESS)
+        Ok(if trigger == Trigger::FailedTakeover { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 
     async fn drain_requested(&mut self) -> anyhow::Result<Trigger> {
         tokio::select! {
+            // A request to stop takes precedence over an upgrade.
+            biased;
             signal = self.signals.next() => {
                 info!(signal, grace = ?self.admin.drain_grace, "draining");
                 Ok(Trigger::Signal)
             }
             () = self.admin.drain.cancelled() => Ok(Trigger::AdminApi),
-            () = self.stop_accepting.cancelled() => anyhow::bail!("a worker exited unexpectedly"),
+            () = self.stop.accepting.cancelled() => anyhow::bail!("a worker exited unexpectedly"),
             // Without the control task, the table would never be updated again.
             _ = &mut self.control => anyhow::bail!("the control task exited unexpectedly"),
+            replaced = self.upgrader.run() => Ok(replaced.map_or_else(
+                |cause| {
+                    error!("cannot take over: {cause:#}");
+                    Trigger::FailedTakeover
+                },
+                |()| Trigger::Upgrade,
+            )),
+        }
+    }
+
+    /// Waits until each connection has had its last response or its normal idle timeout. Closing an idle connection earlier
+    /// could fail a request that the client is just sending. A signal ends the wait.
+    async fn retire(&mut self) -> Trigger {
+        self.admin.replaced.cancel();
+        self.stop.accepting.cancel();
+        let finished = async {
+            tokio::time::sleep(UPGRADE_LINGER).await;
+            self.workers.exited().await;
+        };
+        tokio::select! {
+            _ = tokio::time::timeout(self.keep_alive.max(UPGRADE_LINGER), finished) => Trigger::Upgrade,
+            signal = self.signals.next() => {
+                info!(signal, grace = ?self.admin.drain_grace, "closing the remaining connections");
+                Trigger::Signal
+            }
         }
     }
 
     /// Returns once the workers have exited. Fails with the signal's name if a further signal interrupts the drain.
     async fn drain(&mut self, trigger: Trigger) -> Result<(), &'static str> {
-        self.admin.draining.store(true, Ordering::Relaxed);
-        self.stop_accepting.cancel();
+        self.stop.idle_connections.cancel();
+        self.stop.accepting.cancel();
         let interrupted = async {
             // An orchestrator's pre-stop hook calls the API, and its usual SIGTERM follows. That signal is not a second
             // request to stop.
-            if trigger == Trigger::AdminApi {
+            if trigger != Trigger::Signal {
                 info!(signal = self.signals.next().await, "draining already");
             }
             self.signals.next().await
@@ -91,7 +136,7 @@ impl Running {
         tokio::select! {
             () = self.workers.exited() => {}
             () = tokio::time::sleep(self.admin.drain_grace) => {
-                self.abort_requests.cancel();
+                self.stop.requests.cancel();
                 self.workers.exited().await;
             }
             signal = interrupted => return Err(signal),

@@ -1,20 +1,25 @@
 //! Builds the parts of the balancer, connects them and starts them.
 
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
+use futures_util::FutureExt;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::listeners;
+use super::listeners::{self, ReloadGate};
 use super::shutdown::Running;
 use super::signals::on_hangup;
+use super::sockets;
+use super::supervisor::{self, PidFile};
 use super::telemetry::Exporters;
+use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
 use crate::admin::{self, Admin};
 use crate::config::{Config, Limits, Loaded};
@@ -23,7 +28,7 @@ use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
 use crate::control::{Control, DiscoveryStatus, Parts};
 use crate::http::Shared;
-use crate::net::listeners::Listeners;
+use crate::net::listeners::ListenerSockets;
 use crate::pool::PendingQueue;
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
@@ -56,34 +61,48 @@ struct Common {
 pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let config = &loaded.config;
     let signals = flux_runtime::shutdown_signals()?;
+    let upgrade_requests = upgrade::requests()?;
     let limits = fit_open_file_limit(config.limits.clone());
-    let listeners = Arc::new(Listeners::new(config.workers));
-    listeners.change(&config.listeners)?;
-    let admin_listener = TcpListener::bind(config.admin)
-        .await
-        .with_context(|| format!("cannot listen on {} for admin", config.admin))?;
+    let (listeners, admin_listener, predecessor) = sockets::open(config).await?;
     let admin_address = admin_listener.local_addr()?;
+    let admin_socket = ListenerSockets {
+        configured: config.admin,
+        address: admin_address,
+        ipv6_only: false,
+        fds: vec![admin_listener.as_fd().try_clone_to_owned()?],
+    };
+    let (pid_file, reloads) = (config.pid_file.clone().map(PidFile), Arc::<ReloadGate>::default());
+    let is_upgrade = predecessor.is_some();
+    match &pid_file {
+        // The old process writes the file when it hands over.
+        _ if is_upgrade => reloads.pause(),
+        Some(file) => file.write(std::process::id())?,
+        None => {}
+    }
 
     let tasks = Tasks::default();
-    let [stop_accepting, abort_requests, stop_control] = std::array::from_fn(|_| CancellationToken::new());
+    let (stop, stop_control) = (server::Stop::default(), CancellationToken::new());
     let common = Common {
         table: Arc::new(ArcSwap::from_pointee(Table::empty(config.routes.clone()))),
         pending_queue: Arc::default(),
         metrics: Arc::new(Metrics::new()),
     };
-    let apply_listeners = listeners::updater(listeners.clone(), stop_accepting.clone());
+    let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks)?;
     let (control, reporter) = build_control(config, routes, &common)?;
     let admin = build_admin(config, control.discovery_status(), reloader, &common);
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
-    tasks.spawn(open_when_ready(admin.discovery.clone(), admin.open.clone()));
+    if !is_upgrade {
+        let opened = open_when_ready(admin.discovery.clone(), admin.open.clone());
+        tasks.spawn(opened.map(|()| supervisor::notify("READY=1")));
+    }
 
     let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
-    let threads = server::spawn(&listeners, config.workers, &shared, &stop_accepting, &abort_requests)?;
+    let threads = server::spawn(&listeners, config.workers, &shared, &stop)?;
     let workers = Workers::new(threads);
     let participant = control.participant();
     let control = tasks.spawn(control.run(stop_control.clone()));
-    tasks.spawn(admin::serve(admin.clone(), admin_listener, tasks.clone()));
+    tasks.spawn(serve_admin(admin.clone(), admin_listener, is_upgrade, tasks.clone()));
     tasks.spawn(listeners::reload_certificates(listeners.clone(), common.metrics));
     info!(
         name = config.name,
@@ -94,18 +113,38 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         registry = config.registry.join(","),
         "listening"
     );
+    let upgrader = Upgrader::new(upgrade::Parts {
+        requests: upgrade_requests,
+        listeners,
+        admin_socket,
+        admin: admin.clone(),
+        reloads,
+        pid_file,
+        timeout: config.upgrade_timeout,
+        predecessor,
+    });
     Ok(Running {
         signals,
+        upgrader,
+        keep_alive: config.limits.keep_alive,
         admin,
         workers,
         control,
         participant,
         exporters,
         tasks,
-        stop_accepting,
-        abort_requests,
+        stop,
         stop_control,
     })
+}
+
+/// Serves the admin API while this process is the balancer. In an upgrade, the old process responds until the new one is
+/// ready.
+async fn serve_admin(admin: Arc<Admin>, listener: TcpListener, is_upgrade: bool, tasks: Tasks) {
+    if is_upgrade {
+        admin.open.cancelled().await;
+    }
+    admin.replaced.run_until_cancelled(admin::serve(admin.clone(), listener, tasks)).await;
 }
 
 /// Reloads the configuration on SIGHUP and when its file changes. The receiver yields the routes of each reload.
@@ -173,6 +212,7 @@ fn build_admin(
         drain: CancellationToken::new(),
         drain_grace: config.limits.drain_grace,
         draining: AtomicBool::new(false),
+        replaced: CancellationToken::new(),
     })
 }
 

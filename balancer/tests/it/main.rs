@@ -40,3 +40,4 @@ mod slow_clients;
 mod smuggling;
 mod syscalls;
 mod traces;
+mod upgrade;

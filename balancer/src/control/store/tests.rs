@@ -36,6 +36,23 @@ fn saved_catalog_round_trips() {
     assert_eq!(store.load().unwrap(), Some(saved));
 }
 
+/// As the two processes of an upgrade do.
+#[test]
+fn concurrent_saves_do_not_interfere() {
+    let dir = tempfile::tempdir().unwrap();
+    std::thread::scope(|scope| {
+        for records in [1, 50] {
+            let store = Store::open(dir.path(), "lb").unwrap();
+            scope.spawn(move || {
+                for _ in 0..20 {
+                    store.save(&Saved::new(7, vec![record(); records])).unwrap();
+                    assert!(store.load().unwrap().is_some());
+                }
+            });
+        }
+    });
+}
+
 #[test]
 fn corrupt_file_fails_and_other_version_is_ignored() {
     let dir = tempfile::tempdir().unwrap();

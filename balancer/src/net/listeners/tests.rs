@@ -7,7 +7,7 @@ async fn closing_listener_ends_while_clients_keep_connecting() {
     listeners.change(&[Listener::plain("127.0.0.1:0".parse().unwrap())]).unwrap();
     let mut sockets = listeners.for_worker(0);
     assert!(sockets.refresh().is_empty());
-    let OwnSocket { bound_listener, socket } = sockets.own.remove(0);
+    let OwnSocket { bound_listener, socket, .. } = sockets.own.remove(0);
     let address = bound_listener.address;
     let connect = || drop(std::net::TcpStream::connect(address).unwrap());
     // Queue a few in advance, because `connect` can return just before the connection reaches the accept queue.

@@ -1,0 +1,187 @@
+//! Passes listening sockets from one process to the next in an upgrade.
+//!
+//! The kernel resets the connections that are queued on a socket when its last descriptor closes. The new process
+//! therefore keeps every socket of a listener, even if it has fewer workers. While two processes share a socket, neither
+//! may block new connections on it when it stops.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use serde::{Deserialize, Serialize};
+use socket2::SockRef;
+
+use super::{BACKLOG, BoundListener, ListenError, Listeners, bound, overlap};
+use crate::config::listeners::Listener;
+
+/// The sockets of one listener, as descriptors of type `Fd`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListenerSockets<Fd> {
+    /// The configured address, where port 0 means any free port.
+    pub configured: SocketAddr,
+    /// The bound address.
+    pub address: SocketAddr,
+    /// Whether the sockets leave IPv4 to another listener.
+    pub ipv6_only: bool,
+    /// The sockets.
+    pub fds: Vec<Fd>,
+}
+
+impl<Fd> ListenerSockets<Fd> {
+    /// Converts the descriptors to another type.
+    pub fn try_map<T>(&self, convert: impl FnMut(&Fd) -> io::Result<T>) -> io::Result<ListenerSockets<T>> {
+        let ListenerSockets { configured, address, ipv6_only, .. } = *self;
+        let fds = self.fds.iter().map(convert).collect::<io::Result<_>>()?;
+        Ok(ListenerSockets { configured, address, ipv6_only, fds })
+    }
+
+    /// Whether the sockets can serve the configured address `wanted`.
+    pub fn serves(&self, wanted: SocketAddr) -> bool {
+        !self.fds.is_empty() && (self.configured == wanted || self.address == wanted)
+    }
+}
+
+/// The sockets of a bound listener.
+pub(super) struct SocketSet {
+    workers: usize,
+    /// The sockets that workers have not taken yet. Socket `n` belongs to worker `n % workers`.
+    unclaimed: Mutex<Vec<Option<(TcpListener, Arc<OwnedFd>)>>>,
+    /// A second descriptor of each socket, for the control thread. It closes together with the worker's.
+    duplicates: Vec<Weak<OwnedFd>>,
+    is_shared: AtomicBool,
+}
+
+impl SocketSet {
+    pub(super) fn new(sockets: Vec<TcpListener>, workers: usize) -> io::Result<SocketSet> {
+        let (mut unclaimed, mut duplicates) = (Vec::new(), Vec::new());
+        for socket in sockets {
+            let duplicate = Arc::new(socket.as_fd().try_clone_to_owned()?);
+            duplicates.push(Arc::downgrade(&duplicate));
+            unclaimed.push(Some((socket, duplicate)));
+        }
+        Ok(SocketSet {
+            workers,
+            unclaimed: Mutex::new(unclaimed),
+            duplicates,
+            is_shared: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the sockets of `worker`, once. The worker holds each duplicate until it starts to close the socket.
+    pub(super) fn take(&self, worker: usize) -> Vec<(TcpListener, Arc<OwnedFd>)> {
+        let mut unclaimed = self.unclaimed.lock().unwrap_or_else(PoisonError::into_inner);
+        unclaimed.iter_mut().skip(worker).step_by(self.workers.max(1)).filter_map(Option::take).collect()
+    }
+
+    /// Whether another process accepts connections on these sockets.
+    pub(super) fn is_shared(&self) -> bool {
+        self.is_shared.load(Ordering::SeqCst)
+    }
+
+    fn set_shared(&self, is_shared: bool) {
+        self.is_shared.store(is_shared, Ordering::SeqCst);
+    }
+
+    fn open_sockets(&self) -> impl Iterator<Item = Arc<OwnedFd>> {
+        self.duplicates.iter().filter_map(Weak::upgrade)
+    }
+}
+
+/// The steps of the old process. The set of listeners must not change between them.
+impl Listeners {
+    /// Returns the sockets of all listeners.
+    pub fn export(&self) -> Vec<ListenerSockets<Arc<OwnedFd>>> {
+        let export = |listener: &Arc<BoundListener>| ListenerSockets {
+            configured: listener.configured,
+            address: listener.address,
+            ipv6_only: listener.ipv6_only,
+            fds: listener.sockets.open_sockets().collect(),
+        };
+        self.bound_listeners.borrow().iter().map(export).collect()
+    }
+
+    /// Records that the new process has adopted the listeners at these positions of [`Listeners::export`].
+    pub fn release(&self, adopted: &[usize]) {
+        let listeners = self.bound_listeners.borrow();
+        adopted
+            .iter()
+            .filter_map(|&at| listeners.get(at))
+            .for_each(|listener| listener.sockets.set_shared(true));
+    }
+}
+
+/// The steps of the new process.
+impl Listeners {
+    /// Opens the `wanted` listeners, and returns the positions of the `inherited` ones that they use. The others are
+    /// closed. Additional sockets are bound but do not listen yet, so no client can wait on them.
+    pub fn inherit(
+        &self,
+        inherited: Vec<ListenerSockets<OwnedFd>>,
+        wanted: &[Listener],
+    ) -> Result<Vec<usize>, ListenError> {
+        let replace = |with| {
+            std::mem::replace(&mut *self.inherited.lock().unwrap_or_else(PoisonError::into_inner), with)
+        };
+        replace(Some(inherited));
+        let changed = self.change(wanted);
+        let remaining = replace(None).unwrap_or_default();
+        changed?;
+        self.bound_listeners.borrow().iter().for_each(|listener| listener.sockets.set_shared(true));
+        Ok((0..remaining.len()).filter(|&at| remaining[at].fds.is_empty()).collect())
+    }
+
+    /// Makes the additional sockets listen.
+    pub fn listen(&self) -> Result<(), ListenError> {
+        for listener in self.bound_listeners.borrow().iter() {
+            let listening =
+                listener.sockets.open_sockets().try_for_each(|fd| SockRef::from(&fd).listen(BACKLOG));
+            listening.map_err(|error| ListenError::Address(listener.address, error))?;
+        }
+        Ok(())
+    }
+
+    /// Records that the old process has stopped accepting.
+    pub fn claim(&self) {
+        self.bound_listeners.borrow().iter().for_each(|listener| listener.sockets.set_shared(false));
+    }
+
+    /// Returns the bound address and the sockets for `wanted`, or `None` outside [`Listeners::inherit`].
+    pub(super) fn adopt(
+        &self,
+        wanted: SocketAddr,
+        is_ours: bool,
+        ipv6_only: bool,
+    ) -> Option<io::Result<(SocketAddr, Vec<TcpListener>)>> {
+        let mut inherited = self.inherited.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(adopt(inherited.as_mut()?, wanted, self.workers, is_ours, ipv6_only))
+    }
+}
+
+fn adopt(
+    inherited: &mut [ListenerSockets<OwnedFd>],
+    wanted: SocketAddr,
+    workers: usize,
+    is_ours: bool,
+    mut ipv6_only: bool,
+) -> io::Result<(SocketAddr, Vec<TcpListener>)> {
+    if wanted.port() != 0 && !is_ours && !inherited.iter().any(|old| overlap(old.address, wanted)) {
+        // Probe for unrelated processes.
+        drop(bound(wanted, false, ipv6_only)?);
+    }
+    let mut sockets: Vec<TcpListener> = Vec::new();
+    if let Some(old) = inherited.iter_mut().find(|old| old.serves(wanted) && (ipv6_only || !old.ipv6_only)) {
+        sockets.extend(old.fds.drain(..).map(TcpListener::from));
+        // Sockets share connections only if they agree on this option.
+        ipv6_only = old.address.is_ipv6() && SockRef::from(&sockets[0]).only_v6()?;
+    }
+    if sockets.is_empty() {
+        sockets.push(bound(wanted, true, ipv6_only)?.into());
+    }
+    let address = sockets[0].local_addr()?;
+    while sockets.len() < workers {
+        sockets.push(bound(address, true, ipv6_only)?.into());
+    }
+    Ok((address, sockets))
+}

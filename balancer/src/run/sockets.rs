@@ -1,0 +1,32 @@
+//! Opens the client listeners and the admin socket at startup, or takes them over from the process that is replaced.
+
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use anyhow::Context;
+use tokio::net::TcpListener;
+
+use super::upgrade::{self, Predecessor, Sockets};
+use crate::config::Config;
+use crate::net::listeners::Listeners;
+
+/// Returns the client listeners, the admin listener, and the process that this one replaces, if any.
+pub async fn open(config: &Config) -> anyhow::Result<(Arc<Listeners>, TcpListener, Option<Predecessor>)> {
+    let listeners = Arc::new(Listeners::new(config.workers));
+    let Some((mut predecessor, Sockets { listeners: inherited, mut admin })) = upgrade::inherit()? else {
+        listeners.change(&config.listeners)?;
+        return Ok((listeners, admin_listener(config.admin, None).await?, None));
+    };
+    predecessor.adopted = listeners.inherit(inherited, &config.listeners)?;
+    let inherited = if admin.serves(config.admin) { admin.fds.pop() } else { None };
+    Ok((listeners, admin_listener(config.admin, inherited).await?, Some(predecessor)))
+}
+
+async fn admin_listener(address: SocketAddr, inherited: Option<OwnedFd>) -> anyhow::Result<TcpListener> {
+    let listener = match inherited {
+        Some(fd) => TcpListener::from_std(fd.into()),
+        None => TcpListener::bind(address).await,
+    };
+    listener.with_context(|| format!("cannot listen on {address} for admin"))
+}
