@@ -15,7 +15,7 @@ use tokio::time::{Duration, Instant};
 use wire::restore_request::Mode;
 
 use super::{CliError, Session};
-use crate::{Code, Instance};
+use crate::{Code, Instance, SettingsChange};
 
 /// The size limits of one restore request, well below the registry's own limits.
 const BATCH_BYTES: usize = 128 << 10;
@@ -39,7 +39,7 @@ pub(super) enum Command {
         /// Backup file.
         file: PathBuf,
     },
-    /// Register the instances in a backup file.
+    /// Register the instances in a backup file, and restore its service settings.
     ///
     /// The catalog must be empty unless --keep or --replace is given. Each record keeps its actor and reason, and gets
     /// a new lease. Services that are still running register again by themselves.
@@ -54,7 +54,7 @@ pub(super) enum Command {
 pub(super) struct Restore {
     /// Backup file.
     file: PathBuf,
-    /// Add only the missing instances and leave existing ones unchanged. Use this to resume an interrupted restore.
+    /// Add only the missing instances and settings, and leave existing ones unchanged. Use this to resume an interrupted restore.
     #[arg(long, conflicts_with = "replace")]
     keep: bool,
     /// Make the catalog match the file: overwrite existing instances and deregister those not in the file.
@@ -69,7 +69,7 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
     match command {
         Command::Save { file, force } => save(session, file, *force).await,
         Command::Inspect { file } => {
-            let (summary, records) = read(file)?;
+            let (summary, records, _) = read(file)?;
             let records: Vec<Instance> = records.into_iter().map(Into::into).collect();
             session.print(&session.output.backup(&file.display().to_string(), &summary, Some(&records)))
         }
@@ -110,7 +110,7 @@ async fn save(session: &mut Session<'_>, file: &Path, force: bool) -> Result<(),
     out.sync_all().map_err(io)?;
     drop(out);
     // The stream can end early without an error, so verify the file.
-    let (summary, _) = read(&partial.0).map_err(|failed| match failed {
+    let (summary, ..) = read(&partial.0).map_err(|failed| match failed {
         CliError::Refused { what, .. } => CliError::TimedOut {
             what: format!("the downloaded backup is incomplete or corrupt: {what}"),
             hint: hint.to_owned(),
@@ -133,7 +133,7 @@ impl Drop for TempFile {
 }
 
 /// Reads and verifies a whole backup file.
-fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>), CliError> {
+fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Vec<wire::ServiceSettings>), CliError> {
     let cannot = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
     let hint = "the file is unusable; take a new backup or restore an older one".to_owned();
     let input = match File::open(file) {
@@ -146,14 +146,14 @@ fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>), CliError> {
     };
     let mut records = Vec::new();
     match backup::read_with_settings(input, |record| records.push(record)) {
-        Ok((summary, _)) => Ok((summary, records)),
+        Ok((summary, settings)) => Ok((summary, records, settings)),
         Err(backup::Error::Io(error)) => Err(CliError::Other(cannot(&error))),
         Err(damaged) => Err(CliError::Refused { what: cannot(&damaged), hint }),
     }
 }
 
 async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliError> {
-    let (summary, records) = read(&what.file)?;
+    let (summary, records, settings) = read(&what.file)?;
     if what.replace && !what.yes {
         return Err(CliError::Usage {
             what: "--replace deregisters every instance that is not in the file".to_owned(),
@@ -194,8 +194,47 @@ async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliErr
             last_progress = Instant::now();
         }
     }
+    restore_settings(session, what, settings).await?;
     let removed = if what.replace { remove_others(session, &ids).await? } else { 0 };
     session.print(&session.output.restored(revision, restored, kept, removed))
+}
+
+/// Restores the service settings. `--keep` skips the services that have settings, and `--replace` also resets the
+/// services that are not in the file.
+async fn restore_settings(
+    session: &mut Session<'_>,
+    what: &Restore,
+    mut settings: Vec<wire::ServiceSettings>,
+) -> Result<(), CliError> {
+    if settings.is_empty() && !what.replace {
+        return Ok(());
+    }
+    let failed = |error| CliError::Call {
+        what: "the instances were restored, but restoring the service settings failed".to_owned(),
+        error,
+        hint: format!("run the command again{}", if what.replace { "" } else { " with --keep" }),
+    };
+    let client = session.client.because("restored from a backup");
+    let mut current = match client.settings().await {
+        Ok(answer) => answer.value.services,
+        Err(error) if error.code() == Code::Unimplemented && settings.is_empty() => return Ok(()),
+        Err(error) => return Err(failed(error)),
+    };
+    settings.retain(|saved| current.remove(&saved.service).is_none() || !what.keep);
+    if what.replace {
+        settings.extend(
+            current.into_keys().map(|service| wire::ServiceSettings { service, ..Default::default() }),
+        );
+    }
+    let count = settings.len();
+    for wire::ServiceSettings { service, min_ready, traffic } in settings {
+        let change = SettingsChange::default().min_ready(min_ready).traffic(traffic);
+        client.set_service_settings(&service, change).await.map_err(failed)?;
+    }
+    if count > 0 {
+        session.log(&format!("restored the settings of {count} services"));
+    }
+    Ok(())
 }
 
 /// Deregisters every instance that is not in `ids`, and returns their number.

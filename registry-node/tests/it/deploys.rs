@@ -283,6 +283,34 @@ async fn settings_are_followed_confirmed_saved_and_recovered() {
 }
 
 #[tokio::test]
+async fn registryctl_restores_settings() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("backup").display().to_string();
+    let snapshot = async |args: &[&str]| {
+        let line = [&["registryctl", "--endpoints", node, "snapshot", args[0], &file], &args[1..]].concat();
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let code = Box::pin(flux::cli::run(line, &mut out, &mut err, Default::default())).await;
+        assert_eq!(code, 0, "{}", String::from_utf8_lossy(&err));
+        get(format!("{node}/v1/settings")).await["settings"].clone()
+    };
+    let set = |service: &str, body| ok("PATCH", format!("{node}/v1/services/{service}/settings"), body);
+    set("a", json!({ "minReady": 1 })).await;
+    set("b", json!({ "traffic": { "v1": 100 } })).await;
+    let saved = snapshot(&["save"]).await;
+    set("a", json!({ "minReady": 0 })).await;
+    assert_eq!(snapshot(&["restore"]).await, saved);
+
+    set("a", json!({ "minReady": 5, "traffic": { "v2": 100 } })).await;
+    set("b", json!({ "clearTraffic": true })).await;
+    set("c", json!({ "minReady": 7 })).await;
+    let kept = snapshot(&["restore", "--keep"]).await;
+    assert_eq!([&kept[0]["minReady"], &kept[1], &kept[2]["minReady"]], [&json!(5), &saved[1], &json!(7)]);
+    assert_eq!(snapshot(&["restore", "--replace", "--yes"]).await, saved);
+}
+
+#[tokio::test]
 async fn bad_requests_and_excess_waits_are_refused() {
     let mut cluster = Cluster::start(1, &["--deploy-waits-max", "1"]).await;
     let node = &cluster.nodes[0].rest.clone();
