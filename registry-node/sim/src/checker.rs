@@ -18,7 +18,7 @@ use registry_core::consensus::{
     test_support::{Entry, What},
 };
 
-use crate::{disk::SimDisk, trace::Trace};
+use crate::{deploys::Ledger, disk::SimDisk, trace::Trace};
 
 /// The shortest lease that simulated clients request.
 pub const TTL: Duration = Duration::from_millis(1_500);
@@ -68,6 +68,7 @@ struct State {
     /// Claims about revisions that have not been replayed yet.
     pending: Vec<Claim>,
     counts: Counts,
+    ledger: Ledger,
 }
 
 /// The records and events of the reference catalog at one revision, and the request that produced it.
@@ -101,6 +102,11 @@ pub struct Counts {
     pub late_expiries: u64,
     /// Runs that ended without an available quorum.
     pub stranded: u64,
+    /// Confirmed drains, and those whose result named a lost participant.
+    pub drains: u64,
+    pub drains_with_lost: u64,
+    /// Guarded drains that reached their deadline.
+    pub budget_waits: u64,
 }
 
 /// The content of a response, to be verified against the reference catalog.
@@ -182,11 +188,17 @@ impl Checker {
             gone: BTreeMap::new(),
             pending: Vec::new(),
             counts: Counts::default(),
+            ledger: Ledger::default(),
         })))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("mutex poisoned")
+    }
+
+    /// Returns the history of the deploy workload.
+    pub fn ledger(&self) -> Ledger {
+        self.state().ledger.clone()
     }
 
     /// Records a violation.
@@ -476,6 +488,9 @@ impl State {
                     }
                     if let Command::Expire { term, victims } = &proposal.command {
                         self.note_expiry(*term, victims, &entry, &applied.events, seen);
+                    }
+                    if let Err(violation) = self.ledger.committed(proposal, &self.reference) {
+                        self.fail(violation);
                     }
                     self.note_gone(&applied.events);
                     if applied.revision != self.states.len() as u64 {

@@ -22,6 +22,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     checker::{Checker, Observed, TTL},
+    deploys::LOST_AFTER,
     disk::SimDisk,
     injected_fault::InjectedFault,
     net::Net,
@@ -266,6 +267,7 @@ impl Cluster {
             Box::pin(async move { keeper.renew_here(&beats, Instant::now() + GRACE).await })
         }));
         let registry = Registry::new(consensus.clone(), watchable, keeper, Arc::new(config.limits.clone()));
+        registry.start_deploys(&server, &tracker, CancellationToken::new());
         let process = Process { id, registry, consensus, scope, gone };
         if let Some(node) = self.state().nodes.get_mut(&id) {
             node.process = Some(process);
@@ -422,7 +424,7 @@ fn config(id: u64, origin: &Origin, params: &ClusterParams) -> Config {
         advertise: advertise(id),
         snapshot_every: params.snapshot_every,
         log_keep: params.log_keep,
-        limits: Limits { ttl_min: TTL, ..Limits::default() },
+        limits: Limits { ttl_min: TTL, participant_lost_after: LOST_AFTER, ..Limits::default() },
         ..Config::default()
     }
 }

@@ -24,9 +24,10 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::SlowWatcherDrops | Bug::NoDedupe | Bug::AppliedIndexApart => 20,
         Bug::ReadWithoutQuorum | Bug::NoGrace => 50,
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
+        Bug::DrainIgnoresBudget => 100,
+        Bug::DrainSkipsSilent => 200,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
-        Bug::DrainIgnoresBudget | Bug::DrainSkipsSilent => return None,
         // These bugs are in sled's files, the watch client or the balancer.
         Bug::SkipFdatasync
         | Bug::RevisionAdvances

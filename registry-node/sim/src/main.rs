@@ -9,7 +9,7 @@
 //!     cargo planted             bugs injected into the node's code, each to be detected within its limit of seeds
 //!
 //! The simulation runs the production code for Raft, the log, the state machine, the store, the proposer, bootstrap,
-//! leases, watches and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
+//! leases, watches, deploy barriers and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
 //! paused), the TCP connections between nodes (`net`), the database (`disk`) and the writer thread, through interfaces
 //! that the server also uses. A seed always produces the same trace, regardless of the nodes' wall clocks. The program
 //! verifies this on a few seeds first.
@@ -17,6 +17,7 @@
 mod checker;
 mod clients;
 mod cluster;
+mod deploys;
 mod disk;
 #[cfg(debug_assertions)]
 mod injected_bugs;
@@ -336,6 +337,9 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.quarantines), "quarantines"),
         (sum(|r| r.counts.repairs), "repairs"),
         (sum(|r| r.counts.outages), "outages"),
+        (sum(|r| r.counts.drains), "drains confirmed"),
+        (sum(|r| r.counts.drains_with_lost), "with a lost participant"),
+        (sum(|r| r.counts.budget_waits), "drains over budget"),
         (sum(|r| r.faults.power_cuts), "power cuts"),
         (sum(|r| r.faults.torn), "in the middle of a write"),
         (sum(|r| r.faults.kills), "kills"),

@@ -17,6 +17,7 @@ use crate::{
     checker::{Counts, TTL},
     clients::Client,
     cluster::{Cluster, ClusterParams, Process},
+    deploys,
     injected_fault::InjectedFault,
     net::{Net, NetworkConditions},
     trace::Trace,
@@ -90,7 +91,7 @@ pub fn run(seed: u64, how: RunOptions) -> Report {
         .expect("failed to build the runtime");
     runtime.block_on(async {
         let mut world = World::new(seed, how);
-        world.play().await;
+        world.play(seed).await;
         world.report(seed)
     })
 }
@@ -138,7 +139,7 @@ impl World {
         }
     }
 
-    async fn play(&mut self) {
+    async fn play(&mut self, seed: u64) {
         self.cluster.ids().into_iter().for_each(|id| self.cluster.start(id));
         if !self.wait(RECOVERY, |world| world.cluster.processes().len() as u64 == world.params.voters).await {
             return self.cluster.checker().violated("C3: the cluster did not bootstrap".into());
@@ -156,6 +157,7 @@ impl World {
                 .violated(format!("C3: the cluster did not become ready: {states}"));
         }
         self.start_clients();
+        deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.chaos(chaos).await;
         // After a membership change the voter set is uncertain, so a majority cannot be chosen.
