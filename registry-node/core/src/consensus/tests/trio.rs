@@ -79,9 +79,16 @@ pub struct Node {
 }
 
 impl Trio {
-    /// Bootstraps a cluster and waits for its leader.
+    /// Bootstraps a cluster and waits for its leader and its feature level.
     pub async fn start() -> Self {
-        Self::understanding([FEATURE_LEVEL; 3]).await
+        let trio = Self::understanding([FEATURE_LEVEL; 3]).await;
+        for node in trio.nodes() {
+            node.consensus
+                .await_initial_level(Instant::now() + TEST_TIMEOUT)
+                .await
+                .expect("all members respond");
+        }
+        trio
     }
 
     /// Bootstraps a cluster whose nodes support the given feature levels.
