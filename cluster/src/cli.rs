@@ -3,6 +3,7 @@
 //! Exit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments.
 
 mod bench;
+mod deploy;
 mod load;
 mod logs;
 mod table;
@@ -63,6 +64,8 @@ enum Command {
     Heal,
     /// Send requests to the balancers and writes to the registry, and print the results every second.
     Load(load::Load),
+    /// Replace every sample backend under load, and print each step with its duration and failed requests.
+    Deploy,
     /// Print the log of a process.
     Logs {
         /// A process name such as node-1, lb-1 or backend-1, or `leader` for the current leader.
@@ -171,6 +174,7 @@ async fn run(cli: Cli) -> Result<()> {
             Ok(())
         }
         Command::Load(load) => load::load(&open()?, &load).await,
+        Command::Deploy => deploy::deploy(&open()?).await,
         Command::Logs { name, follow, lines } => {
             let cluster = open()?;
             let name = resolve(&cluster, &name).await?;

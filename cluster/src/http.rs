@@ -1,9 +1,9 @@
-//! HTTP GET with a timeout. Each request opens a new connection, because the server may just have been killed.
+//! HTTP requests with a timeout. Each request opens a new connection, because the server may just have been killed.
 
 use std::{io, time::Duration};
 
 use http_body_util::{BodyExt as _, Empty};
-use hyper::{Request, Uri, body::Bytes, header::HOST};
+use hyper::{Method, Request, Uri, body::Bytes, header::HOST};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
@@ -38,19 +38,32 @@ pub async fn get(url: &str, within: Duration) -> io::Result<Response> {
 
 /// Like [`get`], but stops reading once it has `enough` bytes of the body.
 pub async fn get_prefix(url: &str, enough: usize, within: Duration) -> io::Result<Response> {
-    let response = tokio::time::timeout(within, exchange(url, enough)).await;
+    send(Method::GET, url, enough, within).await
+}
+
+/// Like [`get`], but sends a POST without a body.
+pub(crate) async fn post(url: &str, within: Duration) -> io::Result<Response> {
+    send(Method::POST, url, usize::MAX, within).await
+}
+
+async fn send(method: Method, url: &str, enough: usize, within: Duration) -> io::Result<Response> {
+    let response = tokio::time::timeout(within, exchange(method, url, enough)).await;
     response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn exchange(url: &str, enough: usize) -> io::Result<Response> {
+async fn exchange(method: Method, url: &str, enough: usize) -> io::Result<Response> {
     let uri: Uri = url.parse().map_err(invalid)?;
     let authority = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.clone();
     let stream = TcpStream::connect(authority.as_str()).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-    let request =
-        Request::get(path).header(HOST, authority.as_str()).body(Empty::<Bytes>::new()).map_err(invalid)?;
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(HOST, authority.as_str())
+        .body(Empty::<Bytes>::new())
+        .map_err(invalid)?;
     let request_future = async {
         let mut response = sender.send_request(request).await.map_err(broken)?;
         let mut body = Vec::new();

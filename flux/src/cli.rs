@@ -11,6 +11,7 @@ mod error;
 mod instance_flags;
 mod leases;
 mod output;
+mod process;
 mod read;
 mod run;
 mod service;
@@ -28,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 use self::console::{Console, printable};
 use self::error::CliError;
 use self::output::Output;
+#[doc(hidden)]
+pub use self::process::main;
 use crate::{Client, Error};
 
 /// Inspect and manage a service registry: its services, instances and nodes.
@@ -94,7 +97,7 @@ enum Command {
     Drain(barriers::Drain),
     /// Set an instance to maintenance: it stays registered but receives no requests.
     ///
-    /// Maintenance lasts through restarts and expired leases, until `up` or a deregistration ends it.
+    /// Maintenance lasts through expired leases and new registrations, until `up` or a deregistration ends it.
     Maintenance(write::Target),
     /// Set an instance to up, so that it receives requests while its health check passes.
     Up(write::Target),
@@ -173,12 +176,6 @@ where
             code
         }
     }
-}
-
-/// Returns whether `args` select the `run` command, which must finish its drain however many signals arrive.
-#[doc(hidden)]
-pub fn supervises_a_program(args: impl IntoIterator<Item = OsString>) -> bool {
-    parse(args).is_ok_and(|args| matches!(args.command, Command::Run(_)))
 }
 
 fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result<Args, clap::Error> {

@@ -4,6 +4,10 @@
 //! balancer while its connection lasts, then switches to the other. Every response must be a 200 that carries the id of
 //! its request. A request is retried only while balancers are being restarted, and only if its connection closed before
 //! the response began, as any reconnecting client would do.
+//!
+//! Afterwards, `barriers` measures how long a drain takes.
+
+mod barriers;
 
 use std::{
     path::{Path, PathBuf},
@@ -46,6 +50,9 @@ pub(crate) struct Args {
     /// Number of requests in the last phase, which runs at full speed.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     answers: u64,
+    /// Number of drains in each measurement of the drain barrier.
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    drains: u32,
     /// Fail if any request fails, or if the request rate or churn rate is too low.
     #[arg(long)]
     pub check: bool,
@@ -275,6 +282,10 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     run.report.load.push(("before".into(), load));
     if let Err(error) = run.phases().await {
         run.report.failed.push(format!("{error:#}"));
+    }
+    match Box::pin(barriers::measure(&run.cluster, args.drains, note)).await {
+        Ok(lines) => run.report.lines.extend(lines),
+        Err(error) => run.report.failed.push(format!("{error:#}")),
     }
     run.report.load.push(("after".into(), machine::load_average()));
     run.report.method = vec![format!(

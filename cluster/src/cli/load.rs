@@ -29,7 +29,7 @@ pub(super) struct Load {
 }
 
 /// Timeout of one request or write.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of requests, and of writes, in flight. Further calls count as failed.
 const IN_FLIGHT_MAX: usize = 1_000;
 /// Number of instances that are written repeatedly.
@@ -37,14 +37,14 @@ const RECORDS: u64 = 16;
 
 /// The results of the requests, or of the writes, during one second.
 #[derive(Debug, Default)]
-struct Stats {
-    millis: Vec<f64>,
-    failed: u64,
+pub(super) struct Stats {
+    pub millis: Vec<f64>,
+    pub failed: u64,
     /// The most recent error.
-    error: String,
+    pub error: String,
 }
 
-type SharedStats = Arc<Mutex<Stats>>;
+pub(super) type SharedStats = Arc<Mutex<Stats>>;
 
 pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let specs = cluster.specs()?;
@@ -84,7 +84,7 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
 }
 
 /// Starts `per_second` calls per second without waiting for earlier calls (open loop).
-async fn open_loop<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
+pub(super) async fn open_loop<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {

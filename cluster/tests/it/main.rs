@@ -6,6 +6,7 @@
 mod backend;
 mod bench;
 mod blocked;
+mod deploys;
 mod docs;
 mod faults;
 mod lifecycle;

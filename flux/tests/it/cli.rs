@@ -9,14 +9,14 @@ use tokio::process::Command;
 use crate::fake::{Catalog, Node};
 use crate::within_deadline;
 
-fn registryctl(args: &[&str]) -> Command {
+pub fn registryctl(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_registryctl"));
     command.args(args).env_remove("REGISTRY_ENDPOINTS").stdin(Stdio::null()).kill_on_drop(true);
     command
 }
 
 /// Runs the command. Returns its exit code, stdout and stderr.
-async fn run(mut command: Command) -> (i32, String, String) {
+pub async fn run(mut command: Command) -> (i32, String, String) {
     let output = within_deadline("registryctl to exit", command.output()).await.expect("registryctl starts");
     let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
     (output.status.code().unwrap_or(-1), out, err)

@@ -4,6 +4,7 @@
 mod cli;
 mod fake;
 mod middlebox;
+mod misreads;
 mod pipeline;
 mod registration;
 mod transport;

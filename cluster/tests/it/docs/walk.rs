@@ -32,7 +32,9 @@ const DOCUMENTED_PORTS: [(&str, [u16; 2]); 8] = [
 ];
 
 /// Patterns for the parts of the output that differ between runs, with their replacements.
-const VARIABLE_PARTS: [(&str, &str); 6] = [
+const VARIABLE_PARTS: [(&str, &str); 8] = [
+    (r" \d+ ms ", " N ms "),
+    (r"requests: \d+", "requests: N"),
     (r"^node-\d killed$", "NODE killed"),
     (r"^(node-\d) (leader|follower) \d+ (.*) revision \d+$", "$1 ROLE PID $3 revision N"),
     (r" up \d+ http", " up PID http"),
@@ -64,7 +66,13 @@ async fn walk(up: &str, steps: &[(&str, String)], first_leader: &str) {
     transfer_leadership(&cluster, first_leader).await;
     for (command, shown) in steps {
         let output = terminal.execute(command).await;
-        assert_eq!(normalise(&output), normalise(shown), "`{command}` with leader {first_leader}:\n{output}");
+        let (mut actual, shown) = (normalise(&output), normalise(shown));
+        // A line of three dots stands for any lines.
+        if let Some(at) = shown.iter().position(|line| line == "...").filter(|_| actual.len() >= shown.len())
+        {
+            actual.splice(at..=at + actual.len() - shown.len(), ["...".to_owned()]);
+        }
+        assert_eq!(actual, shown, "`{command}` with leader {first_leader}:\n{output}");
         if command.ends_with("kill leader") {
             // The README tells the reader that writes pause for the election.
             leader(&cluster).await;

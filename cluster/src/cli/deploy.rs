@@ -1,0 +1,172 @@
+//! `deploy`: replaces every sample backend under load, and prints each step with its duration and failed requests.
+
+use std::{
+    sync::PoisonError,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use flux::{Barrier, Client, Code, DEADLINE_DEFAULT, Status};
+
+use super::load::{CALL_TIMEOUT, SharedStats, open_loop};
+use crate::{
+    Cluster, Kind, http,
+    output::{note, print_line},
+};
+
+/// Requests per second, over all balancers.
+const RATE: u32 = 200;
+/// Interval between checks whether a backend has registered.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long the load runs before the first step and after the last.
+const MARGIN: Duration = Duration::from_millis(250);
+
+/// A deploy in progress.
+struct Deploy<'a> {
+    cluster: &'a Cluster,
+    registry: Client,
+    stats: &'a SharedStats,
+    /// The numbers of requests and of failed ones in the steps so far.
+    totals: (u64, u64),
+    last_error: String,
+}
+
+pub(super) async fn deploy(cluster: &Cluster) -> Result<()> {
+    let (mut nodes, mut balancers, mut backends) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, _) in cluster.running()?.into_iter().filter(|(_, pid)| pid.is_some()) {
+        match cluster.spec(&name)?.kind {
+            Kind::Node { rest, .. } => nodes.push(rest),
+            Kind::Balancer { http, .. } => balancers.push(http),
+            Kind::Backend { .. } => backends.push(name),
+        }
+    }
+    ensure!(
+        !nodes.is_empty() && !balancers.is_empty() && !backends.is_empty(),
+        "a deploy needs a running node, balancer and backend; see `status`, and start them with `start`"
+    );
+    // A balancer never retries a POST that it has sent, so no failure stays hidden.
+    let request = |nth: u64| {
+        let url = format!("{}/echo", balancers[nth as usize % balancers.len()]);
+        async move {
+            let response = http::post(&url, CALL_TIMEOUT).await.map_err(|error| format!("{url}: {error}"))?;
+            if response.is_ok() { Ok(()) } else { Err(format!("{url}: {}", response.status)) }
+        }
+    };
+    let (registry, stats) = (Client::builder(nodes).name("cluster deploy").build()?, SharedStats::default());
+    let mut deploy = Deploy { cluster, registry, stats: &stats, totals: (0, 0), last_error: String::new() };
+    tokio::select! {
+        () = open_loop(RATE, &stats, request) => {}
+        replaced = Box::pin(deploy.replace_all(&backends)) => replaced?,
+    }
+    deploy.count_failures();
+    let (requests, failed) = deploy.totals;
+    print_line(&format!("backends replaced: {}, requests: {requests}, failed: {failed}", backends.len()));
+    ensure!(failed == 0, "requests failed during the deploy, the last with {}", deploy.last_error);
+    Ok(())
+}
+
+impl Deploy<'_> {
+    async fn replace_all(&mut self, backends: &[String]) -> Result<()> {
+        let cluster = self.cluster;
+        tokio::time::sleep(MARGIN).await;
+        let spare = match self.needs_spare(&backends[0]).await? {
+            true => Some(cluster.add_backend().await?),
+            false => None,
+        };
+        if let Some(spare) = &spare {
+            note(&format!("{spare} stands in during the deploy, because too few backends would remain"));
+            self.bring_up(spare).await?;
+        }
+        for name in backends {
+            self.take_down(name).await?;
+            cluster.start(name).await?;
+            self.bring_up(name).await?;
+        }
+        if let Some(spare) = &spare {
+            self.take_down(spare).await?;
+            cluster.change(|state| {
+                state.processes.retain(|process| process.spec.name != *spare);
+                Ok(())
+            })?;
+        }
+        tokio::time::sleep(MARGIN).await;
+        Ok(())
+    }
+
+    /// Returns whether draining one backend would leave none, or fewer than the service's `minReady`.
+    async fn needs_spare(&self, backend: &str) -> Result<bool> {
+        let (service, _) = self.instance(backend)?;
+        let settings = self.registry.service_settings(&service).await?.value;
+        let min_ready = settings.services.get(&service).map_or(0, |settings| settings.min_ready);
+        let running = self.cluster.running()?.into_iter().filter(|(_, pid)| pid.is_some());
+        let running: Vec<String> =
+            running.filter_map(|(name, _)| Some(self.instance(&name).ok()?.1)).collect();
+        let instances = self.registry.list(Some(&service)).await?.value;
+        let up = instances.iter().filter(|one| one.status == Status::Up && running.contains(&one.id)).count();
+        Ok(up <= min_ready.max(1) as usize)
+    }
+
+    async fn take_down(&mut self, name: &str) -> Result<()> {
+        let (cluster, (_, id)) = (self.cluster, self.instance(name)?);
+        self.step(name, "drain", confirm(self.registry.because("deploy").drain(&id))).await?;
+        self.step(name, "stop", async { Ok(cluster.stop(name).await?) }).await
+    }
+
+    async fn bring_up(&mut self, name: &str) -> Result<()> {
+        let (registry, (_, id)) = (self.registry.clone(), self.instance(name)?);
+        let registered = async {
+            let end = Instant::now() + DEADLINE_DEFAULT;
+            loop {
+                match registry.get(&id).await {
+                    Ok(answer) if answer.value.status != Status::Draining => return Ok(answer.value.status),
+                    Err(error) if error.code() != Code::NotFound => return Err(error.into()),
+                    _ if Instant::now() >= end => bail!("it has not registered; see `logs {name}`"),
+                    _ => tokio::time::sleep(POLL_INTERVAL).await,
+                }
+            }
+        };
+        // A backend in maintenance stays out of rotation.
+        if self.step(name, "start", registered).await? == Status::Up {
+            self.step(name, "ready", confirm(registry.ready_barrier(&id))).await?;
+        }
+        Ok(())
+    }
+
+    async fn step<T>(
+        &mut self,
+        name: &str,
+        step: &str,
+        action: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let begun = Instant::now();
+        let value = action.await.with_context(|| format!("the step \"{step}\" of {name} failed"))?;
+        let (millis, failed) = (begun.elapsed().as_millis(), self.count_failures());
+        print_line(&format!("{name:<10} {step:<5} {millis:>6} ms  {failed} failed"));
+        Ok(value)
+    }
+
+    /// Adds the requests since the last call to the totals, and returns how many of them failed.
+    fn count_failures(&mut self) -> u64 {
+        let stats = std::mem::take(&mut *self.stats.lock().unwrap_or_else(PoisonError::into_inner));
+        self.totals =
+            (self.totals.0 + stats.millis.len() as u64 + stats.failed, self.totals.1 + stats.failed);
+        if stats.failed > 0 {
+            self.last_error = stats.error;
+        }
+        stats.failed
+    }
+
+    /// Returns the service and the instance id of a backend.
+    fn instance(&self, name: &str) -> Result<(String, String)> {
+        match self.cluster.spec(name)?.kind {
+            Kind::Backend { service, id, .. } => Ok((service, id)),
+            _ => bail!("{name} is not a backend"),
+        }
+    }
+}
+
+async fn confirm(barrier: Barrier) -> Result<()> {
+    let report = barrier.wait().await?;
+    ensure!(report.is_confirmed(), "timed out {report}");
+    Ok(())
+}

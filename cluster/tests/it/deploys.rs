@@ -1,0 +1,78 @@
+//! Tests of deploys with real nodes and balancers, and the helpers that they share.
+
+mod barriers;
+mod run;
+mod sdk;
+
+use std::{collections::BTreeSet, process::Stdio, time::Duration};
+
+use cluster::Cluster;
+use flux::Client;
+use hyper::Method;
+use tokio::{process::Command, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::support::{EXE, balancers, request, rest_urls};
+
+fn client(cluster: &Cluster) -> Client {
+    Client::connect(rest_urls(cluster).into_values()).expect("the URLs are valid")
+}
+
+/// Prepares a `registryctl` process for the cluster.
+fn registryctl(cluster: &Cluster, args: &[&str]) -> Command {
+    let mut command = Command::new(EXE);
+    command.env("REGISTRY_ENDPOINTS", rest_urls(cluster).into_values().collect::<Vec<_>>().join(","));
+    command.arg("registryctl").args(args).stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
+
+/// Runs `registryctl`, checks its exit code, and returns its standard output followed by its standard error.
+async fn expect(cluster: &Cluster, code: i32, args: &[&str]) -> String {
+    let output = registryctl(cluster, args).output().await.expect("the binary runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "registryctl {args:?}: {text}");
+    text
+}
+
+/// POSTs to `server.py` through all balancers. A balancer never retries them.
+struct Load {
+    stop: CancellationToken,
+    clients: JoinSet<Vec<Result<String, String>>>,
+}
+
+impl Load {
+    /// Starts clients whose requests take up to `longest_ms`.
+    fn start(cluster: &Cluster, longest_ms: u64) -> Load {
+        let (stop, mut clients) = (CancellationToken::new(), JoinSet::new());
+        for (nth, url) in balancers(cluster).into_iter().cycle().take(12).enumerate() {
+            let (stop, mut rng) = (stop.clone(), fastrand::Rng::with_seed(nth as u64));
+            clients.spawn(async move {
+                let mut results = Vec::new();
+                while !stop.is_cancelled() {
+                    let ms = if nth < 8 { rng.u64(..=longest_ms) } else { 0 };
+                    results.push(match request(Method::POST, &format!("{url}/{ms}"), None).await {
+                        Ok((200, body)) => Ok(String::from_utf8_lossy(&body).into_owned()),
+                        other => Err(format!("{url}/{ms}: {other:?}")),
+                    });
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                results
+            });
+        }
+        Load { stop, clients }
+    }
+
+    /// Stops the clients, checks that no request failed, and returns the processes that responded.
+    async fn finish(self) -> BTreeSet<String> {
+        self.stop.cancel();
+        let results = self.clients.join_all().await.concat();
+        let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
+        assert!(
+            failures.is_empty(),
+            "{} of {} requests failed: {failures:#?}",
+            failures.len(),
+            results.len()
+        );
+        results.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,133 @@
+//! The SDK's barriers, its axum server and its tonic channel.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{Router, routing::post};
+use cluster::{Cluster, Options};
+use flux::{BarrierOutcome, Client, Instance, ShutdownOptions, Status, Transport};
+use proto::registry::v1::{MembersRequest, admin_client::AdminClient};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::{Instant, timeout},
+};
+
+use super::client;
+use crate::support::{TIMEOUT, eventually, options, rest_urls, with_cluster};
+
+fn only_a_node(name: &str) -> Options {
+    Options { nodes: 1, balancers: 0, backends: 0, ..options(name) }
+}
+
+async fn instances(cluster: &Cluster) -> Vec<Instance> {
+    client(cluster).list(None).await.expect("the registry responds").value
+}
+
+#[test]
+fn registration_waits_for_participants_over_both_protocols() {
+    with_cluster(only_a_node("sdk_barriers"), async |cluster| {
+        for transport in [Transport::Grpc, Transport::Rest] {
+            let client = Client::builder(rest_urls(cluster).into_values())
+                .transport(transport)
+                .build()
+                .expect("valid");
+            let participant = client.participate("edge", None);
+            let (mut watch, mut view, reporter) =
+                (participant.watch(), flux::View::default(), participant.clone());
+            participant.report(|report| report.not_ready("pay-1", "warming up"));
+            let following = tokio::spawn(async move {
+                loop {
+                    view.apply(&watch.next().await);
+                    reporter.report(|report| report.set_revision(view.revision()));
+                }
+            });
+            participant.joined().await;
+            let registration =
+                client.register(Instance::new("pay", "127.0.0.1", 9).id("pay-1")).await.expect("valid");
+            let blocked = async || {
+                let report =
+                    client.ready_barrier("pay-1").deadline(Duration::ZERO).wait().await.expect("a report");
+                (report.to_string() == "waiting for edge (warming up)").then_some(())
+            };
+            eventually("the barrier names the reason", TIMEOUT, blocked).await;
+            participant.report(|report| report.clear("pay-1"));
+            assert_eq!(registration.ready().await.expect("it is ready").confirmed, 1);
+
+            // The released method waits for the barrier, but only within its bound.
+            participant.report(|report| report.in_use("pay-1", "1 request in flight"));
+            let begun = Instant::now();
+            timeout(TIMEOUT / 2, registration.shutdown(ShutdownOptions::default()))
+                .await
+                .expect("bounded")
+                .expect("ok");
+            assert!(begun.elapsed() >= Duration::from_secs(2));
+            following.abort();
+            participant.leave().await;
+            assert_eq!(client.participants().await.expect("the registry responds").value, []);
+        }
+    });
+}
+
+#[test]
+fn shutdown_goes_ahead_when_min_ready_is_not_met() {
+    with_cluster(only_a_node("sdk_min_ready"), async |cluster| {
+        let client = client(cluster);
+        client
+            .set_service_settings("pay", flux::SettingsChange::default().min_ready(1))
+            .await
+            .expect("valid");
+        let registration = client.register(Instance::new("pay", "127.0.0.1", 9)).await.expect("valid");
+        let report = registration.shutdown_within(Duration::from_millis(700)).await.expect("it shuts down");
+        assert_eq!(report.outcome, BarrierOutcome::Confirmed);
+        assert!(
+            report.warnings.iter().any(|warning| warning.contains("regardless of minReady")),
+            "{report:?}"
+        );
+        assert_eq!(instances(cluster).await, []);
+    });
+}
+
+#[test]
+fn served_router_drains_only_after_the_calls_of_a_channel() {
+    with_cluster(only_a_node("sdk_channel"), async |cluster| {
+        let (client, arrived, release) = (client(cluster), Arc::new(Notify::new()), Arc::new(Notify::new()));
+        // A gRPC method that responds, with the status NOT_FOUND, when the test allows it.
+        let method = {
+            let (arrived, release) = (arrived.clone(), release.clone());
+            async move || {
+                arrived.notify_one();
+                release.notified().await;
+                [("content-type", "application/grpc"), ("grpc-status", "5"), ("grpc-message", "served")]
+            }
+        };
+        let router = Router::new().route("/registry.v1.Admin/Members", post(method));
+        let (stop, stopped) = oneshot::channel::<()>();
+        let server = client.serve(Instance::new("pay", "127.0.0.1", 0), router).grace(Duration::ZERO);
+        let server = tokio::spawn(server.shutdown_on(async { drop(stopped.await) }).into_future());
+        let instance = eventually("it registers", TIMEOUT, async || instances(cluster).await.pop()).await;
+        assert_eq!(instance.id, format!("pay-127.0.0.1-{}", instance.port));
+        let health =
+            crate::support::request(hyper::Method::GET, &format!("{}/health", instance.url), None).await;
+        assert_eq!(health.expect("it listens").0, 200);
+
+        // The call avoids this instance, which refuses connections.
+        let closed = Instance::new("pay", crate::support::own_address().to_string(), 9).weight(1_000);
+        client.put(&closed, Default::default()).await.expect("valid");
+        let channel = client.channel("pay");
+        let mut admin = AdminClient::new(channel.clone());
+        let call = tokio::spawn(async move { admin.members(MembersRequest {}).await });
+        timeout(TIMEOUT, arrived.notified()).await.expect("the call arrives");
+        drop(stop);
+        let draining =
+            async || instances(cluster).await.into_iter().find(|one| one.status == Status::Draining);
+        eventually("it drains", TIMEOUT, draining).await;
+        let report =
+            client.drain(&instance.id).deadline(Duration::from_secs(2)).wait().await.expect("a report");
+        assert_eq!(report.to_string(), "waiting for flux (1 request in flight)");
+
+        release.notify_one();
+        assert_eq!(call.await.expect("no panic").expect_err("the method's status").message(), "served");
+        timeout(TIMEOUT, server).await.expect("it stops").expect("no panic").expect("no error");
+        assert_eq!(instances(cluster).await.len(), 1);
+        channel.close().await;
+    });
+}
