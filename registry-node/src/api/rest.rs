@@ -82,9 +82,15 @@ async fn register(
     via: RestConnection,
     Message((instance, options)): Message<(pb::Instance, RegisterOptions)>,
 ) -> Result<(StatusCode, Json<pb::RegisterResponse>), Problem> {
-    let RegisterOptions { expected_revision, by, why, client, seq, weight } = options;
+    let RegisterOptions { expected_revision, by, why, mut client, seq, weight } = options;
+    let query = uri.query().unwrap_or_default();
     let fix = "use expected_revision for a conditional registration";
-    input::reject_parameters(uri.query().unwrap_or_default(), &["reg_rev", "mod_rev"], fix)?;
+    input::reject_parameters(query, &["reg_rev", "mod_rev"], fix)?;
+    // In the body, `client` alone may be a field of the sender's own, such as the name of its library.
+    if seq == 0 && !client.is_empty() && !input::has_parameter(query, "client") {
+        warnings::add(["client: has no effect without seq; send both to make a retry safe".to_owned()]);
+        client.clear();
+    }
     // A client may send back a record that it has read, so these fields are not an error in the body.
     if expected_revision.is_none() && (instance.reg_rev != 0 || instance.mod_rev != 0) {
         warnings::add([format!("regRev, modRev: are set by the registry and were ignored; {fix}")]);

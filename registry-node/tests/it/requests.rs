@@ -59,6 +59,7 @@ async fn conditions_are_never_ignored() {
     }
     let with = |field: &str| format!("{{{field},{}", &PAY[1..]);
     let (stale, misspelt) = (with(r#""expectedRevision":1"#), with(r#""expectedRevison":1"#));
+    let misspelt_client = with(r#""clinet":"a""#);
     let cases = [
         ("DELETE", "v1/instances/x?regRev=1", "", 409, "registered again"),
         ("DELETE", "v1/instances/x", r#"{"regRev":"1"}"#, 409, "registered again"),
@@ -74,6 +75,8 @@ async fn conditions_are_never_ignored() {
         ("PUT", "v1/instances/x", &stale, 412, "revision 2"),
         ("PUT", "v1/instances/x", &misspelt, 400, r#"did you mean "expectedRevision""#),
         ("PUT", "v1/instances/x?regRev=1", PAY, 400, "use expected_revision"),
+        ("PUT", "v1/instances/x?client=a", PAY, 400, "start at 1"),
+        ("PUT", "v1/instances/x?seq=1", &misspelt_client, 400, r#"did you mean "client""#),
         ("DELETE", "api/v1/services/deregister/x?regRev=1", "", 400, "not supported"),
         ("GET", "v1/instances?servce=pay", "", 400, r#"did you mean "service""#),
         ("GET", "v1/instances?status=UP", "", 400, "the only filter is service"),
@@ -143,6 +146,9 @@ async fn registrations_warn_about_ignored_fields_and_suspicious_values() {
         ("weight", json!(0), "selects the default"),
         ("regRev", json!("1"), "expected_revision"),
         ("seq", json!(1), "without client"),
+        ("client", json!("python/1.2"), "without seq"),
+        ("clients", json!(3), "ignored"),
+        ("req", json!(1), "ignored"),
         ("port", json!(9000), "port 1 of url"),
         ("url", json!("http://0.0.0.0:1"), "listen address"),
         ("url", json!("http://h:"), "port after the colon"),

@@ -102,7 +102,11 @@ impl<'a> Object<'a> {
         let is_set =
             self.entries.iter().any(|other| is_field(&other.name) && !matches!(other.value, Value::Null));
         // A registration may carry fields of the client's own, such as `revision` or `clientVersion`.
-        let may_be_custom = has("url") && !likely.misspelt;
+        // `client` and `seq` only work together, so a lone `clients` or `req` is not a misspelling that matters.
+        let is_retry_field = |name: &str| matches!(name, "client" | "seq");
+        let is_lone =
+            is_retry_field(likely.field) && !self.entries.iter().any(|other| is_retry_field(&other.name));
+        let may_be_custom = has("url") && (!likely.misspelt || is_lone);
         if entry.source == Source::Query || (is_critical && !is_set && !may_be_custom) {
             return invalid(format!("unknown {}; {}", noun(entry), suggestion(entry, likely)));
         }
