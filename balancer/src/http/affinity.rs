@@ -69,7 +69,7 @@ impl Affinity {
         let set_by_application = |name: &str| {
             head_lines::values(head, "set-cookie").filter(|cookie| is_named(cookie, name)).last()
         };
-        if set_by_application(&route.session).is_some() && route.load_balancing.signer.is_some() {
+        if route.load_balancing.signer.is_some() && set_by_application(&route.session).is_some() {
             return None;
         }
         let is_home = matches!(self.key, Some(Key::Sticky(session)) if session.endpoint == endpoint.id_hash);
