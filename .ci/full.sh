@@ -59,6 +59,7 @@ step "build of $released" build_released
 in_background simulation
 
 step "fault runs of 60 s" long_fault_runs
+step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
 step "upgrade from $released under load" "$bin/jepsen" upgrade --from "$released_bin"
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1

@@ -26,6 +26,8 @@ injected_bugs() {
     # With this seed, the leader's responses are lost for 3 s. A registration is not always in flight then.
     injected no-dedupe S5,S8 run --profile clients --seed 388 --time-limit-s 3 --tries 5
     injected post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
+    injected early-drain-ack P1 deploys --time-limit-s 3 --tries 3
+    injected drain-ignores-budget P2 deploys --time-limit-s 3 --tries 3
 }
 
 short_fault_runs() {
@@ -49,4 +51,5 @@ step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
 step "fault runs of 20 s" short_fault_runs
+step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
 step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1

@@ -25,6 +25,8 @@ pub enum Command {
     /// Send requests through balancers while backends, balancers and nodes are restarted and killed, and check every
     /// request. As root, with `ip` (iproute2) and /dev/net/tun, network partitions are injected too.
     Proxy(ProxyArgs),
+    /// Restart instances through the deploy barriers while nodes and balancers fail, and check every drain.
+    Deploys(DeploysArgs),
     /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),
     /// Start a cluster from an earlier build and replace one process at a time with this build, under load. Check that
@@ -79,6 +81,30 @@ pub struct RunArgs {
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     pub expect_violation: Vec<String>,
     /// Log faults and phases.
+    #[arg(long, short)]
+    pub verbose: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct DeploysArgs {
+    /// Seed for the requests, the pauses between restarts and the order of faults.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Duration of the fault phase in seconds. 15 covers every fault.
+    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    pub time_limit_s: u64,
+    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too few drains or requests, or no
+    /// wait for minReady. Inconclusive runs keep their directories.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
+    pub tries: u8,
+    /// Pass only if this rule, or one of several (`P1,P2`), is violated. Use it with an injected bug (FLUX_SABOTAGE) to
+    /// test the checker.
+    #[arg(long, value_name = "RULE", value_delimiter = ',')]
+    pub expect_violation: Vec<String>,
+    /// Log faults and failed calls.
     #[arg(long, short)]
     pub verbose: bool,
 }

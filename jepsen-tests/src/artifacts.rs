@@ -8,7 +8,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checker::{Report, Violation, analyze};
+use crate::checker::{Report, Violation, analyze, deploys};
+use crate::deploy_log;
 use crate::files;
 use crate::history::{Episode, Error, History};
 use crate::nodelog::{LOG, NodeLog};
@@ -70,6 +71,8 @@ pub struct Artifacts {
     logs: Vec<NodeLog>,
     /// The proxied requests, if the run made any.
     traffic: Option<Traffic>,
+    /// The records of a deploy test, if the run was one.
+    deploys: Option<Vec<deploy_log::Event>>,
     /// Violations found in the processes' logs and error responses.
     reported: Vec<Violation>,
     /// Empty if the run was interrupted.
@@ -78,7 +81,7 @@ pub struct Artifacts {
 
 impl Artifacts {
     /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, the traffic records,
-    /// `cluster/*.log` and `seen.json`.
+    /// `deploys.jsonl`, `cluster/*.log` and `seen.json`.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let history = History::read(files::open(path)?)?;
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -109,7 +112,7 @@ impl Artifacts {
             true => files::json(SEEN, 0, &std::fs::read_to_string(seen)?)?,
             false => Observations::default(),
         };
-        Ok(Self { history, transcripts, logs, traffic, reported, seen })
+        Ok(Self { history, transcripts, logs, traffic, deploys: deploy_log::read(dir)?, reported, seen })
     }
 
     /// Stores the harness's observations and writes them to `dir`.
@@ -141,7 +144,10 @@ impl Artifacts {
 
     /// Runs the checkers, and adds the violations from the processes' logs and the harness's observations.
     pub fn analyze(&self) -> Result<Report, Error> {
-        let mut report = analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?;
+        let mut report = match &self.deploys {
+            Some(events) => deploys::analyze(&self.history, events),
+            None => analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?,
+        };
         report.violations.extend(self.reported.iter().chain(&self.seen.violations).cloned());
         report.gates.extend(self.seen.gates.iter().cloned());
         report.stalls.clone_from(&self.seen.stalls);

@@ -14,6 +14,7 @@
 //! nodes         S1 S5 S8 D1 E4 E5  the Raft logs agree with each other and the history
 //! linear        S2                 compare-and-set keys are linearizable
 //! proxy         B1..B9             balancer pools, deliveries and responses
+//! deploys       P1 P2              confirmed drains and the disruption budget
 //! append        S2                 lists of the append-only service agree
 //! availability  C1 C2 C3           a majority serves during faults, and all nodes afterwards
 //! coverage                         the run exercised enough to be conclusive
@@ -35,6 +36,7 @@ use crate::transcript::Transcript;
 pub mod append;
 pub mod availability;
 pub mod coverage;
+pub mod deploys;
 pub mod disks;
 pub mod durability;
 pub mod leases;
@@ -138,6 +140,9 @@ pub struct Report {
     pub resolved: nodes::Resolved,
     /// Requests through balancers, if any were made.
     pub requests: Option<proxy::Tally>,
+    /// The counts of a deploy test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deploys: Option<deploys::Tally>,
     /// How much input each checker had.
     pub judged: CheckedCounts,
     /// Disjoint intervals in which the machine stalled, in nanoseconds since the start of the run.
@@ -223,6 +228,9 @@ impl fmt::Display for Report {
                 tally.requests, tally.posts, tally.answered, tally.excused, tally.failed
             )?;
         }
+        if let Some(tally) = self.deploys {
+            write!(f, "; {tally}")?;
+        }
         match self.gates.len() {
             0 => Ok(()),
             gates => write!(f, ", {gates} coverage requirements missed"),
@@ -280,6 +288,7 @@ pub fn analyze(
         revisions: log.revisions.len() as u64,
         uncovered,
         requests,
+        deploys: None,
         resolved,
         judged,
         stalls: Vec::new(),

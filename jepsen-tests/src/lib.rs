@@ -14,6 +14,7 @@
 //! history      the format of `history.jsonl`
 //! transcript   the format of `watch-*.jsonl`
 //! traffic      the records of proxied requests
+//! deploy_log   the records of a deploy test
 //! nodelog      the dumps of the nodes' Raft logs
 //! ```
 //!
@@ -21,6 +22,7 @@
 
 pub mod artifacts;
 pub mod checker;
+pub mod deploy_log;
 mod files;
 pub mod history;
 mod kernel;

@@ -17,14 +17,14 @@ use jepsen_tests::history::edn::edn;
 use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
-use jepsen_tests::run::{Interrupted, PAGE, Settings, history_of, power, proxy, run, temporary_dir};
+use jepsen_tests::run::{Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, temporary_dir};
 use tikv_jemallocator::Jemalloc;
 
 mod args;
 #[cfg(test)]
 mod tests;
 
-use args::{Args, Command, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs, UpgradeArgs};
+use args::{Args, Command, DeploysArgs, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs, UpgradeArgs};
 
 /// The nodes run inside this binary, so it uses the same allocator as the released servers.
 #[global_allocator]
@@ -42,6 +42,7 @@ fn main() -> ExitCode {
     let outcome = match Args::parse().command {
         Command::Run(args) => run_command(&args, std::env::args().collect()),
         Command::Proxy(args) => proxy_command(&args, std::env::args().collect()),
+        Command::Deploys(args) => deploys_command(&args, std::env::args().collect()),
         Command::PowerCuts(args) => power_cuts_command(&args),
         Command::Upgrade(args) => upgrade_command(&args),
         Command::Soak(args) => soak_command(&args),
@@ -86,6 +87,22 @@ fn proxy_command(args: &ProxyArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
 }
 
+/// `argv` is recorded in the history for `replay`.
+fn deploys_command(args: &DeploysArgs, argv: Vec<String>) -> anyhow::Result<bool> {
+    log_to_stderr(args.verbose);
+    let attempt = |dir: &Path| {
+        let settings = deploys::Settings {
+            seed: args.seed,
+            time_limit: Duration::from_secs(args.time_limit_s),
+            dir: dir.to_owned(),
+            git: git_commit(),
+            argv: argv.clone(),
+        };
+        runtime()?.block_on(deploys::run(&settings))
+    };
+    conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
+}
+
 fn proxy_settings(args: &ProxyArgs, dir: &Path, argv: Vec<String>) -> proxy::Settings {
     proxy::Settings {
         seed: args.seed,
@@ -120,8 +137,12 @@ fn replay_command(file: &Path) -> anyhow::Result<bool> {
             (args.dir, args.verbose) = (None, true);
             proxy_command(args, argv)
         }
+        Command::Deploys(args) => {
+            (args.dir, args.verbose) = (None, true);
+            deploys_command(args, argv)
+        }
         _ => anyhow::bail!(
-            "{} was recorded by {argv:?}; only `run` and `proxy` can be replayed",
+            "{} was recorded by {argv:?}; only `run`, `proxy` and `deploys` can be replayed",
             file.display()
         ),
     }

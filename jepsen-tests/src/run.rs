@@ -28,6 +28,7 @@ use crate::plan::nemesis::{Profile, schedule};
 mod call;
 mod client;
 mod damage;
+pub mod deploys;
 mod disk;
 mod hosts;
 mod memory_pressure;

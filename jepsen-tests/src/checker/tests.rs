@@ -3,6 +3,7 @@
 mod append;
 mod availability;
 mod coverage;
+mod deploys;
 mod disks;
 mod durability;
 mod leases;
