@@ -27,6 +27,15 @@ use truncation::Version;
 /// file is renamed or a symlink is swapped, as editors and Kubernetes do.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The cause of a reload.
+#[derive(Clone, Copy)]
+enum Trigger {
+    /// The file changed. It may still be incomplete.
+    Poll,
+    /// SIGHUP or the admin API.
+    Explicit,
+}
+
 /// The result of a successful reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outcome {
@@ -87,9 +96,13 @@ impl Reloader {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).config.load_balancing.strategy
     }
 
-    /// Reloads the configuration. On failure, logs the error and keeps the current configuration.
+    /// Reloads the configuration on request. On failure, logs the error and keeps the current configuration.
     pub fn reload(&self) -> Result<Outcome, Error> {
-        let result = self.try_reload();
+        self.reload_for(Trigger::Explicit)
+    }
+
+    fn reload_for(&self, trigger: Trigger) -> Result<Outcome, Error> {
+        let result = self.try_reload(trigger);
         let label = match &result {
             Ok(outcome) if outcome.changed => "done",
             Ok(_) => "unchanged",
@@ -102,7 +115,7 @@ impl Reloader {
         result
     }
 
-    fn try_reload(&self) -> Result<Outcome, Error> {
+    fn try_reload(&self, trigger: Trigger) -> Result<Outcome, Error> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let inode = self.source.stamp().map(|(_, _, inode)| inode);
         let text = self.source.read(Streams::Refuse)?;
@@ -117,7 +130,7 @@ impl Reloader {
         let (mut config, sections) = self.source.resolve(&text)?;
         let (old, new) =
             (Version { text: &state.text, sections: state.sections }, Version { text: &text, sections });
-        let doubt = truncation::check(&old, &new, inode == state.inode)
+        let doubt = truncation::check(&old, &new, inode == state.inode, trigger)
             .map_err(|reason| Error::Value(format!("{}: {reason}", self.source.name())))?;
         (self.apply_listeners)(&config.listeners)?;
         if let Some(routes) = Arc::get_mut(&mut config.routes) {
@@ -133,8 +146,9 @@ impl Reloader {
         if !needs_restart.is_empty() {
             warn!(keys = needs_restart.join(", "), "these changes need a restart");
         }
-        let warnings = warnings(&config);
-        for warning in warnings.iter().map(String::as_str).chain(doubt) {
+        let mut warnings = warnings(&config);
+        warnings.extend(doubt.map(str::to_owned));
+        for warning in &warnings {
             warn!("{warning}");
         }
         let outcome = Outcome { changed: true, generation, needs_restart, warnings };
@@ -154,8 +168,8 @@ impl Reloader {
                 pending = None;
             } else if pending == Some(current) {
                 (loaded, pending) = (Some(current), None);
-                // `reload` logs its own errors.
-                let _ = self.reload();
+                // `reload_for` logs its own errors.
+                let _ = self.reload_for(Trigger::Poll);
             } else {
                 pending = Some(current);
             }

@@ -1,6 +1,7 @@
 //! Recognises a configuration file that was emptied or only partly written. Such a file is often valid, but applying it
 //! would remove routes, restrictions or TLS.
 
+use super::Trigger;
 use crate::config::Sections;
 
 /// One version of the file.
@@ -11,11 +12,13 @@ pub struct Version<'a> {
 
 /// Checks that `new` can replace `old`. `in_place` means that the file was overwritten instead of renamed.
 ///
-/// Returns a warning if the file may be incomplete, and an error if it probably is.
+/// Returns a warning if the file may be incomplete, and an error if it probably is. Deleting the last key of the file
+/// looks like a cut inside an entry, so that is an error only for [`Trigger::Poll`].
 pub fn check(
     old: &Version<'_>,
     new: &Version<'_>,
     in_place: bool,
+    trigger: Trigger,
 ) -> Result<Option<&'static str>, &'static str> {
     if old.sections.any && !new.sections.any {
         return Err("the file has no settings; restore it, or restart the balancer to use the defaults");
@@ -35,8 +38,16 @@ pub fn check(
         old.text.ends_with('\n') && !new.text.ends_with('\n') && !missing.starts_with(['\r', '\n']);
     let ends_inside_entry = next.starts_with(' ') && !next.trim_start().starts_with('-');
     if ends_inside_line || ends_inside_entry && in_place {
-        return Err("the file is the previous version cut off in the middle of an entry; \
-                    if it is complete, add a comment line at its end");
+        return match trigger {
+            Trigger::Poll => {
+                Err("the file looks like the previous version cut off in the middle of an entry; \
+                 if it is complete, send SIGHUP or POST /v1/reload to apply it")
+            }
+            Trigger::Explicit => Ok(Some(
+                "the file looks like the previous version cut off in the middle of an entry; \
+                 check that it was written completely",
+            )),
+        };
     }
     Ok(Some("the file is the previous version without its last lines; check that it was written completely"))
 }

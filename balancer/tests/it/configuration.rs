@@ -134,25 +134,31 @@ async fn incomplete_file_is_not_reloaded() {
     let lb = Balancer::spawn_in(dir, &[], &text).await;
     let before = |part| &text[..text.find(part).unwrap()];
     let without_listeners = text.replace("listeners:\n- address: 127.0.0.1:0\n", "");
-    let incomplete = [
-        "",
-        "# nothing\n",
-        "---\n",
-        "{}",
-        before("routes"),
-        before("- respond"),
-        before("  name"),
-        before("sed"),
-        &without_listeners,
-    ];
+    let incomplete =
+        ["", "# nothing\n", "---\n", "{}", before("routes"), before("- respond"), &without_listeners];
     for incomplete in incomplete {
         std::fs::write(&file, incomplete).unwrap();
         let (status, body) = reload(&lb).await;
         assert_eq!(status, 422, "{incomplete:?}: {body}");
     }
     assert_eq!(lb.metric("balancer_config_generation").await, 1.0);
-    std::fs::write(&file, format!("{}# complete\n", before("  name"))).unwrap();
-    assert_eq!(reload(&lb).await.1["generation"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_cut_off_inside_an_entry_needs_an_explicit_reload() {
+    let text = format!("{BASE}{LOOPBACK}routes:\n- respond: {{status: 403}}\n  name: closed\n");
+    for cut in ["  name", "sed"] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("config.yaml");
+        let lb = Balancer::spawn_in(dir, &[], &text).await;
+        std::fs::write(&file, &text[..text.find(cut).unwrap()]).unwrap();
+        eventually("the poll refuses the file", async || lb.log().contains("send SIGHUP")).await;
+        assert_eq!(lb.metric("balancer_config_generation").await, 1.0);
+        let (status, outcome) = reload(&lb).await;
+        assert_eq!(status, 200, "{outcome}");
+        assert_eq!(outcome["generation"], 2);
+        assert!(outcome["warnings"].to_string().contains("cut off"), "{outcome}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
