@@ -27,18 +27,34 @@ const FILTERS: [&str; 14] = [
     "in_rotation",
 ];
 
+/// Names that a client would use to make a POST do something else, or nothing. No operation supports them.
+const MODIFIERS: [&str; 11] = [
+    "dry_run", "dry", "noop", "check", "validate", "preview", "simulate", "cancel", "undo", "file", "config",
+];
+
 /// Checks the query of an operation that has no parameters. Ignoring `dry_run` would drain the balancer, and ignoring a
-/// filter would return too much. Other parameters of a GET, such as cache busters, are harmless.
+/// filter would affect or return too much. Other parameters, such as `reason` or a cache buster, are ignored.
 pub fn expect_none(method: &Method, uri: &Uri) -> Result<(), String> {
-    let names = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split('=').next());
-    let mut names =
-        names.filter(|name| !name.is_empty()).map(|name| percent_decode_str(name).decode_utf8_lossy());
-    match names.find(|name| method == Method::POST || closest(name, &FILTERS).is_some()) {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let refused = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).find_map(|(name, value)| {
+        let name = percent_decode_str(name).decode_utf8_lossy();
+        let is_off = value == "0" || value.eq_ignore_ascii_case("false");
+        let modifies = method == Method::POST && !is_off && resembles(&name, &MODIFIERS);
+        (modifies || resembles(&name, &FILTERS)).then_some(name)
+    });
+    match refused {
         Some(name) => {
             Err(format!("unknown parameter {name:.64}; {} takes no parameters, so remove it", uri.path()))
         }
         None => Ok(()),
     }
+}
+
+/// Returns whether `name` is one of `candidates` or a misspelling of one. The first letter must match, so that `device`
+/// is not taken for `service`.
+fn resembles(name: &str, candidates: &[&str]) -> bool {
+    let initial = name.chars().find(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase());
+    closest(name, candidates).is_some_and(|candidate| candidate.chars().next() == initial)
 }
 
 /// Returns the request to explain, with defaults for omitted parameters. The error is a message for the client.

@@ -210,9 +210,9 @@ async fn ipv4_and_ipv6_wildcards_share_a_port() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn admin_api_refuses_parameters_that_it_would_ignore() {
+async fn admin_api_refuses_only_parameters_that_change_the_meaning() {
     let lb = Balancer::spawn(&[], &format!("{BASE}{LOOPBACK}")).await;
-    for path in ["/v1/drain?dry_run=true", "/v1/reload?dryRun"] {
+    for path in ["/v1/drain?dry_run=true", "/v1/reload?dryRun", "/v1/drain?reason=a&service=b"] {
         assert_eq!(client::post(lb.admin, path, "").await.unwrap().status, 400, "{path}");
     }
     for (path, status) in [
@@ -224,6 +224,10 @@ async fn admin_api_refuses_parameters_that_it_would_ignore() {
         assert_eq!(client::get(lb.admin, path).await.unwrap().status, status, "{path}");
     }
     assert!(!lb.log().contains("draining"));
+    for path in ["/v1/reload?dry_run=false&device=a", "/v1/drain?reason=deploy"] {
+        let status = client::post(lb.admin, path, "").await.unwrap().status;
+        assert!((200..300).contains(&status), "{path}: {status}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
