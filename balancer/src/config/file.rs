@@ -137,22 +137,42 @@ const MAY_BE_BLANK: &str = "\
     accessLog hashOn hashBalanceFactor zone zoneHealthyMin slowStart outlierDetection queue tracing debugHeaders \
     serverTiming protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
     routes.timeouts.response routes.timeouts.bodyIdle routes.redirect.status routes.respond.body \
-    routes.respond.contentType routes.rateLimit.burst";
+    routes.respond.contentType routes.rateLimit.burst routes.retry.attempts routes.redirect.to routes.redirect.host \
+    routes.redirect.path routes.redirect.prefix routes.requestHeaders.set routes.requestHeaders.add \
+    routes.responseHeaders.set routes.responseHeaders.add";
+
+/// Like [`MAY_BE_BLANK`], but an entry does not cover the keys below it. A route that is left without an action is still
+/// an error.
+const MAY_BE_BLANK_ITSELF: &str = "\
+    routes.mirror routes.timeouts routes.retry routes.requestHeaders routes.responseHeaders routes.split \
+    routes.redirect routes.respond";
+
+fn may_be_blank(path: &str) -> bool {
+    let covers =
+        |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    MAY_BE_BLANK_ITSELF.split(' ').any(|key| key == path) || MAY_BE_BLANK.split(' ').any(covers)
+}
 
 const POLICY: yaml::Policy = yaml::Policy {
-    may_be_blank: |path| {
-        let covers =
-            |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-        // These two blocks are harmless when absent, but a blank key inside them is not.
-        matches!(path, "routes.mirror" | "routes.timeouts") || MAY_BE_BLANK.split(' ').any(covers)
-    },
+    may_be_blank,
     // A response body may be a script.
     may_have_variables: |path| matches!(path, "stickySecret" | "routes.respond.body"),
 };
 
+/// Reads the document. `listeners` may be blank only if `port` or `host` asks for a plain HTTP listener in its place.
+fn read(text: &str) -> Result<yaml::Document<File>, yaml::Problem> {
+    yaml::read::<File>(text, POLICY).or_else(|problem| {
+        let policy =
+            yaml::Policy { may_be_blank: |path| path == "listeners" || may_be_blank(path), ..POLICY };
+        let has_address = |file: &File| file.port.is_some() || file.host.is_some();
+        let document = yaml::read::<File>(text, policy).ok();
+        document.filter(|document| document.value.as_ref().is_some_and(has_address)).ok_or(problem)
+    })
+}
+
 /// Parses `text`, the contents of the file `path`.
 pub fn parse(path: &str, text: &str) -> Result<File, Error> {
-    let document = yaml::read::<File>(text, POLICY).map_err(|problem| Error::in_file(path, problem))?;
+    let document = read(text).map_err(|problem| Error::in_file(path, problem))?;
     let Some(file) = document.value else {
         let warning = format!("{path} has no settings, so requests go to all instances of all services");
         return Ok(File { warnings: vec![warning], ..File::default() });

@@ -36,7 +36,7 @@ fn blank_key_that_would_lift_a_restriction_is_an_error() {
         "upgrades",
         "retry: { on",
         "requestHeaders: { remove",
-        "responseHeaders",
+        "responseHeaders: { remove",
         "timeouts: { total",
         "mirror: { service: b, percent",
     ];
@@ -53,6 +53,25 @@ fn blank_key_that_would_lift_a_restriction_is_an_error() {
                 (resolved(&text).expect_err(&text).to_string(), start.rsplit(' ').next().unwrap());
             assert!(error.contains(&format!("{key} has no value")), "{text}: {error}");
         }
+    }
+}
+
+#[test]
+fn blank_key_that_lifts_no_restriction_is_a_warning() {
+    for text in [
+        "routes: { service: a, requestHeaders: ~ }",
+        "routes: { service: a, responseHeaders: { set: ~, add: ~, remove: server } }",
+        "routes: { service: a, retry: ~ }",
+        "routes: { service: a, split: ~, redirect: ~, respond: ~ }",
+        "routes: { redirect: { scheme: https, host: ~ } }",
+        "listeners:\nport: 8085\n",
+        "host: 127.0.0.1\nlisteners:\n",
+    ] {
+        let warnings = resolved(text).expect(text).warnings;
+        assert!(warnings.iter().any(|warning| warning.contains("has no value")), "{text}: {warnings:?}");
+    }
+    for text in ["listeners:\nport:\n", "routes: { name: a, respond: ~ }"] {
+        assert!(resolved(text).is_err(), "{text}");
     }
 }
 
