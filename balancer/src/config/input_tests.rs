@@ -328,3 +328,9 @@ fn addresses_that_cannot_be_bound_together_are_rejected() {
         assert_eq!(resolved(&text).is_ok(), is_valid, "{text}");
     }
 }
+
+#[test]
+fn secret_from_a_flag_is_not_expanded() {
+    let flags = Flags { sticky_secret: Some("a${BALANCER_TEST_UNSET}b".to_owned()), ..Flags::default() };
+    resolve(flags, parse("c.yaml", "port: 8085").unwrap()).unwrap();
+}

@@ -79,14 +79,16 @@ pub fn balance(percent: u32) -> Result<u32, Error> {
 }
 
 fn signer(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Option<Arc<Signer>>, Error> {
-    let secrets = match (&flags.sticky_secret, &file.sticky_secret) {
-        (Some(secret), _) => std::slice::from_ref(secret),
-        (None, Some(secrets)) => secrets,
+    let secrets: Vec<String> = match (&flags.sticky_secret, &file.sticky_secret) {
+        // A secret from the flag or the environment is used as written.
+        (Some(secret), _) => vec![secret.clone()],
+        (None, Some(secrets)) => secrets
+            .iter()
+            .map(|text| secret::expand(text, |name| std::env::var(name).ok()))
+            .collect::<Result<Vec<String>, String>>()
+            .map_err(|e| Error::Value(format!("stickySecret: {e}")))?,
         (None, None) => return Ok(None),
     };
-    let secrets = secrets.iter().map(|text| secret::expand(text, |name| std::env::var(name).ok()));
-    let secrets: Vec<String> =
-        secrets.collect::<Result<_, _>>().map_err(|e| Error::Value(format!("stickySecret: {e}")))?;
     if secrets.iter().any(|text| secret::is_placeholder(text)) {
         warnings.push(
             "stickySecret looks like a placeholder, but is used as written; write ${NAME} for a variable"
