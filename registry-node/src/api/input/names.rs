@@ -86,6 +86,8 @@ fn typing_errors(name: &str, field: &str) -> Option<usize> {
     let allowed = match field.len() {
         0..=2 => usize::from(name.starts_with(field) || name.chars().rev().eq(field.chars())),
         3..=5 => usize::from(name.len() >= 3),
+        // Two errors that include the first letter usually make another word, such as `device` for `service`.
+        _ if name.as_bytes().first() != field.as_bytes().first() => 1,
         _ => 2,
     };
     (errors <= allowed).then_some(errors)

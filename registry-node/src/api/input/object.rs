@@ -37,6 +37,9 @@ const CRITICAL: [&str; 13] = [
     "clear_traffic",
 ];
 
+/// Fields that only annotate a change. A misspelling of one is never an error.
+const COMMENTS: [&str; 2] = ["by", "why"];
+
 /// Maximum unknown fields of a request that are compared with the known ones. It bounds the time for a large body.
 const UNKNOWN_MAX: usize = 64;
 
@@ -98,6 +101,13 @@ impl<'a> Object<'a> {
 
         let Some(likely) = likely else { return Ok(()) };
         let is_field = |name: &str| names::same(name, likely.field);
+        // `limit=0` and `offset=0` ask for the whole list, which is the default.
+        let is_unpaged = !likely.misspelt
+            && entry.value.text() == "0"
+            && (is_field("page_size") || is_field("page_token"));
+        if is_unpaged || COMMENTS.contains(&likely.field) {
+            return Ok(());
+        }
         let is_critical = CRITICAL.into_iter().any(is_field);
         let is_set =
             self.entries.iter().any(|other| is_field(&other.name) && !matches!(other.value, Value::Null));
@@ -119,13 +129,20 @@ impl<'a> Object<'a> {
             return Ok(false);
         }
         let name = Location::Field(self.at, &second.name);
+        // The original registry knows only the exact name, and ignores the other spelling.
+        if self.context.legacy
+            && first.source == second.source
+            && (first.name == field) != (second.name == field)
+        {
+            return Ok(second.name == field);
+        }
         if first.source != second.source {
             // Clients that are generated from the proto file may send the default of a field that they left unset.
             let zero_is_default = ["reg_rev", "seq"].iter().any(|other| names::same(other, field));
             if second.value.text().is_empty() || (zero_is_default && second.value.text() == "0") {
                 return Ok(false);
             }
-            if matches!(field, "by" | "why") {
+            if COMMENTS.contains(&field) {
                 self.context.warn(|| format!("{name}: the body overrides {} in the query", first.value));
                 return Ok(true);
             }
@@ -164,12 +181,22 @@ impl<'de> Deserializer<'de> for &mut Object<'_> {
         visitor: V,
     ) -> Result<V::Value, Failure> {
         self.structs.push(fields);
+        let is_registration = self.structs.iter().any(|known| known.contains(&"url"));
         let mut chosen: Vec<(&'static str, usize)> = Vec::with_capacity(fields.len().min(self.entries.len()));
         for index in 0..self.entries.len() {
             let entry = &mut self.entries[index];
             let Some(field) = fields.iter().find(|field| names::same(field, &entry.name)) else { continue };
             entry.known = true;
             if matches!(entry.value, Value::Null) || (self.context.legacy && entry.value.text().is_empty()) {
+                continue;
+            }
+            // A registration may carry fields of the client's own under these names, such as `"client":{"name":"a"}`.
+            if is_registration
+                && matches!(entry.value, Value::Literal(_) | Value::List(_) | Value::Object(_))
+                && (*field == "client" || COMMENTS.contains(field))
+            {
+                let name = Location::Field(self.at, &entry.name);
+                self.context.warn(|| format!("{name}: is {}, not a string, and was ignored", entry.value));
                 continue;
             }
             match chosen.iter_mut().find(|(other, _)| other == field) {

@@ -210,6 +210,49 @@ fn other_messages_follow_the_same_rules() {
 }
 
 #[test]
+fn harmless_parameters_cause_only_a_warning() {
+    for query in ["reason=x", "whyy=x", "bye=x"] {
+        let (result, warnings) = from_both::<pb::DeregisterRequest>(query, "");
+        assert!(result.is_ok() && warnings.len() == 1, "{query}: {result:?} {warnings:?}");
+    }
+    for (query, is_accepted) in
+        [("limit=0", true), ("device=a", true), ("limit=1", false), ("servce=a", false)]
+    {
+        let (result, _) = from_both::<pb::ListInstancesRequest>(query, "");
+        assert_eq!(result.is_ok(), is_accepted, "{query}: {result:?}");
+    }
+}
+
+#[test]
+fn a_registration_ignores_client_and_by_unless_they_are_text() {
+    #[derive(serde::Deserialize)]
+    struct Options {
+        client: Option<String>,
+        by: Option<String>,
+        why: Option<String>,
+    }
+    let body = r#"{"client":{"name":"a"},"by":7,"why":"deploy"}"#;
+    let (result, warnings) = from_body::<(pb::Instance, Options)>(body);
+    let (_, options) = result.expect("the body is accepted");
+    assert_eq!((options.client, options.by, options.why), (None, None, Some("deploy".to_owned())));
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+}
+
+#[test]
+fn the_exact_name_wins_in_a_legacy_body() {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Registration {
+        service_name: String,
+    }
+    for body in [r#"{"serviceName":"a","service_name":"b"}"#, r#"{"service_name":"b","serviceName":"a"}"#] {
+        let (result, _) =
+            read::<Registration>(Request { path: &[], query: "", body: Body::Legacy(body.as_bytes()) });
+        assert_eq!(result.expect(body).service_name, "a");
+    }
+}
+
+#[test]
 fn messages_and_warnings_are_bounded() {
     let long = "é".repeat(50_000);
     let (result, _) = from_body::<pb::Instance>(format!(r#"{{"metadata":{{"{long}":["{long}"]}}}}"#));
