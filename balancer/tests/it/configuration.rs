@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::balancer::{Balancer, command, eventually};
+use crate::balancer::{Balancer, command, eventually, system};
 use crate::client;
 
 /// Keeps a balancer off the default ports. No registry listens at this address.
@@ -236,4 +236,11 @@ async fn file_with_the_other_extension_causes_a_warning() {
     std::fs::write(dir.path().join("config.yml"), "routes: []").unwrap();
     let lb = Balancer::spawn_in(dir, &["--registry", "127.0.0.1:1"], "").await;
     assert!(lb.log().contains("config.yml is not read"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pool_is_kept_when_the_registry_url_answers_as_another_server() {
+    let (registry, _backends, lb) = system(1, &[]).await;
+    registry.become_another_server().await;
+    assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
 }

@@ -34,6 +34,8 @@ struct Inner {
     catalog: Mutex<Catalog>,
     changed: Notify,
     deploys: Deploys,
+    /// The number of responses sent as another JSON server, or `None` while the server acts as a registry.
+    foreign_responses: Mutex<Option<usize>>,
 }
 
 #[derive(Default)]
@@ -116,6 +118,13 @@ impl Registry {
         self.change(id, "DELETE", |_| json!({"id": id, "service": "web"}));
     }
 
+    /// Makes the server answer like a JSON server that is not a registry, and waits for three such responses.
+    pub async fn become_another_server(&self) {
+        *self.inner.foreign_responses.lock().unwrap() = Some(0);
+        let responses = || self.inner.foreign_responses.lock().unwrap().unwrap_or(0);
+        eventually("the balancer has retried", async || responses() >= 3).await;
+    }
+
     /// Clears the catalog and changes the cluster ID, as if the registry had lost its disks.
     pub fn lose_everything(&self) {
         let mut catalog = self.inner.catalog.lock().unwrap();
@@ -176,6 +185,10 @@ async fn answer(inner: Arc<Inner>, request: Request<Incoming>) -> Result<Respons
         let mut body = inner.deploys.answer(request).await;
         body["header"] = inner.catalog.lock().unwrap().header();
         return Ok(json_of(&body));
+    }
+    if let Some(responses) = inner.foreign_responses.lock().unwrap().as_mut() {
+        *responses += 1;
+        return Ok(json_of(&json!({"status": "ok"})));
     }
     match request.uri().path() {
         "/v1/watch" => {}
