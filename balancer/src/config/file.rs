@@ -145,7 +145,7 @@ const MAY_BE_BLANK: &str = "\
 /// an error.
 const MAY_BE_BLANK_ITSELF: &str = "\
     routes.mirror routes.timeouts routes.retry routes.requestHeaders routes.responseHeaders routes.split \
-    routes.redirect routes.respond";
+    routes.redirect routes.respond routes.service";
 
 fn may_be_blank(path: &str) -> bool {
     let covers =

@@ -62,6 +62,7 @@ fn blank_key_that_lifts_no_restriction_is_a_warning() {
         "routes: { service: a, requestHeaders: ~ }",
         "routes: { service: a, responseHeaders: { set: ~, add: ~, remove: server } }",
         "routes: { service: a, retry: ~ }",
+        "routes: { service: ~, respond: { status: 204 } }",
         "routes: { service: a, split: ~, redirect: ~, respond: ~ }",
         "routes: { redirect: { scheme: https, host: ~ } }",
         "listeners:\nport: 8085\n",
