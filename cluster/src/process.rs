@@ -27,7 +27,7 @@ use tokio::{
     sync::SetOnce,
 };
 
-use crate::spec::ProcessSpec;
+use crate::spec::{Kind, ProcessSpec};
 
 mod wake;
 
@@ -43,6 +43,9 @@ pub const NAMESPACES: &str = "/run/netns";
 pub(crate) const LIFELINE_ENV: &str = "CLUSTER_LIFELINE";
 /// Set for a child that must start a new session, so that closing the terminal does not stop it.
 pub(crate) const DETACHED_ENV: &str = "CLUSTER_DETACHED";
+
+/// The file in a balancer's directory that names its current process, which changes with an upgrade.
+pub(crate) const BALANCER_PID_FILE: &str = "balancer.pid";
 
 /// A pid and a start time, which together identify a process even after its pid has been reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -192,6 +195,9 @@ pub(crate) fn spawn(
     let output = OpenOptions::new().create(true).append(true).open(log)?;
     let (program, args) = spec.argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let mut command = Command::new(program);
+    if matches!(spec.kind, Kind::Balancer { .. }) {
+        command.env("BALANCER_PID_FILE", BALANCER_PID_FILE);
+    }
     command.args(args).envs(&spec.env).current_dir(&spec.dir);
     command.stdout(output.try_clone()?).stderr(output);
     let held = match supervision {
@@ -265,6 +271,14 @@ fn open_lifeline(fifo: &Path) -> io::Result<File> {
     let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(fifo)?;
     fcntl(&file, FcntlArg::F_SETFL(OFlag::empty()))?;
     Ok(file)
+}
+
+/// Makes the closing of the lifeline resume this process while the returned file is open. [`spawn`] arranges that only for
+/// the process that it starts, and not for the successor of an upgraded balancer.
+pub(crate) fn resume_with_lifeline() -> io::Result<File> {
+    let lifeline = open_lifeline(Path::new("/proc/self/fd/0"))?;
+    wake::resume_on_close(&lifeline, Pid::me().pid)?;
+    Ok(lifeline)
 }
 
 /// Creates a directory that only the current user can access.

@@ -7,7 +7,7 @@ use nix::{sys::signal::Signal, unistd};
 
 use crate::{
     backend, partition_proxy,
-    process::{DETACHED_ENV, LIFELINE_ENV},
+    process::{self, DETACHED_ENV, LIFELINE_ENV},
 };
 
 /// Time that an orphaned process has for a graceful shutdown.
@@ -49,6 +49,7 @@ fn run<A: Parser>(name: &str, args: impl Iterator<Item = OsString>, main: fn(A) 
 
 /// Blocks until the owner exits, then sends SIGTERM to this process. Forces an exit after [`ORPHAN_GRACE`].
 fn exit_with_owner() {
+    let _resumes = process::resume_with_lifeline();
     let mut buffer = [0; 64];
     let mut lifeline = std::io::stdin().lock();
     while lifeline.read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}

@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Options, Pid, Ports, ProcessSpec, process::create_private_dir};
 
+mod successor;
+
 const FILE: &str = "cluster.json";
 const LOCK: &str = "cluster.lock";
 const RECENT: &str = "clusters";
@@ -104,11 +106,12 @@ impl State {
 
     /// Reads the state of the cluster in `dir`; `NotFound` if there never was one.
     pub(crate) fn load(dir: &Path) -> io::Result<State> {
-        let state: State = serde_json::from_slice(&std::fs::read(dir.join(FILE))?)?;
+        let mut state: State = serde_json::from_slice(&std::fs::read(dir.join(FILE))?)?;
         if state.format > FORMAT {
             let newer = format!("format {} is newer than this program's {FORMAT}", state.format);
             return Err(io::Error::new(io::ErrorKind::InvalidData, newer));
         }
+        state.processes.iter_mut().for_each(successor::follow);
         Ok(state)
     }
 

@@ -4,6 +4,7 @@
 //! until the test runs again, so that a failure can be investigated.
 
 mod backend;
+mod balancer_upgrade;
 mod bench;
 mod blocked;
 mod deploys;
