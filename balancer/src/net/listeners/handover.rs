@@ -43,11 +43,14 @@ impl<Fd> ListenerSockets<Fd> {
     }
 }
 
+/// A socket and its duplicate.
+type WorkerSocket = (TcpListener, Arc<OwnedFd>);
+
 /// The sockets of a bound listener.
 pub(super) struct SocketSet {
     workers: usize,
     /// The sockets that workers have not taken yet. Socket `n` belongs to worker `n % workers`.
-    unclaimed: Mutex<Vec<Option<(TcpListener, Arc<OwnedFd>)>>>,
+    unclaimed: Mutex<Vec<Option<WorkerSocket>>>,
     /// A second descriptor of each socket, for the control thread. It closes together with the worker's.
     duplicates: Vec<Weak<OwnedFd>>,
     is_shared: AtomicBool,
@@ -70,7 +73,7 @@ impl SocketSet {
     }
 
     /// Returns the sockets of `worker`, once. The worker holds each duplicate until it starts to close the socket.
-    pub(super) fn take(&self, worker: usize) -> Vec<(TcpListener, Arc<OwnedFd>)> {
+    pub(super) fn take(&self, worker: usize) -> Vec<WorkerSocket> {
         let mut unclaimed = self.unclaimed.lock().unwrap_or_else(PoisonError::into_inner);
         unclaimed.iter_mut().skip(worker).step_by(self.workers.max(1)).filter_map(Option::take).collect()
     }
