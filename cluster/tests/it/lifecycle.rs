@@ -177,6 +177,27 @@ fn cluster_exits_with_a_killed_owner_and_can_be_restarted() {
     });
 }
 
+/// Commit 2682011 wrote `released_cluster.json`, by `up --detach --host 127.0.0.78` with one process of each kind and
+/// then `down`. Only the paths of the directory and the executable were replaced.
+#[test]
+fn cluster_stored_by_the_release_starts_again() {
+    run(async {
+        let shell = Shell::new("released_cluster");
+        let dir = shell.home.join("kept");
+        let stored = include_str!("released_cluster.json")
+            .replace("@DIR@", &dir.to_string_lossy())
+            .replace("127.0.0.78", &shell.host.to_string());
+        std::fs::create_dir(&dir).expect("the directory is writable");
+        std::fs::write(dir.join("cluster.json"), stored).expect("the directory is writable");
+        shell.ok("--dir kept up --detach").await;
+        let status = shell.status("--dir kept").await;
+        shell.ok("--dir kept down").await;
+        assert_eq!((status.nodes.len(), status.balancers.len(), status.backends.len()), (1, 1, 1));
+        assert_eq!(pids(&status).len(), 3);
+        assert_eq!(status.balancers[0].http, format!("http://{}:8080", shell.host));
+    });
+}
+
 #[test]
 fn detached_cluster_is_controlled_by_process_name() {
     run(async {

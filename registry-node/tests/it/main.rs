@@ -22,6 +22,7 @@ mod original;
 mod pipeline;
 mod reads;
 mod registryctl;
+mod released;
 mod requests;
 mod server_sent;
 mod startup;

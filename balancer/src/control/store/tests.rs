@@ -64,6 +64,24 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
+/// The balancer of commit 2682011 wrote `released.json`, from the catalog in `registry-node/tests/it/released`.
+#[test]
+fn released_file_is_read_whole() {
+    let released = include_str!("released.json");
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("endpoints-balancer.json"), released).unwrap();
+    let loaded = Store::open(dir.path(), "balancer").unwrap().load().unwrap().expect("a known version");
+    let expected: serde_json::Value = serde_json::from_str(released).unwrap();
+    let records = expected["records"].as_array().unwrap();
+    assert_eq!((Some(loaded.revision), loaded.records.len()), (expected["revision"].as_u64(), records.len()));
+    for (loaded, expected) in loaded.records.iter().zip(records) {
+        let loaded = serde_json::to_value(loaded).unwrap();
+        for (field, value) in expected.as_object().unwrap() {
+            assert_eq!(&loaded[field], value, "{field} of {}", expected["id"]);
+        }
+    }
+}
+
 /// Covers files without zone, version and probe type, and files that have `http1` for instances without a protocol.
 #[test]
 fn older_formats_are_readable() {
