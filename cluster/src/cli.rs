@@ -108,6 +108,9 @@ struct Up {
     /// Load-balancing strategy, such as round_robin, least_request or sticky_sessions.
     #[arg(long)]
     strategy: Option<String>,
+    /// Where the nodes of a new cluster keep the Raft log. An existing cluster keeps its store [default: sled].
+    #[arg(long, value_name = "STORE", value_parser = ["sled", "journal"])]
+    log_store: Option<String>,
     /// Local IPv4 address that all processes listen on and advertise [default: 127.0.0.1].
     #[arg(long, value_name = "ADDRESS")]
     host: Option<Ipv4Addr>,

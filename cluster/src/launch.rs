@@ -122,7 +122,7 @@ async fn bring_up(cluster: &Cluster, progress: fn(&str)) -> Result<(), Error> {
     cluster.wait_in_rotation().await
 }
 
-/// Returns the specs of a stored cluster, updated to use the current executable and strategy.
+/// Returns the specs of a stored cluster, updated to use the current executable, strategy and log store.
 fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec>, Error> {
     let host = state.template.host;
     let mut specs: Vec<ProcessSpec> = state.processes.into_iter().map(|process| process.spec).collect();
@@ -146,15 +146,26 @@ fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec
         let balancers = specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Balancer { .. }));
         balancers.for_each(|balancer| set(&mut balancer.argv, "--strategy", strategy));
     }
+    // A node's directory records its log store, and the node refuses another. The flag therefore applies to one launch.
+    let log_store = options.node_args.windows(2).find(|pair| pair[0] == "--log-store");
+    for node in specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Node { .. })) {
+        unset(&mut node.argv, "--log-store");
+        node.argv.extend_from_slice(log_store.unwrap_or_default());
+    }
     Ok(specs)
 }
 
 /// Sets `flag` to `value`, replacing any earlier value.
 fn set(argv: &mut Vec<String>, flag: &str, value: &str) {
+    unset(argv, flag);
+    argv.extend([flag.to_owned(), value.to_owned()]);
+}
+
+/// Removes `flag` and its value.
+fn unset(argv: &mut Vec<String>, flag: &str) {
     if let Some(at) = argv.iter().position(|arg| arg == flag) {
         argv.drain(at..argv.len().min(at + 2));
     }
-    argv.extend([flag.to_owned(), value.to_owned()]);
 }
 
 fn counts<'a>(specs: impl Iterator<Item = &'a ProcessSpec>) -> (usize, usize, usize) {

@@ -8,6 +8,7 @@
 
 pub mod faults;
 pub mod links;
+pub mod log_stores;
 pub mod machines;
 pub mod nemesis;
 pub mod power_loss;

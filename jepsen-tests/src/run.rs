@@ -257,6 +257,7 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     };
     let options = settle(options, network);
     let mut specs = Cluster::plan(&options, &dir.join(CLUSTER))?;
+    choose_log_stores(settings.seed, &mut specs);
     let mut hosts = Hosts::make(&dir, &mut specs, settings.profile.needs_disks()).await?;
     let one_more = Options { nodes: settings.nodes + 1, ..options.clone() };
     let cluster = Cluster::launch_specs(options, specs).await?;
@@ -264,9 +265,21 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     hosts.self_test()?;
     if settings.profile.kinds(settings.nodes).iter().any(|(action, _)| *action == Action::Grow) {
         // Plan the extra node only now that the others have bound their ports.
-        hosts.extra_node = Cluster::plan(&one_more, cluster.dir())?.pop();
+        let mut specs = Cluster::plan(&one_more, cluster.dir())?;
+        choose_log_stores(settings.seed, &mut specs);
+        hosts.extra_node = specs.pop();
     }
     Ok((cluster, hosts))
+}
+
+/// Gives each node the log store that `seed` chooses for it.
+fn choose_log_stores(seed: u64, specs: &mut [ProcessSpec]) {
+    let nodes = specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Node { .. }));
+    for (node, spec) in nodes.enumerate() {
+        let store = plan::log_stores::log_store(seed, node);
+        tracing::info!(node = %spec.name, store, "log store");
+        spec.argv.extend(["--log-store", store].map(str::to_owned));
+    }
 }
 
 /// Places the nodes on the first hosts of `network`, or on free local ports if there is no network.

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration}
 use clap::{Arg, CommandFactory, Parser, Subcommand, ValueEnum, builder::TypedValueParser};
 use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
 use registry_core::config::{Advertise, Config, Limits, Origin, Timers};
+use registry_storage::StoreKind;
 
 use self::values::{NO_MEMBER, Value, number};
 
@@ -39,6 +40,10 @@ pub struct Args {
     /// Data directory
     #[arg(long, env = "REGISTRY_DIR", default_value = "registry-data")]
     pub dir: PathBuf,
+    /// Where a new data directory keeps the Raft log: sled, or journal, which writes faster. An existing directory keeps
+    /// its store, and the node does not start if this flag names the other one [default: sled]
+    #[arg(long, env = "REGISTRY_LOG_STORE", value_name = "sled|journal")]
+    pub log_store: Option<StoreKind>,
     /// Listen address for REST clients (also accepts gRPC)
     #[arg(long, env = "REGISTRY_REST", default_value = "127.0.0.1:8081", value_parser = Value(values::listen_address))]
     pub rest: SocketAddr,
@@ -287,6 +292,7 @@ impl Args {
             disk_free_min: self.disk_free_min_mib << 20,
             ballast: self.ballast_mib << 20,
             dir: self.dir,
+            log_store: self.log_store,
             rest: self.rest,
             grpc: self.grpc,
             peer: self.peer,

@@ -12,7 +12,7 @@ mod tests;
 use std::{path::Path, process::ExitCode};
 
 use registry_core::consensus::StoreReport;
-use registry_storage::{InspectError, Inspection, inspect_dir};
+use registry_storage::{InspectError, StoreKind, inspect_dir};
 
 use crate::cli::{InspectArgs, Output, RecoverArgs};
 
@@ -64,6 +64,7 @@ pub fn recover(args: &RecoverArgs) -> ExitCode {
 struct DirectoryReport {
     files: Vec<(std::path::PathBuf, u64)>,
     format: Option<u32>,
+    log_store: Option<StoreKind>,
     report: StoreReport,
 }
 
@@ -71,12 +72,8 @@ fn found(dir: &Path) -> Result<DirectoryReport, ExitCode> {
     match inspect_dir(dir) {
         Ok(mut inspection) => {
             let files = std::mem::take(&mut inspection.files);
-            let format = inspection.format;
-            Ok(DirectoryReport {
-                files,
-                format,
-                report: StoreReport::of(Inspection { format, ..inspection }),
-            })
+            let (format, log_store) = (inspection.format, inspection.log_store);
+            Ok(DirectoryReport { files, format, log_store, report: StoreReport::of(inspection) })
         }
         Err(error) => {
             let source =

@@ -142,9 +142,11 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let (space, store, recovered) = block_in_place(|| {
         let space = Space::of(&config.dir, config.disk_free_min, config.ballast)
             .map_err(|source| storage::Error::Io { dir: config.dir.clone(), source })?;
-        let (store, recovered) = Store::open(&config.dir, &verify, metrics.clone(), exit_on_storage_error)?;
+        let (store, recovered) =
+            Store::open_as(&config.dir, config.log_store, &verify, metrics.clone(), exit_on_storage_error)?;
         Ok::<_, storage::Error>((space, store, recovered))
     })?;
+    info!(dir = %config.dir.display(), log_store = %store.kind(), "opened the data directory");
     let store = store.within(space.clone());
     tracker.spawn(check_free_space(space, stop.clone()));
     let server = peer_server(&config, &store, &recovered)?;

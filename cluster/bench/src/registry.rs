@@ -37,6 +37,10 @@ pub(crate) struct Args {
     /// Run only these sections [default: all].
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SECTION")]
     only: Vec<Section>,
+    /// The nodes' log store. With `sled,journal`, the writes section measures both in alternating windows, and the other
+    /// sections use the first.
+    #[arg(long, value_delimiter = ',', value_name = "STORE", default_value = "sled", value_parser = ["sled", "journal"])]
+    log_store: Vec<String>,
     /// Number of rounds of each comparison. The result is their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -248,7 +252,7 @@ impl Run<'_> {
 
     /// Launches a new three-node registry.
     async fn nodes(&self, name: &str) -> Result<Nodes> {
-        Nodes::launch(&self.dir.join(name)).await
+        Nodes::launch(&self.dir.join(name), &self.args.log_store[0]).await
     }
 
     /// Launches a new three-node etcd cluster, if etcd is installed.
@@ -270,6 +274,7 @@ impl Run<'_> {
                 nodes::VALUE_BYTES,
                 self.connections(),
             ),
+            format!("log store: {}", self.args.log_store.join(" and ")),
             format!("nodes, etcd and load generator share the machine; data in {}", parent(&self.dir)),
         ]
     }

@@ -88,6 +88,7 @@ fn options(up: &Up, dir: Option<PathBuf>) -> Options {
         backends: up.backends.unwrap_or(backends),
         host: up.host.unwrap_or(host),
         strategy: up.strategy.clone(),
+        node_args: up.log_store.iter().flat_map(|store| ["--log-store".into(), store.clone()]).collect(),
         lifetime: if up.detach { Lifetime::Detached } else { Lifetime::Owned },
         dir,
         ports,

@@ -368,3 +368,19 @@ fn failed_start_shows_the_log_and_stops_all_processes() {
         }
     });
 }
+
+#[test]
+fn stored_cluster_keeps_its_log_store() {
+    run(async {
+        let shell = Shell::new("log_store");
+        let up = "--dir kept up --detach --host HOST --nodes 1 --balancers 0 --backends 0";
+        shell.ok(&format!("{up} --log-store journal")).await;
+        shell.ok("--dir kept down").await;
+        let refused = shell.fails(&format!("{up} --log-store sled")).await;
+        assert!(refused.contains("uses the journal log store"), "{refused}");
+        shell.ok(up).await;
+        let log = shell.ok("--dir kept logs node-1").await;
+        shell.ok("--dir kept down").await;
+        assert!(log.contains("log_store=journal") && !log.contains("log_store=sled"), "{log}");
+    });
+}

@@ -51,6 +51,8 @@ pub struct Rig {
     pub fs: Fs,
     /// The number of nodes.
     pub nodes: usize,
+    /// The seed that chooses the nodes' log stores. Clusters of the same size get consecutive seeds.
+    pub store_seed: u64,
     /// The cuts in order.
     pub cuts: Vec<Cut>,
 }
@@ -85,7 +87,13 @@ pub fn plan(seed: u64, cycles: usize, fs: &[Fs], nodes: Option<usize>) -> Vec<Ri
         }
     }
     let numbered = rigs.into_iter().zip(1..);
-    numbered.map(|((fs, nodes, cuts), number)| Rig { number, fs, nodes, cuts }).collect()
+    let mut store_seeds = [seed; 2];
+    let rig = |((fs, nodes, cuts), number)| {
+        let next = &mut store_seeds[usize::from(nodes > 1)];
+        let store_seed = std::mem::replace(next, next.wrapping_add(1));
+        Rig { number, fs, nodes, store_seed, cuts }
+    };
+    numbered.map(rig).collect()
 }
 
 fn cut(mode: Mode, draw: &mut fastrand::Rng) -> Cut {

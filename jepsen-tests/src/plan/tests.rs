@@ -404,3 +404,15 @@ fn power_cuts_are_even_and_deterministic() {
     assert_eq!(single.iter().map(|rig| rig.cuts.len()).sum::<usize>(), 7);
     assert!(single.iter().all(|rig| rig.nodes == 1 && rig.fs == Fs::Xfs));
 }
+
+#[test]
+fn consecutive_seeds_cover_both_log_stores_and_a_mixed_cluster() {
+    let cluster = |seed| [0, 1, 2].map(|node| super::log_stores::log_store(seed, node));
+    assert_eq!([1, 2, 3].map(cluster), [["sled"; 3], ["journal"; 3], ["sled", "journal", "sled"]]);
+
+    // The default power-loss test cuts both stores, alone and in clusters.
+    let rigs =
+        super::power_loss::plan(1, 30, &[super::power_loss::Fs::Ext4, super::power_loss::Fs::Xfs], None);
+    let cut: BTreeSet<_> = rigs.iter().map(|rig| (rig.nodes, cluster(rig.store_seed)[0])).collect();
+    assert_eq!(Vec::from_iter(cut), [(1, "journal"), (1, "sled"), (3, "journal"), (3, "sled")]);
+}

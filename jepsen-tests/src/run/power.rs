@@ -243,6 +243,7 @@ impl<'a> RunningRig<'a> {
         dir: &Path,
     ) -> anyhow::Result<RunningRig<'a>> {
         std::fs::create_dir_all(dir.join(CLUSTER))?;
+        super::choose_log_stores(rig.store_seed, &mut specs);
         if settings.drop_syncs {
             specs.iter_mut().for_each(drop_syncs);
         }

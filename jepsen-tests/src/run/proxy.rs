@@ -107,7 +107,7 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
     let trusted = watch::Sender::new(Trusted::new());
     install_certificate(dir, &trusted)?;
-    let cluster = launch(dir, network).await.context("the system did not start")?;
+    let cluster = launch(dir, settings.seed, network).await.context("the system did not start")?;
     let rig = Rig::of(&cluster, (network, trusted), dir, settings)?;
 
     let stall_detector = StallDetector::begin(dir, &rig.recorder)?;
@@ -125,9 +125,10 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
 }
 
 /// Starts the system. In a simulated network, the n-th planned process runs on host n.
-async fn launch(dir: &Path, network: Option<&Network>) -> anyhow::Result<Cluster> {
+async fn launch(dir: &Path, seed: u64, network: Option<&Network>) -> anyhow::Result<Cluster> {
     let options = settle(options(dir), network);
     let mut specs = Cluster::plan(&options, &dir.join(CLUSTER))?;
+    super::choose_log_stores(seed, &mut specs);
     if let Some(network) = network {
         let others = specs.iter_mut().zip(1..).skip(NODES);
         others.for_each(|(spec, host)| relocate(spec, network.host(host)));

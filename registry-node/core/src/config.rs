@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use registry_catalog::{FEATURE_LEVEL, SpecLimits};
+use registry_storage::StoreKind;
 
 /// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because
 /// concurrent calls may each pass the check. The limit applies only to additions: a larger cluster keeps its members.
@@ -17,6 +18,8 @@ pub struct Config {
     pub name: String,
     /// The data directory.
     pub dir: PathBuf,
+    /// The log store of a new directory, which an existing one must match. `None` accepts either and creates the default.
+    pub log_store: Option<StoreKind>,
     /// The listen address for REST clients.
     pub rest: SocketAddr,
     /// The listen address for gRPC clients.
@@ -57,6 +60,7 @@ impl Default for Config {
             id: 1,
             name: "node-1".into(),
             dir: "registry-data".into(),
+            log_store: None,
             rest,
             grpc,
             peer,

@@ -11,6 +11,7 @@ fn default_flags_are_stable() {
             id: 1,
             name: "node-1",
             dir: "registry-data",
+            log_store: None,
             rest: 127.0.0.1:8081,
             grpc: 127.0.0.1:9091,
             peer: 127.0.0.1:7091,

@@ -21,9 +21,9 @@ use std::{
     process::ExitCode,
 };
 
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
-use registry_storage::hold;
+use registry_storage::{StoreKind, hold};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use uuid::Uuid;
 
 use super::{EX_CONFIG, EX_IOERR, EX_USAGE, found};
@@ -101,7 +101,7 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
         return ExitCode::from(EX_USAGE);
     }
     let cluster_id = Uuid::new_v4().simple().to_string();
-    match execute(&dir, &plan, &cluster_id, &mut |_| Ok(())) {
+    match execute(&dir, &plan, found.log_store.unwrap_or_default(), &cluster_id, &mut |_| Ok(())) {
         Ok(kept) => {
             let id = plan.id;
             println!("\nDone: {} is node {id}, the only member of cluster {cluster_id}.", dir.display());
@@ -232,6 +232,7 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
 pub(super) fn execute(
     dir: &Path,
     plan: &Plan,
+    log_store: StoreKind,
     cluster_id: &str,
     after: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> io::Result<PathBuf> {
@@ -249,6 +250,7 @@ pub(super) fn execute(
         last: plan.last,
         term: plan.term,
         catalog: plan.beginning.clone(),
+        log_store,
     };
     force_new_cluster(&new, &beginning)?;
     sync_all(&new)?;
@@ -256,7 +258,7 @@ pub(super) fn execute(
 
     // Lock the old store. A node started in the meantime would keep writing to it after the swap.
     let _held = hold(dir).map_err(|error| io::Error::other(error.to_string()))?;
-    renameat2(AT_FDCWD, dir, AT_FDCWD, &new, RenameFlags::RENAME_EXCHANGE).map_err(|error| {
+    renameat_with(CWD, dir, CWD, &new, RenameFlags::EXCHANGE).map_err(|error| {
         io::Error::other(format!(
             "cannot swap {} and {}: {error}. If the directory is a mount point, or its file system has no atomic \
              exchange, copy it elsewhere, recover the copy, and move the result back",

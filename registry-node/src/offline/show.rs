@@ -9,6 +9,7 @@ use std::{
 
 use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Spec, Status};
 use registry_core::consensus::{Content, EntryId, Peer, StoreReport};
+use registry_storage::StoreKind;
 use serde_json::{Map, Value, json};
 
 use super::DirectoryReport;
@@ -16,7 +17,7 @@ use super::DirectoryReport;
 /// Prints a summary with one line per item.
 pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    let DirectoryReport { files, format, report } = found;
+    let DirectoryReport { files, format, log_store, report } = found;
     let none = || "none".to_owned();
     let bytes: u64 = files.iter().map(|(_, bytes)| bytes).sum();
     let owner = report
@@ -26,6 +27,7 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
     writeln!(out, "directory  {}", dir.display())?;
     writeln!(out, "belongs to {owner}")?;
     writeln!(out, "format     {}", format.map_or_else(none, |format| format.to_string()))?;
+    writeln!(out, "log store  {}", log_store.map_or("unknown", StoreKind::name))?;
     writeln!(out, "size       {bytes} bytes in {} files", files.len())?;
     let vote = report.vote.map_or_else(none, |vote| {
         format!("term {} for node {}{}", vote.term, vote.node, if vote.elected { ", elected" } else { "" })
@@ -78,7 +80,7 @@ pub fn text(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
 
 /// Prints the summary as one JSON object.
 pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
-    let DirectoryReport { files, format, report } = found;
+    let DirectoryReport { files, format, log_store, report } = found;
     let identity = report.identity.as_ref();
     let files =
         files.iter().map(|(path, bytes)| json!({ "path": path.display().to_string(), "bytes": bytes }));
@@ -92,6 +94,7 @@ pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
         "cluster_id": identity.map(|it| &it.cluster_id),
         "node_id": identity.map(|it| it.node_id),
         "format": format,
+        "log_store": log_store.map(StoreKind::name),
         "vote": report.vote.map(|it| json!({ "term": it.term, "node": it.node, "elected": it.elected })),
         "committed": report.committed.map(entry_id),
         "purged": report.purged.map(entry_id),

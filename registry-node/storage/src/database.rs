@@ -1,8 +1,8 @@
-//! A node's database: a journal for the log and the metadata, which are written and synced constantly, and sled for the
-//! snapshots.
+//! A node's database. With the sled log store, sled holds everything. With the journal log store, a journal holds the
+//! log and the metadata, and sled holds the snapshots.
 //!
-//! Up to format 2, sled held everything. Such a database is migrated when it is opened. The migration can be
-//! interrupted at any step:
+//! A database of format 1 or 2 is migrated to the journal when it is opened. The migration can be interrupted at any
+//! step:
 //!
 //! | `journal.new` | format marker in sled | `journal` | action at the next startup |
 //! |---|---|---|---|
@@ -15,11 +15,11 @@
 use std::{
     fs::{self, File},
     io,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use super::{
-    FORMAT,
+    FORMAT, StoreKind, defragment,
     disk::{Disk, Pair, Sled, Tree, invalid_data},
     journal::{Damage, Journal},
     schema::{FORMAT_KEY, read_format, seal},
@@ -30,39 +30,80 @@ use super::{
 #[error("the database has format {0}, but this binary supports only up to {FORMAT}: run the newer binary")]
 pub struct Newer(pub u32);
 
-/// The journal and sled.
+/// The journal's directory within the database's.
+pub const JOURNAL: &str = "journal";
+
+const OPEN: &str = "a database is not used after an error";
+
+/// sled, and the journal if the directory uses one.
 pub struct Database {
-    journal: Journal,
-    sled: Sled,
+    dir: PathBuf,
+    journal: Option<Journal>,
+    /// `None` only after a failed defragmentation.
+    sled: Option<Sled>,
     /// Whether sled was written to since the last sync.
     unsynced: bool,
     /// Whether a key was removed from the journal since the last sync.
     removed: bool,
+    /// Whether sled may have gained unused space since the last defragmentation.
+    fragmented: bool,
 }
 
 impl Database {
-    /// Opens or creates the database in `dir`. Returns [`io::ErrorKind::InvalidData`] if it is damaged.
-    pub fn open(dir: &Path, damage: Damage) -> io::Result<Self> {
+    /// Opens or creates the database in `dir`. Returns [`io::ErrorKind::InvalidData`] if it is damaged. A database whose
+    /// format marker names the sled log store is never migrated, whatever `kind` is.
+    pub fn open(dir: &Path, kind: StoreKind, damage: Damage) -> io::Result<Self> {
+        defragment::remove_copy(dir)?;
         let mut sled = Sled::open(dir)?;
         let format = read_format(&sled)?;
         if let Some(newer) = format.filter(|format| *format > FORMAT) {
             return Err(io::Error::other(Newer(newer)));
         }
-        let (journal, unfinished) = (dir.join("journal"), dir.join("journal.new"));
-        if !journal.try_exists()? {
-            if format != Some(FORMAT) {
-                migrate(&mut sled, &unfinished)?;
-            }
-            fs::rename(unfinished, &journal).map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => invalid_data("the journal is missing".into()),
-                _ => error,
-            })?;
-            File::open(dir)?.sync_all()?;
-        } else if format != Some(FORMAT) && damage == Damage::Refused {
-            return Err(invalid_data("the journal exists, but sled has lost its data".into()));
-        }
-        Ok(Self { journal: Journal::open(&journal, damage)?, sled, unsynced: false, removed: false })
+        let journal = match kind == StoreKind::Sled || format == Some(StoreKind::Sled.format()) {
+            true => None,
+            false => Some(open_journal(dir, &mut sled, format, damage)?),
+        };
+        Ok(Self {
+            dir: dir.into(),
+            journal,
+            sled: Some(sled),
+            unsynced: false,
+            removed: false,
+            fragmented: true,
+        })
     }
+
+    /// The log store of this database.
+    pub fn kind(&self) -> StoreKind {
+        if self.journal.is_some() { StoreKind::Journal } else { StoreKind::Sled }
+    }
+
+    /// The part of the database that holds `tree`.
+    fn part(&self, tree: Tree) -> &dyn Disk {
+        match &self.journal {
+            Some(journal) if tree != Tree::Snapshot => journal,
+            _ => self.sled.as_ref().expect(OPEN),
+        }
+    }
+}
+
+/// Opens the journal, after creating it from sled's contents if `format` is older than the journal's.
+fn open_journal(dir: &Path, sled: &mut Sled, format: Option<u32>, damage: Damage) -> io::Result<Journal> {
+    let migrated = format == Some(StoreKind::Journal.format());
+    let (journal, unfinished) = (dir.join(JOURNAL), dir.join("journal.new"));
+    if !journal.try_exists()? {
+        if !migrated {
+            migrate(sled, &unfinished)?;
+        }
+        fs::rename(unfinished, &journal).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => invalid_data("the journal is missing".into()),
+            _ => error,
+        })?;
+        File::open(dir)?.sync_all()?;
+    } else if !migrated && damage == Damage::Refused {
+        return Err(invalid_data("the journal exists, but sled has lost its data".into()));
+    }
+    Journal::open(&journal, damage)
 }
 
 /// Copies the log and the metadata from sled to a new journal. Updating the format marker commits the copy.
@@ -78,71 +119,77 @@ fn migrate(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
         }
     }
     journal.sync()?;
-    sled.put(Tree::Meta, FORMAT_KEY, &seal(&FORMAT))?;
+    sled.put(Tree::Meta, FORMAT_KEY, &seal(&StoreKind::Journal.format()))?;
     sled.sync()
 }
 
-impl Database {
-    /// Removes the migrated keys from sled.
-    fn clear_sled(&mut self) -> io::Result<()> {
-        for tree in [Tree::Log, Tree::Meta] {
-            let keys: io::Result<Vec<_>> = self.sled.scan(tree, &[]).map(|pair| Ok(pair?.0)).collect();
-            for key in keys?.iter().filter(|key| *key != FORMAT_KEY) {
-                self.unsynced = true;
-                self.sled.remove(tree, key)?;
-            }
+/// Removes the migrated keys from sled.
+fn remove_migrated(sled: &mut Sled) -> io::Result<()> {
+    for tree in [Tree::Log, Tree::Meta] {
+        let keys: io::Result<Vec<_>> = sled.scan(tree, &[]).map(|pair| Ok(pair?.0)).collect();
+        for key in keys?.iter().filter(|key| *key != FORMAT_KEY) {
+            sled.remove(tree, key)?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 impl Disk for Database {
     fn put(&mut self, tree: Tree, key: &[u8], value: &[u8]) -> io::Result<()> {
-        if tree == Tree::Snapshot {
-            self.unsynced = true;
-            return self.sled.put(tree, key, value);
+        match &mut self.journal {
+            Some(journal) if tree != Tree::Snapshot => {
+                if key == FORMAT_KEY {
+                    // The migrated data has been verified, so sled's copy is no longer needed.
+                    self.unsynced = true;
+                    remove_migrated(self.sled.as_mut().expect(OPEN))?;
+                }
+                journal.put(tree, key, value)
+            }
+            _ => {
+                self.unsynced = true;
+                self.sled.as_mut().expect(OPEN).put(tree, key, value)
+            }
         }
-        if key == FORMAT_KEY {
-            // The migrated data has been verified, so sled's copy is no longer needed.
-            self.clear_sled()?;
-        }
-        self.journal.put(tree, key, value)
     }
 
     fn remove(&mut self, tree: Tree, key: &[u8]) -> io::Result<()> {
-        match tree {
-            Tree::Snapshot => {
-                self.unsynced = true;
-                self.sled.remove(tree, key)
-            }
-            Tree::Log | Tree::Meta => {
+        match &mut self.journal {
+            Some(journal) if tree != Tree::Snapshot => {
                 self.removed = true;
-                self.journal.remove(tree, key)
+                journal.remove(tree, key)
+            }
+            _ => {
+                self.unsynced = true;
+                self.fragmented = true;
+                self.sled.as_mut().expect(OPEN).remove(tree, key)
             }
         }
     }
 
     fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        match tree {
-            Tree::Snapshot => self.sled.get(tree, key),
-            Tree::Log | Tree::Meta => self.journal.get(tree, key),
-        }
+        self.part(tree).get(tree, key)
     }
 
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
-        match tree {
-            Tree::Snapshot => self.sled.scan(tree, prefix),
-            Tree::Log | Tree::Meta => self.journal.scan(tree, prefix),
-        }
+        self.part(tree).scan(tree, prefix)
     }
 
-    /// Syncs snapshot chunks first, because the journal holds the pointer to them. Deletes the segments that a purge
-    /// has emptied right away, because on a full disk there may be no next write.
+    /// Syncs sled first, because the journal holds the pointer to its snapshot chunks. Deletes the journal segments that
+    /// a purge has emptied right away, because on a full disk there may be no next write.
     fn sync(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.unsynced) {
-            self.sled.sync()?;
+            self.sled.as_mut().expect(OPEN).sync()?;
         }
-        self.journal.sync()?;
-        if std::mem::take(&mut self.removed) { self.journal.delete_old_segments() } else { Ok(()) }
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+        journal.sync()?;
+        if std::mem::take(&mut self.removed) { journal.delete_old_segments() } else { Ok(()) }
+    }
+
+    fn defragment(&mut self, live: u64, free: u64) -> io::Result<()> {
+        if self.journal.is_none() && self.fragmented && defragment::is_worthwhile(&self.dir, live, free)? {
+            self.fragmented = false;
+            self.sled = Some(defragment::defragment(self.sled.take().expect(OPEN), &self.dir)?);
+        }
+        Ok(())
     }
 }

@@ -10,9 +10,11 @@ use std::{
 use failpoints::Bug;
 
 use super::{
-    database::Database,
-    disk::{Backend, inject_io_error},
+    Error, StoreKind,
+    database::{Database, JOURNAL},
+    disk::{Backend, in_use, inject_io_error},
     journal::Damage,
+    manifest::Manifest,
 };
 
 /// The name of the database's directory.
@@ -23,19 +25,44 @@ pub const MANIFEST_FILE: &str = "sidecar";
 /// A node's directory: `sled/`, the manifest `sidecar`, `sled.damaged-N/`, and a `lock` that a running node holds.
 pub struct Directory {
     dir: PathBuf,
+    kind: StoreKind,
     manifest: Option<File>,
     _lock: File,
 }
 
 impl Directory {
-    /// Creates the directory if necessary and locks it against other processes.
-    pub fn open(dir: &Path) -> io::Result<Self> {
+    /// Creates the directory if necessary and locks it against other processes. `requested` selects the log store of a
+    /// new directory, and must match that of an existing one.
+    pub fn open(dir: &Path, requested: Option<StoreKind>) -> Result<Self, Error> {
+        let io = |source| Error::Io { dir: dir.into(), source };
+        let directory = Self::lock(dir).map_err(io)?;
+        let kind = match (directory.recorded_kind().map_err(io)?, requested) {
+            (Some(recorded), Some(requested)) if recorded != requested => {
+                return Err(Error::OtherLogStore { dir: dir.into(), recorded, requested });
+            }
+            (Some(kind), _) | (None, Some(kind)) => kind,
+            // A database without a manifest has format 1, or else recovery refuses it.
+            (None, None) if directory.has_database().map_err(io)? => StoreKind::Journal,
+            (None, None) => StoreKind::default(),
+        };
+        Ok(Self { kind, ..directory })
+    }
+
+    /// The log store that the manifest names. A journal is created before its manifest, so it counts as well.
+    fn recorded_kind(&self) -> io::Result<Option<StoreKind>> {
+        match self.read_manifest()?.map(|bytes| Manifest::read(&bytes)) {
+            Some(Ok(manifest)) => Ok(Some(manifest.kind)),
+            // Recovery reports the unreadable manifest.
+            Some(Err(_)) => Ok(None),
+            None => Ok(self.dir.join(DATABASE).join(JOURNAL).try_exists()?.then_some(StoreKind::Journal)),
+        }
+    }
+
+    fn lock(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
         let lock = File::options().create(true).append(true).open(dir.join("lock"))?;
         lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                io::Error::new(io::ErrorKind::ResourceBusy, "another process is using the directory")
-            }
+            TryLockError::WouldBlock => in_use(),
             TryLockError::Error(error) => error,
         })?;
         let manifest = match File::options().read(true).write(true).open(dir.join(MANIFEST_FILE)) {
@@ -43,7 +70,7 @@ impl Directory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        Ok(Self { dir: dir.into(), manifest, _lock: lock })
+        Ok(Self { dir: dir.into(), kind: StoreKind::default(), manifest, _lock: lock })
     }
 
     fn damaged_path(&self, number: u32) -> PathBuf {
@@ -62,6 +89,10 @@ impl Directory {
 impl Backend for Directory {
     type Disk = Database;
 
+    fn kind(&self) -> StoreKind {
+        self.kind
+    }
+
     fn has_database(&self) -> io::Result<bool> {
         match fs::read_dir(self.dir.join(DATABASE)) {
             Ok(mut entries) => Ok(entries.next().transpose()?.is_some()),
@@ -71,7 +102,7 @@ impl Backend for Directory {
     }
 
     fn open(&mut self) -> io::Result<Database> {
-        Database::open(&self.dir.join(DATABASE), Damage::Refused)
+        Database::open(&self.dir.join(DATABASE), self.kind, Damage::Refused)
     }
 
     fn discard(&mut self) -> io::Result<()> {

@@ -2,13 +2,16 @@
 //!
 //! On Linux, sled's `flush()` calls `sync_file_range`, which neither flushes the device cache nor journals the file
 //! size. A power failure therefore loses nearly everything that sled has confirmed. [`Sled::sync`] calls `flush()`,
-//! then `fdatasync` on the database file, and also syncs the small files and directories beside it when they have
-//! changed.
+//! then `fdatasync` on the database file. sled also writes each page above 128 KiB to a blob file, which it never
+//! syncs. A blob is synced before the database file refers to it, because sled's recovery skips a missing blob and
+//! applies the writes after it.
 //!
-//! sled's `apply_batch` is not used, because it takes a lock that all databases in the process share. Plain inserts do
+//! sled's `apply_batch` is avoided, because it takes a lock that all databases in the process share. Plain inserts do
 //! not.
 
 use std::{
+    collections::HashSet,
+    ffi::OsString,
     fs::{self, File},
     io,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -17,6 +20,8 @@ use std::{
 };
 
 use failpoints::Bug;
+
+use super::{StoreKind, sled_log};
 
 /// The key spaces of a store. The discriminants are part of the on-disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +56,11 @@ pub trait Disk: Send + 'static {
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_>;
     /// Makes all earlier writes durable.
     fn sync(&mut self) -> io::Result<()>;
+    /// Returns unused space to the file system if that is worthwhile, given the `live` bytes of data and the `free` bytes
+    /// of the disk. The contents do not change.
+    fn defragment(&mut self, _live: u64, _free: u64) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The location of a store: one database, its manifest, and the damaged databases that were set aside. Any call may
@@ -58,6 +68,10 @@ pub trait Disk: Send + 'static {
 pub trait Backend: Send + 'static {
     /// The database.
     type Disk: Disk;
+    /// The log store, which determines the directory format and how the log is purged.
+    fn kind(&self) -> StoreKind {
+        StoreKind::Journal
+    }
     /// Whether there is a database.
     fn has_database(&self) -> io::Result<bool>;
     /// Opens or creates the database. Returns [`io::ErrorKind::InvalidData`] if it is damaged.
@@ -78,7 +92,7 @@ pub trait Backend: Send + 'static {
     fn sync_manifest(&mut self) -> io::Result<()>;
 }
 
-/// Wraps the result of each call that writes the journal or the manifest, so that unit tests can make it fail.
+/// Wraps the result of each call that writes the store's files, so that unit tests can make it fail.
 pub(super) fn inject_io_error<T>(answer: io::Result<T>) -> io::Result<T> {
     #[cfg(test)]
     super::tests::calls::called()?;
@@ -96,6 +110,12 @@ pub(super) fn invalid_data(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
+/// The error for a directory that another process has locked.
+pub(super) fn in_use() -> io::Error {
+    let what = "another process is using the directory: stop that process, or give this node its own --dir";
+    io::Error::new(io::ErrorKind::ResourceBusy, what)
+}
+
 /// A sled database whose `sync` is durable.
 pub struct Sled {
     db: sled::Db,
@@ -103,10 +123,17 @@ pub struct Sled {
     meta: sled::Tree,
     snapshot: sled::Tree,
     syncer: FileSyncer,
+    /// The size of the values written or removed since the last sync.
+    unsynced_bytes: usize,
 }
 
 /// Size of sled's cache. It is small, to leave the node's memory for the catalog.
 const CACHE_BYTES: u64 = 32 << 20;
+/// The size of changes after which a batch is synced early. sled overwrites the old copy of a page as soon as 512 KiB
+/// of its log follow the new copy, which must be durable by then. It writes up to three bytes per byte changed.
+const UNSYNCED_BYTES_MAX: usize = 128 << 10;
+/// An estimate of what sled writes for a change in addition to the value.
+pub(super) const CHANGE_OVERHEAD_BYTES: usize = 64;
 
 impl Sled {
     /// Opens or creates the database in `dir`. Panics inside sled, which damage can cause, become errors.
@@ -123,9 +150,22 @@ impl Sled {
             Ok(opened) => opened.map_err(into_io)?,
             Err(panic) => return Err(io::Error::new(io::ErrorKind::InvalidData, panic_text(&*panic))),
         };
-        let mut sled = Self { db, log, meta, snapshot, syncer: FileSyncer::new(dir)? };
+        let mut sled = Self { db, log, meta, snapshot, syncer: FileSyncer::new(dir)?, unsynced_bytes: 0 };
         sled.sync()?;
         Ok(sled)
+    }
+
+    /// Runs after each change of a value of `bytes`. sled writes its log whenever a buffer is full, so a new blob cannot
+    /// wait for the end of the batch.
+    fn changed(&mut self, bytes: usize) -> io::Result<()> {
+        self.unsynced_bytes += bytes + CHANGE_OVERHEAD_BYTES;
+        if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
+            self.sync()
+        } else if self.syncer.mtime_changed() {
+            self.syncer.sync_names_if_changed(Instant::now()).map(drop)
+        } else {
+            Ok(())
+        }
     }
 
     fn tree(&self, tree: Tree) -> &sled::Tree {
@@ -139,25 +179,42 @@ impl Sled {
 
 impl Disk for Sled {
     fn put(&mut self, tree: Tree, key: &[u8], value: &[u8]) -> io::Result<()> {
-        self.tree(tree).insert(key, value).map(drop).map_err(into_io)
+        let written = match tree {
+            Tree::Log => sled_log::put(&self.log, key, value),
+            _ => self.tree(tree).insert(key, value).map(drop),
+        };
+        written.map_err(into_io)?;
+        self.changed(value.len())
     }
 
     fn remove(&mut self, tree: Tree, key: &[u8]) -> io::Result<()> {
-        self.tree(tree).remove(key).map(drop).map_err(into_io)
+        let bytes = match tree {
+            Tree::Log => sled_log::remove(&self.log, key),
+            _ => self.tree(tree).remove(key).map(|old| old.map_or(0, |value| value.len())),
+        };
+        self.changed(bytes.map_err(into_io)?)
     }
 
     fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        if tree == Tree::Log {
+            return Ok(self.scan(tree, key).next().transpose()?.map(|(_, frame)| frame));
+        }
         Ok(self.tree(tree).get(key).map_err(into_io)?.map(|v| v.to_vec()))
     }
 
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
+        if tree == Tree::Log {
+            return Box::new(sled_log::scan(&self.log, prefix).map(|pair| pair.map_err(into_io)));
+        }
         let pairs = self.tree(tree).scan_prefix(prefix);
         Box::new(pairs.map(|pair| pair.map(|(k, v)| (k.to_vec(), v.to_vec())).map_err(into_io)))
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.db.flush().map_err(into_io)?;
-        self.syncer.sync()
+        self.unsynced_bytes = 0;
+        self.syncer.sync_names_if_changed(Instant::now())?;
+        inject_io_error(self.db.flush().map_err(into_io))?;
+        self.syncer.sync_database_file()
     }
 }
 
@@ -167,8 +224,11 @@ const TICK: Duration = Duration::from_millis(20);
 
 /// Syncs the files and directories that sled's own flush does not make durable.
 struct FileSyncer {
-    dir: PathBuf,
+    /// The database's directory and its `blobs` directory.
+    dirs: [PathBuf; 2],
     db: File,
+    /// The names of the durable files in each directory. Except for `db`, sled writes a file once and never changes it.
+    synced: [HashSet<OsString>; 2],
     /// The last seen mtimes of the directories, and when they were first seen.
     changed: Option<([Option<SystemTime>; 2], Instant)>,
     /// Whether every change that could have those mtimes is synced.
@@ -176,22 +236,35 @@ struct FileSyncer {
 }
 
 impl FileSyncer {
+    /// Opens the database file, and makes the name of the database's directory durable.
     fn new(dir: &Path) -> io::Result<Self> {
         let db = File::options().read(true).write(true).open(dir.join("db"))?;
-        Ok(Self { dir: dir.to_path_buf(), db, changed: None, settled: false })
+        if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            sync_path(parent)?;
+        }
+        let dirs = [dir.to_path_buf(), dir.join("blobs")];
+        Ok(Self { dirs, db, synced: Default::default(), changed: None, settled: false })
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn sync_database_file(&self) -> io::Result<()> {
         if failpoints::is(Bug::SkipFdatasync) {
             return Ok(());
         }
-        self.db.sync_data()?;
-        self.sync_names_if_changed(Instant::now()).map(drop)
+        inject_io_error(self.db.sync_data())
     }
 
-    /// Syncs the small files and directories if they may have changed. Returns whether it synced them.
+    fn mtimes(&self) -> [Option<SystemTime>; 2] {
+        self.dirs.each_ref().map(|dir| fs::metadata(dir).and_then(|about| about.modified()).ok())
+    }
+
+    /// Whether a directory has certainly changed. A change within one [`TICK`] of the previous one may be missed.
+    fn mtime_changed(&self) -> bool {
+        self.changed.is_none_or(|(known, _)| known != self.mtimes())
+    }
+
+    /// Syncs new files and their directories if there may be any. Returns whether it looked for them.
     fn sync_names_if_changed(&mut self, now: Instant) -> io::Result<bool> {
-        let times = [changed_at(&self.dir), changed_at(&self.dir.join("blobs"))];
+        let times = self.mtimes();
         let since = match self.changed {
             Some((known, since)) if known == times => since,
             _ => {
@@ -203,37 +276,38 @@ impl FileSyncer {
         if self.settled {
             return Ok(false);
         }
-        self.sync_names()?;
+        for (dir, synced) in self.dirs.iter().zip(&mut self.synced).filter(|(dir, _)| dir.is_dir()) {
+            sync_new_files(dir, synced)?;
+        }
         self.settled = now.duration_since(since) >= TICK;
         Ok(true)
     }
-
-    /// Syncs the small files and their directories, up to the parent of the database directory.
-    fn sync_names(&self) -> io::Result<()> {
-        for dir in [self.dir.clone(), self.dir.join("blobs")] {
-            if !dir.is_dir() {
-                continue;
-            }
-            for entry in fs::read_dir(&dir)? {
-                let path = entry?.path();
-                match File::open(&path) {
-                    Ok(file) if path.is_file() => file.sync_all()?,
-                    // sled may remove its old snapshot files at any time.
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
-            }
-            File::open(&dir)?.sync_all()?;
-        }
-        match self.dir.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
-            _ => Ok(()),
-        }
-    }
 }
 
-fn changed_at(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).and_then(|m| m.modified()).ok()
+/// Syncs the entries of `dir` that are not in `synced`, and `dir` itself if there are any. Then updates `synced`.
+fn sync_new_files(dir: &Path, synced: &mut HashSet<OsString>) -> io::Result<()> {
+    let names: HashSet<OsString> =
+        fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<_>>()?;
+    let new: Vec<&OsString> = names.difference(synced).collect();
+    for name in &new {
+        match sync_path(&dir.join(name)) {
+            // sled may remove an obsolete file at any time.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    if !new.is_empty() {
+        sync_path(dir)?;
+    }
+    *synced = names;
+    Ok(())
+}
+
+fn sync_path(path: &Path) -> io::Result<()> {
+    if failpoints::is(Bug::SkipFdatasync) {
+        return Ok(());
+    }
+    inject_io_error(File::open(path)?.sync_all())
 }
 
 /// Removes the temporary file that sled leaves when it is killed while opening. The file holds no needed data and makes
@@ -251,6 +325,7 @@ fn remove_unfinished_snapshots(dir: &Path) -> io::Result<()> {
 
 fn into_io(error: sled::Error) -> io::Error {
     match error {
+        sled::Error::Io(error) if error.to_string().starts_with("could not acquire lock") => in_use(),
         sled::Error::Io(error) => error,
         other => io::Error::new(io::ErrorKind::InvalidData, other.to_string()),
     }

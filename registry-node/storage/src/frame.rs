@@ -12,8 +12,7 @@
 
 use bytes::Bytes;
 
-/// The maximum frame size. Up to format 2, frames were stored in sled, which puts a value above 128 KiB into a separate
-/// file that it never syncs.
+/// The maximum frame size.
 pub const FRAME_BYTES_MAX: usize = 96 << 10;
 /// Entries are packed into one frame up to this size, and a larger entry gets its own frame. Reading an entry reads its
 /// whole frame.

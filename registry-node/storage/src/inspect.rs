@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    FORMAT, Purged, Slot, Snapshot,
+    FORMAT, Purged, Slot, Snapshot, StoreKind,
     database::Database,
     directory::{DATABASE, MANIFEST_FILE},
     disk::{Disk, Tree, catch_panic},
@@ -28,8 +28,8 @@ const VOTE_1_KEY: &[u8] = b"vote";
 /// The files that a running node holds a lock on.
 const LOCKED: [&str; 2] = ["lock", "sled/db"];
 /// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
-const RELEASE_WITHIN: Duration = Duration::from_secs(60);
-const RELEASE_POLL: Duration = Duration::from_millis(2);
+pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const RELEASE_POLL: Duration = Duration::from_millis(2);
 
 /// Why a store could not be inspected.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +73,8 @@ pub struct Inspection {
     pub files: Vec<(PathBuf, u64)>,
     /// The format version of the store.
     pub format: Option<u32>,
+    /// The log store that a node uses for this directory.
+    pub log_store: Option<StoreKind>,
     /// [`Slot::Vote`].
     pub vote: Option<Vec<u8>>,
     /// [`Slot::Committed`].
@@ -163,8 +165,12 @@ impl Inspection {
         let copy = tempfile::tempdir()?;
         let copy = copy.path().join(DATABASE);
         copy_all(&dir.join(DATABASE), &copy)?;
-        match catch_panic(|| Database::open(&copy, damage)) {
-            Ok(disk) => self.take(&disk, manifest_state),
+        let kind = self.log_store.unwrap_or(StoreKind::Journal);
+        match catch_panic(|| Database::open(&copy, kind, damage)) {
+            Ok(disk) => {
+                self.log_store = Some(disk.kind());
+                self.take(&disk, manifest_state);
+            }
             Err(error) => self.add_corruption(DATABASE, format!("the database cannot be opened: {error}")),
         }
         Ok(())
@@ -178,6 +184,7 @@ impl Inspection {
         };
         match Manifest::read(&bytes) {
             Ok(manifest) => {
+                self.log_store = Some(manifest.kind);
                 if manifest.torn {
                     let what = "one of the two slots is unreadable: it was torn by a crash or is damaged";
                     add(&mut self.notes, MANIFEST_FILE, what);
@@ -366,7 +373,8 @@ impl Inspection {
                 }
                 self.add_corruption(location, what);
             }
-            last = frame.ok();
+            // The log need not continue a purged frame that is not removed yet.
+            last = frame.ok().filter(|frame| frame.last() >= begin);
             if let Some(frame) = &last {
                 next = next.max(frame.last() + 1);
                 ends.insert(frame.last() + 1, frame.crc);

@@ -1,24 +1,27 @@
 //! Durable storage for a node's Raft log, vote, metadata and snapshots, all handled as opaque bytes and indices.
 //!
-//! One thread owns the database (`writer`). It writes all queued jobs as one batch with one fsync (`journal`).
-//! Snapshots are stored in sled (`disk`), and `database` combines the two. The log consists of checksummed, chained
+//! One thread owns the database (`writer`). It writes all queued jobs as one batch with one fsync. The database is sled
+//! (`disk`), optionally with the log in a `journal` beside it (`database`). The log consists of checksummed, chained
 //! frames (`frame`), and a small file beside the database records what is durable (`manifest`). Opening a store
 //! verifies all of this (`recovery`). The store then opens unchanged, enters quarantine or fails to open, so a damaged
 //! store is never mistaken for an intact one. See `docs/storage.md`.
 
 mod database;
+mod defragment;
 mod directory;
 mod disk;
 mod frame;
 mod fsync_latency;
 mod inspect;
 mod journal;
+mod kind;
 mod manifest;
 #[cfg(any(test, feature = "test-support"))]
 #[doc(hidden)]
 pub mod memory;
 mod recovery;
 mod schema;
+mod sled_log;
 mod space;
 #[cfg(test)]
 mod tests;
@@ -42,19 +45,21 @@ use tokio::sync::{mpsc, oneshot};
 use self::writer::Job;
 pub use self::{
     database::Database,
+    defragment::SLED_SPACE_FACTOR,
     directory::Directory,
     disk::{Backend, Disk, Tree},
     frame::ENTRY_BYTES_MAX,
     fsync_latency::{FsyncLatency, FsyncObserver, NoMetrics},
     inspect::{Corruption, InspectError, Inspection, await_release, hold, inspect_dir},
     journal::Damage,
+    kind::StoreKind,
     recovery::Verifier,
     space::{BALLAST, Full, Space},
 };
 
-/// The format version of the store directory. An older binary refuses a newer directory. Format 1 had no manifest and
-/// unnumbered votes. Format 2 kept the log and the metadata in sled.
-pub const FORMAT: u32 = 3;
+/// The highest directory format that this binary reads. Format 1 has no manifest and unnumbered votes, and format 2
+/// does not record a log store. See [`StoreKind::format`] for the formats that this binary writes.
+pub const FORMAT: u32 = StoreKind::Sled.format();
 
 /// Capacity of the writer's job queue. Callers wait when it is full.
 const QUEUE: usize = 4_096;
@@ -110,6 +115,20 @@ pub enum Error {
         count: u32,
         /// A description of the damage to the current database.
         what: String,
+    },
+    /// The directory uses another log store than the requested one.
+    #[error(
+        "--log-store is {requested}, but {} uses the {recorded} log store and cannot be converted. Nothing was changed. \
+         Set --log-store (REGISTRY_LOG_STORE) to {recorded} or remove it. To change the store, replace this node: \
+         `registry-node --id NEW --dir NEW_DIR --log-store {requested} --join HOST:PEER_PORT`", .dir.display()
+    )]
+    OtherLogStore {
+        /// The store directory.
+        dir: PathBuf,
+        /// The log store of the directory.
+        recorded: StoreKind,
+        /// The log store that the caller requested.
+        requested: StoreKind,
     },
     /// The store was written by a newer binary.
     #[error("the store in {} has format {found}, but this binary supports only up to {FORMAT}: run the newer binary", .dir.display())]
@@ -226,6 +245,7 @@ pub struct Store {
     /// See [`Store::bytes_since_snapshot`].
     ahead: Arc<AtomicU64>,
     fsync_latency: FsyncLatency,
+    kind: StoreKind,
 }
 
 impl Store {
@@ -238,8 +258,20 @@ impl Store {
         metrics: Arc<dyn FsyncObserver>,
         on_failure: impl FnOnce(&io::Error) + Send + 'static,
     ) -> Result<(Self, Recovered), Error> {
+        Self::open_as(dir, None, verifier, metrics, on_failure)
+    }
+
+    /// Like [`Store::open`], with the log store of a new directory. Fails with [`Error::OtherLogStore`] if an existing
+    /// directory uses the other one. `None` accepts either, and creates the default.
+    pub fn open_as(
+        dir: &Path,
+        kind: Option<StoreKind>,
+        verifier: Verifier<'_>,
+        metrics: Arc<dyn FsyncObserver>,
+        on_failure: impl FnOnce(&io::Error) + Send + 'static,
+    ) -> Result<(Self, Recovered), Error> {
         let io = |source| Error::Io { dir: dir.into(), source };
-        let backend = Directory::open(dir).map_err(io)?;
+        let backend = Directory::open(dir, kind)?;
         let (store, recovered, work) =
             Self::in_task(backend, dir, verifier, metrics, on_failure, || Duration::ZERO)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(io)?;
@@ -265,6 +297,7 @@ impl Store {
         F: FnOnce(&io::Error) + Send + 'static,
         L: FnMut() -> Duration + Send + 'static,
     {
+        let kind = backend.kind();
         let (writer, recovered) = recovery::open(backend, dir, verifier)?;
         let (jobs, queue) = mpsc::channel(QUEUE);
         let fsync_latency = FsyncLatency::default();
@@ -273,7 +306,7 @@ impl Store {
         let work = writer.run(queue, metrics, fsync_latency.clone(), on_failure, latency);
         let (space, saving) = (Space::unbounded(), Arc::default());
         let newest = Arc::new(Mutex::new(recovered.snapshot.as_ref().map(SnapshotHandle::of)));
-        let store = Self { jobs, committed, space, saving, newest, ahead, fsync_latency };
+        let store = Self { jobs, committed, space, saving, newest, ahead, fsync_latency, kind };
         Ok((store, recovered, work))
     }
 
@@ -285,6 +318,11 @@ impl Store {
     /// The free space on the store's disk. Callers check it before they start new work. The store itself does not.
     pub fn space(&self) -> &Space {
         &self.space
+    }
+
+    /// The log store of the directory.
+    pub fn kind(&self) -> StoreKind {
+        self.kind
     }
 
     /// Recent fsync latencies of the store's disk.
@@ -322,7 +360,8 @@ impl Store {
         self.wait(|done| Job::Truncate { from: index, done }).await
     }
 
-    /// Deletes the entries up to `purged.index`. Entries left by a crash are deleted at the next startup.
+    /// Deletes the entries up to `purged.index`. The purge position is durable on return. The frames may be removed
+    /// later, between other writes or at the next startup.
     pub async fn purge(&self, purged: Purged) -> io::Result<()> {
         self.wait(|done| Job::Purge { purged, done }).await
     }
@@ -330,6 +369,14 @@ impl Store {
     /// Like [`Store::purge`], but returns once the purge is queued. Later calls take effect after it.
     pub async fn start_purge(&self, purged: Purged) -> io::Result<()> {
         self.send(Job::Purge { purged, done: Box::new(drop) }).await
+    }
+
+    /// Returns the space of purged entries to the file system if the disk is nearly full. Does not wait for the result.
+    /// The journal needs no such call.
+    pub async fn defragment_if_full(&self) -> io::Result<()> {
+        let Err(Full { free, .. }) = self.space.for_proposals() else { return Ok(()) };
+        let snapshot_bytes = self.snapshot().map_or(0, |snapshot| snapshot.bytes);
+        self.send(Job::Defragment { snapshot_bytes, free }).await
     }
 
     /// Saves a snapshot in place of the previous one. Durable on return. Appends proceed between groups of chunks.

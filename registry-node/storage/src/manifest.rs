@@ -2,8 +2,8 @@
 //!
 //! A journal that has lost its end looks like a shorter journal, and sled opens damaged files without an error. At
 //! startup the database is therefore compared with the manifest, which records the durable end of the log, the checksum
-//! of the last frame, the newest vote, the node's identity and the quarantine state. The manifest never records more
-//! than is durable in the database: it is written after the fsync, and lowered before a truncation.
+//! of the last frame, the newest vote, the node's identity, the log store and the quarantine state. The manifest never
+//! records more than is durable in the database: it is written after the fsync, and lowered before a truncation.
 //!
 //! The file has two slots of [`SLOT_BYTES`], each an envelope with one [`Record`]. The slot with the higher count is
 //! current. All writes until the next sync go to the slot that was *not* synced last, so a power failure cannot tear
@@ -16,7 +16,7 @@ use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::disk::Backend;
+use super::{StoreKind, disk::Backend};
 
 /// The size of a slot. It is one page, so writing one slot never tears the other.
 pub const SLOT_BYTES: usize = 4_096;
@@ -26,7 +26,14 @@ pub const SYNC_EVERY: Duration = Duration::from_millis(100);
 /// The maximum length of a reason in bytes, so that the record fits in a slot.
 const WHY_BYTES_MAX: usize = 1_024;
 
-const VERSION: u16 = 1;
+/// The envelope version of a slot, which names the log store. The sled store's equals its directory format, because a
+/// binary without that store reports an unknown version as the directory's format, before it opens the database.
+const fn version(kind: StoreKind) -> u16 {
+    match kind {
+        StoreKind::Journal => 1,
+        StoreKind::Sled => 4,
+    }
+}
 
 /// Where the durable log ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +68,7 @@ pub enum State {
     },
 }
 
-/// The contents of a slot. The layout is frozen for version 1.
+/// The contents of a slot. The layout is frozen, and the same in versions 1 and 4.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// A write counter. The slot with the higher count is newer.
@@ -135,6 +142,8 @@ pub enum Unreadable {
 /// The current record and the state of the two slots.
 #[derive(Debug)]
 pub struct Manifest {
+    /// The directory's log store.
+    pub kind: StoreKind,
     /// The record to write next.
     pub record: Record,
     /// The record written last.
@@ -156,7 +165,7 @@ impl Manifest {
             decode(&bytes[..bytes.len().min(SLOT_BYTES)])
         };
         let (newest, other) = match (slot(0), slot(1)) {
-            (Ok(a), Ok(b)) if a.count >= b.count => ((0, a), Ok(b)),
+            (Ok(a), Ok(b)) if a.1.count >= b.1.count => ((0, a), Ok(b)),
             (Err(envelope::Error::Version { found, .. }), _)
             | (_, Err(envelope::Error::Version { found, .. })) => {
                 return Err(Unreadable::Newer(found));
@@ -167,19 +176,20 @@ impl Manifest {
             (a, Ok(b)) => ((1, b), a),
             (Ok(a), b) => ((0, a), b),
         };
-        let (synced_slot, record) = newest;
+        let (synced_slot, (kind, record)) = newest;
         let torn = other.is_err();
-        Ok(Self { written: record.clone(), record, synced_slot, synced_at: None, ahead: false, torn })
+        Ok(Self { kind, written: record.clone(), record, synced_slot, synced_at: None, ahead: false, torn })
     }
 
     /// Creates the file with `record` in both slots.
-    pub fn create(record: Record, backend: &mut impl Backend) -> io::Result<Self> {
+    pub fn create(kind: StoreKind, record: Record, backend: &mut impl Backend) -> io::Result<Self> {
         let mut bytes = vec![0; 2 * SLOT_BYTES];
-        let slot = encode(&record)?;
+        let slot = encode(kind, &record)?;
         bytes[..slot.len()].copy_from_slice(&slot);
         bytes[SLOT_BYTES..SLOT_BYTES + slot.len()].copy_from_slice(&slot);
         backend.create_manifest(&bytes)?;
         Ok(Self {
+            kind,
             written: record.clone(),
             record,
             synced_slot: 0,
@@ -195,7 +205,8 @@ impl Manifest {
             return Ok(());
         }
         self.record.count = self.written.count + 1;
-        backend.write_manifest((1 - self.synced_slot) * SLOT_BYTES as u64, &encode(&self.record)?)?;
+        backend
+            .write_manifest((1 - self.synced_slot) * SLOT_BYTES as u64, &encode(self.kind, &self.record)?)?;
         self.written.clone_from(&self.record);
         self.ahead = true;
         Ok(())
@@ -224,8 +235,8 @@ impl Manifest {
     }
 }
 
-fn encode(record: &Record) -> io::Result<Vec<u8>> {
-    let bytes = envelope::seal(Kind::MANIFEST, VERSION, record);
+fn encode(kind: StoreKind, record: &Record) -> io::Result<Vec<u8>> {
+    let bytes = envelope::seal(Kind::MANIFEST, version(kind), record);
     match bytes.len() {
         ..=SLOT_BYTES => Ok(bytes),
         len => Err(io::Error::new(
@@ -235,8 +246,9 @@ fn encode(record: &Record) -> io::Result<Vec<u8>> {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Record, envelope::Error> {
-    let (version, payload, _) = envelope::open_prefix(bytes, Kind::MANIFEST)?;
-    envelope::require_version(Kind::MANIFEST, version, VERSION)?;
-    envelope::decode(payload)
+fn decode(bytes: &[u8]) -> Result<(StoreKind, Record), envelope::Error> {
+    let (found, payload, _) = envelope::open_prefix(bytes, Kind::MANIFEST)?;
+    let kind = if found == version(StoreKind::Sled) { StoreKind::Sled } else { StoreKind::Journal };
+    envelope::require_version(Kind::MANIFEST, found, version(kind))?;
+    Ok((kind, envelope::decode(payload)?))
 }

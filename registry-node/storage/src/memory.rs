@@ -217,6 +217,10 @@ impl Disk for Memory {
 impl Backend for Memory {
     type Disk = Self;
 
+    fn kind(&self) -> crate::StoreKind {
+        crate::StoreKind::Sled
+    }
+
     fn has_database(&self) -> io::Result<bool> {
         Ok(!self.contents().now.is_empty())
     }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use tracing::{error, info, warn};
 
 use super::{
-    Error, FORMAT, Purged, Quarantine, Recovered, Slot, Snapshot,
+    Error, FORMAT, Purged, Quarantine, Recovered, Slot, Snapshot, StoreKind,
     database::Newer,
     directory::{DATABASE, MANIFEST_FILE},
     disk::{Backend, Disk, Tree, catch_panic},
@@ -111,6 +111,13 @@ impl<M: Backend> Recovery<'_, M> {
 
     /// Opens a new directory or one of format 1.
     fn without_manifest(mut self) -> Result<(Writer<M>, Recovered), Error> {
+        let kind = self.backend.kind();
+        if kind == StoreKind::Sled && !self.backend.has_database().map_err(|e| self.io(e))? {
+            // Record the store first. After a crash, a sled database without a manifest would count as format 1.
+            let manifest =
+                Manifest::create(kind, Record::default(), &mut self.backend).map_err(|e| self.io(e))?;
+            return self.open_with_manifest(manifest);
+        }
         let found = catch_panic(|| {
             let disk = self.backend.open()?;
             let format = read_format(&disk)?;
@@ -135,7 +142,7 @@ impl<M: Backend> Recovery<'_, M> {
         // Data in format 1 may never have been synced.
         let mut disk = disk;
         disk.sync().map_err(|e| self.io(e))?;
-        let manifest = Manifest::create(record, &mut self.backend).map_err(|e| self.io(e))?;
+        let manifest = Manifest::create(kind, record, &mut self.backend).map_err(|e| self.io(e))?;
         self.finished(manifest, disk, found)
     }
 
@@ -163,8 +170,10 @@ impl<M: Backend> Recovery<'_, M> {
         found: Verified,
     ) -> Result<(Writer<M>, Recovered), Error> {
         let Verified { contents, versioned_vote, mut recovered, leftover, format } = found;
-        if let Some(old) = format.filter(|format| *format < FORMAT) {
-            info!(dir = %self.dir.display(), "the store has format {old}: migrating it to {FORMAT}");
+        let current = manifest.kind.format();
+        let outdated = format.is_none_or(|format| format < current);
+        if let Some(old) = format.filter(|_| outdated) {
+            info!(dir = %self.dir.display(), "the store has format {old}: migrating it to {current}");
         }
         let tidied = catch_panic(|| {
             // Remove frames from both ends inwards, so that a crash leaves no gap.
@@ -173,16 +182,16 @@ impl<M: Backend> Recovery<'_, M> {
             }
             // A crash between chunks and pointer leaves chunks that the next generation would be mixed with.
             drop_old_chunks(&mut disk, contents.snapshot_generation)?;
-            if format != Some(FORMAT) {
+            if outdated {
                 if let Some(versioned_vote) = &versioned_vote {
                     disk.put(Tree::Meta, Slot::Vote.key(), &seal(versioned_vote))?;
                 }
-                disk.put(Tree::Meta, FORMAT_KEY, &seal(&FORMAT))?;
+                disk.put(Tree::Meta, FORMAT_KEY, &seal(&current))?;
             }
-            if !leftover.torn.is_empty() || format != Some(FORMAT) {
+            if !leftover.torn.is_empty() || outdated {
                 disk.sync()?;
             }
-            if format.is_some_and(|format| format < FORMAT) {
+            if outdated && format.is_some() {
                 disk.remove(Tree::Meta, VOTE_1_KEY)?;
             }
             // The database is ahead of the manifest if a crash came between its fsync and the manifest update.
@@ -261,7 +270,7 @@ impl<M: Backend> Recovery<'_, M> {
         if let Some(identity) = &record.identity {
             disk.put(Tree::Meta, Slot::Identity.key(), identity)?;
         }
-        disk.put(Tree::Meta, FORMAT_KEY, &seal(&FORMAT))?;
+        disk.put(Tree::Meta, FORMAT_KEY, &seal(&manifest.kind.format()))?;
         disk.sync()?;
         record.floor = record.durable_end();
         if record.vote_before.is_none() {
@@ -427,10 +436,8 @@ fn verify_log(
         }
         let bytes = value.len();
         match verify_frame(key, value, last.as_ref(), begin) {
-            Ok(frame) if frame.last() < begin => {
-                leftover.purged.push(key);
-                last = Some(frame);
-            }
+            // The log need not continue a purged frame: it may have restarted after a snapshot or a truncation.
+            Ok(frame) if frame.last() < begin => leftover.purged.push(key),
             Ok(frame) => {
                 let extent = Extent { last: frame.last(), bytes, previous: frame.previous, crc: frame.crc };
                 contents.frames.insert(key, extent);

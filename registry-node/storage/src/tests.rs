@@ -8,7 +8,8 @@ use proptest::prelude::*;
 use tokio::task::JoinHandle;
 
 use super::{
-    Damage, Database, Directory, Disk, Error, FORMAT, Purged, Recovered, Slot, Snapshot, Store, Tree,
+    Damage, Database, Directory, Disk, Error, FORMAT, Purged, Recovered, Slot, Snapshot, Store, StoreKind,
+    Tree,
     disk::Sled,
     frame::{self, FRAME_BYTES_MAX},
     journal::Journal,
@@ -19,6 +20,7 @@ use crate::{NoMetrics, memory::Memory};
 
 pub(super) mod calls;
 mod crash;
+mod log_stores;
 
 /// Opens a store and runs its writer on a thread, as [`Store::open`] does.
 fn open_with(
@@ -426,7 +428,7 @@ fn a_newer_format_is_refused() {
     let mut disk = Memory::default();
     disk.put(Tree::Meta, b"format", &crate::schema::seal(&(FORMAT + 1))).expect("put");
     let error = open(&disk).expect_err("newer").to_string();
-    assert!(error.contains("format 4") && error.contains("newer binary"), "{error}");
+    assert!(error.contains("format 5") && error.contains("newer binary"), "{error}");
 }
 
 #[test]
@@ -471,30 +473,36 @@ async fn failure_is_reported_to_all_pending_writes() {
 
 #[test]
 fn data_survives_restart_and_kill_during_open() {
-    run(async {
-        let dir = tempfile::tempdir().expect("tempdir");
-        let (store, found) =
-            Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |_| ()).expect("an empty directory");
-        assert_eq!(found, Recovered::default());
-        append(&store, 0..500).await.expect("appended");
-        store.put(Slot::Vote, b"vote".to_vec()).await.expect("stored");
-        store
-            .save_snapshot(Snapshot { index: 499, meta: b"m".to_vec(), chunks: vec![entry(7)] })
-            .await
-            .expect("saved");
-        store.purge(Purged { index: 99, log_id: b"p".to_vec() }).await.expect("purged");
-        store.truncate_from(450).await.expect("truncated");
-        drop(store);
-        // sled leaves this file when it is killed while opening.
-        let leftover = dir.path().join("sled/snap.FFFFFFFFFFFFFFFF.generating");
-        let (store, found) = retry_open(|| {
-            std::fs::write(&leftover, b"").expect("writable");
-            Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |_| ())
+    for kind in StoreKind::ALL {
+        run(async {
+            let dir = tempfile::tempdir().expect("tempdir");
+            let (store, found) =
+                Store::open_as(dir.path(), Some(kind), &|_| Ok(()), Arc::new(NoMetrics), |_| ())
+                    .expect("an empty directory");
+            assert_eq!(found, Recovered::default());
+            append(&store, 0..500).await.expect("appended");
+            store.put(Slot::Vote, b"vote".to_vec()).await.expect("stored");
+            store
+                .save_snapshot(Snapshot { index: 499, meta: b"m".to_vec(), chunks: vec![entry(7)] })
+                .await
+                .expect("saved");
+            store.purge(Purged { index: 99, log_id: b"p".to_vec() }).await.expect("purged");
+            store.truncate_from(450).await.expect("truncated");
+            drop(store);
+            // sled leaves this file when it is killed while opening.
+            let leftover = dir.path().join("sled/snap.FFFFFFFFFFFFFFFF.generating");
+            let (store, found) = retry_open(|| {
+                std::fs::write(&leftover, b"").expect("writable");
+                Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |_| ())
+            });
+            assert_eq!((found.log.clone(), found.vote.as_deref()), (100..450, Some(&b"vote"[..])));
+            assert_eq!(found.snapshot.expect("a snapshot").chunks, [entry(7)]);
+            assert_eq!(
+                store.read(100..450).await.expect("readable"),
+                (100..450).map(entry).collect::<Vec<_>>()
+            );
         });
-        assert_eq!((found.log.clone(), found.vote.as_deref()), (100..450, Some(&b"vote"[..])));
-        assert_eq!(found.snapshot.expect("a snapshot").chunks, [entry(7)]);
-        assert_eq!(store.read(100..450).await.expect("readable"), (100..450).map(entry).collect::<Vec<_>>());
-    });
+    }
 }
 
 #[test]
@@ -512,13 +520,20 @@ fn manifest_encoding_is_stable() {
         vote_before: None,
     };
     let mut disk = Memory::default();
-    Manifest::create(record.clone(), &mut disk).expect("created");
+    Manifest::create(StoreKind::Journal, record.clone(), &mut disk).expect("created");
     let bytes = super::Backend::read_manifest(&disk).expect("readable").expect("exists");
     let length = bytes.iter().rposition(|byte| *byte != 0).expect("a record") + 1 - manifest::SLOT_BYTES;
     let hex: String = bytes[..length].iter().map(|byte| format!("{byte:02x}")).collect();
     expect_test::expect!["464c5558090001005a000000dbe4f530070000000000000001000000000000002a00000000000000efbeadde280000000000000003000000000000000101000000000000007601020000000000000069640003000000030000000000000062697429"].assert_eq(&hex);
     assert_eq!(bytes[..manifest::SLOT_BYTES], bytes[manifest::SLOT_BYTES..]);
     assert_eq!(Manifest::read(&bytes).expect("open").record, record);
+
+    // The sled store's slots differ only in the version and the checksum. A binary without that store refuses version 4.
+    Manifest::create(StoreKind::Sled, record.clone(), &mut disk).expect("created");
+    let sled = super::Backend::read_manifest(&disk).expect("readable").expect("exists");
+    assert_eq!((&sled[..8], &sled[16..length]), (&b"FLUX\x09\0\x04\0"[..], &bytes[16..length]));
+    let read = Manifest::read(&sled).expect("open");
+    assert_eq!((read.kind, read.record), (StoreKind::Sled, record));
 }
 
 /// The encoding of the store's own metadata must never change.
@@ -529,7 +544,7 @@ fn metadata_encoding_is_stable() {
     let purged = Purged { index: 40, log_id: b"up to here".to_vec() };
     let versioned_vote = VersionedVote { number: 7, vote: b"v".to_vec() };
     let sealed = [
-        ("format", crate::schema::seal(&FORMAT)),
+        ("format", crate::schema::seal(&StoreKind::Journal.format())),
         ("ballot", crate::schema::seal(&versioned_vote)),
         ("purge mark", crate::schema::seal(&purged)),
         ("snapshot pointer", crate::schema::seal(&pointer)),
@@ -776,15 +791,17 @@ fn interrupted_migration_from_sled_resumes() {
             journal.put(Tree::Log, &[9; 8], b"half").and_then(|()| journal.sync()).expect("written");
         }),
         ("before the rename", |sled| {
-            drop(Database::open(sled, Damage::Refused).expect("migrated"));
+            drop(Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated"));
             std::fs::rename(sled.join("journal"), sled.join("journal.new")).expect("exists");
         }),
         ("before anything was verified", |sled| {
-            drop(Database::open(sled, Damage::Refused).expect("migrated"))
+            drop(Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated"))
         }),
         ("while sled was cleared", |sled| {
-            let mut database = Database::open(sled, Damage::Refused).expect("migrated");
-            database.put(Tree::Meta, b"format", &crate::schema::seal(&FORMAT)).expect("written");
+            let mut database = Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated");
+            database
+                .put(Tree::Meta, b"format", &crate::schema::seal(&StoreKind::Journal.format()))
+                .expect("written");
             // Not synced, so the journal does not contain the new format marker.
         }),
     ];
@@ -819,7 +836,7 @@ fn interrupted_migration_from_sled_resumes() {
             let read = run(store.read(0..30)).expect("readable");
             assert_eq!(read, (0..30).map(entry).collect::<Vec<_>>(), "{when}");
         }
-        assert_eq!(mark(&sled), (1, Some(crate::schema::seal(&FORMAT))), "{when}");
+        assert_eq!(mark(&sled), (1, Some(crate::schema::seal(&StoreKind::Journal.format()))), "{when}");
     }
 }
 
@@ -827,7 +844,7 @@ fn interrupted_migration_from_sled_resumes() {
 #[test]
 fn removal_frees_space_without_another_write() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let mut database = Database::open(dir.path(), Damage::Refused).expect("created");
+    let mut database = Database::open(dir.path(), StoreKind::Journal, Damage::Refused).expect("created");
     let files = || std::fs::read_dir(dir.path().join("journal")).expect("readable").count();
     let keys = (0..40).map(u64::to_be_bytes);
     for key in keys.clone() {
@@ -872,7 +889,8 @@ fn format_2(dir: &Path) {
         identity: Some(b"us".to_vec()),
         ..Record::default()
     };
-    Manifest::create(record, &mut Directory::open(dir).expect("lock directory")).expect("created");
+    let mut directory = Directory::open(dir, None).expect("lock directory");
+    Manifest::create(StoreKind::Journal, record, &mut directory).expect("created");
 }
 
 /// Writes the data common to both formats. Returns the checksum of the last frame.

@@ -1,7 +1,7 @@
 //! The thread that owns the database. It drains the job queue, writes the batch, syncs once and notifies the callers.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io,
     ops::Range,
     sync::{Arc, Mutex, PoisonError},
@@ -15,8 +15,8 @@ use tokio::{
 };
 
 use super::{
-    Completion, Purged, Slot,
-    disk::{Backend, Disk, Tree, catch_panic, invalid_data},
+    Completion, Purged, Slot, StoreKind,
+    disk::{Backend, CHANGE_OVERHEAD_BYTES, Disk, Tree, catch_panic, invalid_data},
     frame::{self, PACK_BYTES},
     fsync_latency::{FsyncLatency, FsyncObserver},
     manifest::{self, DurableEnd, Manifest, State},
@@ -28,6 +28,13 @@ pub(super) const CHUNKS_AT_ONCE: usize = 64;
 
 /// The maximum number of jobs per fsync. This bounds how long the first job of a batch waits.
 const BATCH: usize = 4_096;
+
+/// The size of the purged frames that one batch removes from sled, in addition to the size of its appends. sled rewrites
+/// pages to remove keys, so removing a whole purge at once could delay appends beyond the election timeout. Unit tests
+/// use a small size to spread every purge over several batches.
+const PURGE_BYTES: usize = if cfg!(test) { 1 } else { 64 << 10 };
+/// How long the writer waits for a job before it removes more purged frames.
+const PURGE_PAUSE: Duration = Duration::from_millis(1);
 
 /// A request to the writer.
 pub(super) enum Job {
@@ -93,6 +100,11 @@ pub(super) enum Job {
     Alone {
         alone: bool,
     },
+    Defragment {
+        snapshot_bytes: u64,
+        /// The free space of the disk in bytes.
+        free: u64,
+    },
 }
 
 impl Job {
@@ -111,7 +123,8 @@ impl Job {
             | Self::LoadChunks { .. }
             | Self::Read { .. }
             | Self::Rejoin { .. }
-            | Self::Alone { .. } => None,
+            | Self::Alone { .. }
+            | Self::Defragment { .. } => None,
         }
     }
 }
@@ -178,6 +191,10 @@ pub(super) struct Writer<M: Backend> {
     last_generation: u64,
     /// Generations whose chunks can be deleted.
     stale: Vec<Generation>,
+    /// The keys and sizes of the purged frames that are still in the database, oldest first.
+    purged_frames: VecDeque<(u64, usize)>,
+    /// The size of the frames written in this batch.
+    appended_bytes: usize,
     /// Whether something was written that a caller waits for.
     dirty: bool,
     /// Whether the manifest must be synced before the callers are notified.
@@ -199,6 +216,8 @@ impl<M: Backend> Writer<M> {
             pending_commit: PendingCommit::default(),
             saving: None,
             stale: Vec::new(),
+            purged_frames: VecDeque::new(),
+            appended_bytes: 0,
             dirty: false,
             sync_manifest: false,
         }
@@ -228,7 +247,8 @@ impl<M: Backend> Writer<M> {
     ) {
         let mut jobs = Vec::with_capacity(BATCH);
         loop {
-            let due = self.manifest.due();
+            let purging = !self.purged_frames.is_empty();
+            let due = if purging { Some(Instant::now() + PURGE_PAUSE) } else { self.manifest.due() };
             let taken = match due {
                 None => Some(queue.recv_many(&mut jobs, BATCH).await),
                 Some(due) => tokio::time::timeout_at(due, queue.recv_many(&mut jobs, BATCH)).await.ok(),
@@ -239,9 +259,9 @@ impl<M: Backend> Writer<M> {
             let mut left = jobs.drain(..);
             let result = catch_panic(|| match taken {
                 // The log is idle, and the manifest is due for a sync.
-                None => self.manifest.sync(&mut self.backend),
+                None if !purging => self.manifest.sync(&mut self.backend),
                 Some(0) => self.end(),
-                Some(_) => self.run_batch(&mut left, &mut waiting),
+                _ => self.run_batch(&mut left, &mut waiting),
             });
             if let Err(error) = &result {
                 on_failure(error);
@@ -275,6 +295,8 @@ impl<M: Backend> Writer<M> {
         waiting: &mut Vec<Completion>,
     ) -> io::Result<()> {
         jobs.try_for_each(|job| self.execute(job, waiting))?;
+        self.write_pending()?;
+        self.remove_purged_frames()?;
         self.fsync()?;
         self.durable_end()
     }
@@ -370,6 +392,12 @@ impl<M: Backend> Writer<M> {
                 let rejoined = self.rejoin(regardless)?;
                 let _ = reply.send(rejoined); // a cancelled caller retries
             }
+            // Wait for the end of a purge or of a snapshot, which changes the live data. The caller asks again later.
+            Job::Defragment { .. } if !self.purged_frames.is_empty() || self.saving.is_some() => {}
+            Job::Defragment { snapshot_bytes, free } => {
+                let log_bytes: usize = self.contents.frames.values().map(|extent| extent.bytes).sum();
+                self.disk.defragment(log_bytes as u64 + snapshot_bytes, free)?;
+            }
             Job::Alone { alone } => {
                 self.manifest.record.alone = alone;
                 self.sync_manifest = true;
@@ -448,6 +476,7 @@ impl<M: Backend> Writer<M> {
         let (bytes, crc) = frame::encode(first, previous, entries);
         self.disk.put(Tree::Log, &first.to_be_bytes(), &bytes)?;
         let (last, bytes) = (first + entries.len() as u64 - 1, bytes.len());
+        self.appended_bytes += bytes + CHANGE_OVERHEAD_BYTES;
         self.contents.frames.insert(first, Extent { last, bytes, previous, crc });
         Ok(())
     }
@@ -492,7 +521,7 @@ impl<M: Backend> Writer<M> {
         Ok(vec![DurableEnd { next: from, crc }, whole])
     }
 
-    /// Writes the purge position first. Frames below it are removed now or at the next startup.
+    /// Writes the purge position, and queues the frames below it for removal.
     fn purge(&mut self, purged: Purged) -> io::Result<()> {
         self.write_pending()?;
         self.dirty = true;
@@ -500,11 +529,29 @@ impl<M: Backend> Writer<M> {
         while let Some((&first, extent)) = self.contents.frames.first_key_value()
             && extent.last <= purged.index
         {
-            self.disk.remove(Tree::Log, &first.to_be_bytes())?;
+            self.purged_frames.push_back((first, extent.bytes + CHANGE_OVERHEAD_BYTES));
             self.contents.frames.remove(&first);
         }
         self.contents.begin = self.contents.begin.max(purged.index + 1);
         self.contents.next = self.contents.next.max(purged.index + 1);
+        Ok(())
+    }
+
+    /// Removes this batch's share of the purged frames. Removal keeps up with appends, so the log stays bounded. Frames
+    /// left by a shutdown or a crash are removed at the next startup.
+    fn remove_purged_frames(&mut self) -> io::Result<()> {
+        let appended = std::mem::take(&mut self.appended_bytes);
+        let mut budget = match self.manifest.kind {
+            StoreKind::Sled => PURGE_BYTES + appended,
+            StoreKind::Journal => usize::MAX,
+        };
+        while budget > 0
+            && let Some((first, bytes)) = self.purged_frames.pop_front()
+        {
+            self.dirty = true;
+            self.disk.remove(Tree::Log, &first.to_be_bytes())?;
+            budget = budget.saturating_sub(bytes);
+        }
         Ok(())
     }
 

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use registry_storage::{Directory, Error, Purged, Recovered, Slot, Snapshot, Store};
+use registry_storage::{Directory, Error, Purged, Recovered, Slot, Snapshot, Store, StoreKind};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -27,8 +27,8 @@ const CASES: u64 = 300;
 /// One case in this many is also run with a real process. That is slow, and it adds only the handling of the result,
 /// because the same code opens the store.
 const PROCESS_ONE_IN: u64 = 25;
-/// Minimum number of process cases, enough to see both outcomes.
-const PROCESS_CASES_MIN: u64 = 24;
+/// Minimum number of process cases, enough to see both outcomes with each log store.
+const PROCESS_CASES_MIN: u64 = 32;
 
 fn from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
@@ -144,7 +144,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 /// Returns the kind of a file: its path with the sequence number replaced by `N`.
 fn kind(file: &Path) -> String {
     let name = file.display().to_string();
-    let numbered = ["snap.", "journal/"].into_iter().find_map(|kind| Some((name.split_once(kind)?.0, kind)));
+    let numbered =
+        ["snap.", "journal/", "blobs/"].into_iter().find_map(|kind| Some((name.split_once(kind)?.0, kind)));
     numbered.map_or(name.clone(), |(folder, kind)| format!("{folder}{kind}N"))
 }
 
@@ -184,10 +185,10 @@ struct TestStore {
 }
 
 impl TestStore {
-    fn open(dir: &Path) -> Result<(TestStore, Recovered), Error> {
+    fn open(dir: &Path, log_store: Option<StoreKind>) -> Result<(TestStore, Recovered), Error> {
         let io = |source| Error::Io { dir: dir.into(), source };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(io)?;
-        let medium = Directory::open(dir).map_err(io)?;
+        let medium = Directory::open(dir, log_store)?;
         // The failed operation also returns the error, so the callback can ignore it.
         let on_error = |_: &io::Error| ();
         let (store, found, work) =
@@ -237,12 +238,14 @@ fn entries(count: usize, bytes: usize, rng: &mut Rng) -> Vec<Bytes> {
 
 /// An undamaged store and its expected state.
 struct Base {
+    log_store: StoreKind,
     name: &'static str,
     dir: TempDir,
     expected: Expected,
 }
 
-/// Creates stores with different histories. Each has a vote and an identity, and all but "alone" have other voters.
+/// Creates stores with different histories, for both log stores. Each has a vote and an identity, and all but "alone"
+/// have other voters.
 fn bases() -> Vec<Base> {
     let names = [
         "log",
@@ -254,14 +257,14 @@ fn bases() -> Vec<Base> {
         "in quarantine",
         "fresh",
     ];
-    names.into_iter().map(base).collect()
+    names.into_iter().flat_map(|name| StoreKind::ALL.map(|log_store| base(name, log_store))).collect()
 }
 
-fn base(name: &'static str) -> Base {
+fn base(name: &'static str, log_store: StoreKind) -> Base {
     let dir = scratch();
     let mut rng = Rng::with_seed(7);
     let mut expected = Expected::default();
-    let (mut store, _) = TestStore::open(dir.path()).expect("an empty directory");
+    let (mut store, _) = TestStore::open(dir.path(), Some(log_store)).expect("an empty directory");
     let put = |store: &TestStore, slot, value: &[u8]| {
         store.run(store.store.put(slot, value.to_vec())).expect("the write should succeed")
     };
@@ -278,7 +281,12 @@ fn base(name: &'static str) -> Base {
         }
     };
     if name != "fresh" {
-        let (appends, bytes) = if name == "two segments" { (300, 20_000) } else { (20, 900) };
+        let (appends, bytes) = match (name, log_store) {
+            ("two segments", StoreKind::Journal) => (300, 20_000),
+            // The segments of sled are smaller.
+            ("two segments", StoreKind::Sled) => (30, 20_000),
+            _ => (20, 900),
+        };
         fill(&store, &mut expected, appends, bytes);
     }
     put(&store, Slot::Vote, b"term 2");
@@ -324,7 +332,7 @@ fn base(name: &'static str) -> Base {
         // sled writes additional files when it reopens a database.
         open_when_unlocked(dir.path()).expect("sound").0.close();
     }
-    Base { name, dir, expected }
+    Base { log_store, name, dir, expected }
 }
 
 /// Returns a temporary directory, in memory if possible, because file system behaviour is not under test.
@@ -410,7 +418,7 @@ fn check_store(dir: &Path, expected: &Expected) -> Verdict {
 fn open_when_unlocked(dir: &Path) -> Result<(TestStore, Recovered), Error> {
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
-        match TestStore::open(dir) {
+        match TestStore::open(dir, None) {
             Err(Error::Io { source, .. }) if is_locked(&source) && Instant::now() < deadline => {
                 std::thread::yield_now()
             }
@@ -421,8 +429,6 @@ fn open_when_unlocked(dir: &Path) -> Result<(TestStore, Recovered), Error> {
 
 fn is_locked(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ResourceBusy
-        || error.kind() == io::ErrorKind::WouldBlock
-        || error.to_string().contains("could not acquire lock")
 }
 
 fn exact(store: &TestStore, expected: &Expected, found: &Recovered) -> Result<(), String> {
@@ -490,7 +496,7 @@ struct Case {
     verdict: Verdict,
 }
 
-/// A file kind and a fault name.
+/// A log store with a file kind, and a fault name.
 type FaultTarget = (String, &'static str);
 
 /// Maps each combination of file kind and fault to the stores and files that it applies to.
@@ -500,20 +506,24 @@ fn possible(bases: &[Base]) -> BTreeMap<FaultTarget, Vec<(usize, PathBuf)>> {
         for file in files(base.dir.path()) {
             let len = fs::metadata(base.dir.path().join(&file)).expect("the listed file should exist").len();
             for fault in Fault::possible(len) {
-                places.entry((kind(&file), fault)).or_default().push((number, file.clone()));
+                places
+                    .entry((format!("{}: {}", base.log_store, kind(&file)), fault))
+                    .or_default()
+                    .push((number, file.clone()));
             }
         }
     }
     places
 }
 
-/// Even seeds cycle through all combinations. Odd seeds damage the journal, which holds most of the data.
+/// Even seeds cycle through all combinations. Odd seeds damage the file that holds the log, in each store in turn.
 fn run_case(seed: u64, bases: &[Base], places: &BTreeMap<FaultTarget, Vec<(usize, PathBuf)>>) -> Case {
     let mut rng = Rng::with_seed(seed);
     let nth = (seed / 2) as usize % places.len();
-    let what = match seed % 2 {
-        0 => places.keys().nth(nth).expect("the index is in range").clone(),
-        _ => ("sled/journal/N".to_owned(), FAULTS[rng.usize(..FAULTS.len())]),
+    let what = match seed % 4 {
+        0 | 2 => places.keys().nth(nth).expect("the index is in range").clone(),
+        1 => ("sled: sled/db".to_owned(), FAULTS[rng.usize(..FAULTS.len())]),
+        _ => ("journal: sled/journal/N".to_owned(), FAULTS[rng.usize(..FAULTS.len())]),
     };
     let (base, file) = &places[&what][rng.usize(..places[&what].len())];
     let (base, (kind, fault)) = (&bases[*base], what);
@@ -582,7 +592,7 @@ async fn corruption_in_any_file_is_never_silent() {
     let mut report = format!("{count} cases from seed {first}\n");
     tally
         .iter()
-        .for_each(|((kind, verdict), count)| report += &format!("  {kind:<24} {verdict:<12} {count}\n"));
+        .for_each(|((kind, verdict), count)| report += &format!("  {kind:<36} {verdict:<12} {count}\n"));
     println!("{report}");
     let bad: Vec<_> = cases.iter().filter(|case| matches!(case.verdict, Verdict::Bad(_))).collect();
     let lines = bad.iter().map(|case| {
@@ -608,55 +618,58 @@ async fn corruption_in_any_file_is_never_silent() {
 /// The process serves exactly the registered instances, or exits with code 78 and logs the remedy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_damaged_directory_serves_everything_or_exits_78() {
-    let mut cluster = Cluster::start(1, &["--snapshot-every", "20", "--log-keep", "5"]).await;
-    let rest = cluster.nodes[0].rest.clone();
-    let mut registered = Vec::new();
-    for number in 0..50 {
-        let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000, "version": "v".repeat(number) });
-        let reply = call("PUT", &format!("{rest}/v1/instances/i{number:02}"), &body.to_string()).await;
-        assert_eq!(reply.status, 201, "{}", reply.json());
-        registered.push((format!("i{number:02}"), "v".repeat(number)));
-    }
-    cluster.nodes[0].kill();
-    cluster.nodes[0].spawn();
-    cluster.wait_ready().await;
-    cluster.nodes[0].kill();
-    let home = cluster.nodes[0].dir();
-    let whole = scratch();
-    copy(&home, whole.path());
-    let first = from_env("CORRUPTION_SEED", 1);
-    let mut outcomes: BTreeMap<&str, usize> = BTreeMap::new();
-    let count = (from_env("CORRUPTION_CASES", CASES) / PROCESS_ONE_IN).max(PROCESS_CASES_MIN);
-    for seed in first..first + count {
-        fs::remove_dir_all(&home).expect("the data directory should exist");
-        copy(whole.path(), &home);
-        let mut rng = Rng::with_seed(seed);
-        let files = files(&home);
-        let file = match rng.bool() {
-            true => home.join("sled/journal/00000001"),
-            false => home.join(&files[rng.usize(..files.len())]),
-        };
-        let fault = Fault::draw(&file, &mut rng);
-        fault.inject(&file).expect("the fault should apply to the file");
-        let what = format!("CORRUPTION_SEED={seed} ({}, {fault:?})", file.display());
-        let logged = cluster.nodes[0].log().len();
-        cluster.nodes[0].spawn();
-        match cluster.nodes[0].ready_or_exit().await {
-            None => {
-                assert_eq!(listed(&rest).await, registered, "{what}");
-                *outcomes.entry("exact").or_default() += 1;
-            }
-            Some(code) => {
-                let log = cluster.nodes[0].log()[logged..].to_owned();
-                let helps = log.contains("--join") && log.contains(&*home.to_string_lossy());
-                assert!(code == Some(78) && helps, "{what}: code {code:?}\n{log}");
-                *outcomes.entry("refused").or_default() += 1;
-            }
+    for (log_store, log_file) in [("sled", "sled/db"), ("journal", "sled/journal/00000001")] {
+        let mut cluster =
+            Cluster::start(1, &["--snapshot-every", "20", "--log-keep", "5", "--log-store", log_store]).await;
+        let rest = cluster.nodes[0].rest.clone();
+        let mut registered = Vec::new();
+        for number in 0..50 {
+            let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000, "version": "v".repeat(number) });
+            let reply = call("PUT", &format!("{rest}/v1/instances/i{number:02}"), &body.to_string()).await;
+            assert_eq!(reply.status, 201, "{}", reply.json());
+            registered.push((format!("i{number:02}"), "v".repeat(number)));
         }
         cluster.nodes[0].kill();
+        cluster.nodes[0].spawn();
+        cluster.wait_ready().await;
+        cluster.nodes[0].kill();
+        let home = cluster.nodes[0].dir();
+        let whole = scratch();
+        copy(&home, whole.path());
+        let first = from_env("CORRUPTION_SEED", 1);
+        let mut outcomes: BTreeMap<&str, usize> = BTreeMap::new();
+        let count = (from_env("CORRUPTION_CASES", CASES) / PROCESS_ONE_IN).max(PROCESS_CASES_MIN);
+        for seed in first..first + count / 2 {
+            fs::remove_dir_all(&home).expect("the data directory should exist");
+            copy(whole.path(), &home);
+            let mut rng = Rng::with_seed(seed);
+            let files = files(&home);
+            let file = match rng.bool() {
+                true => home.join(log_file),
+                false => home.join(&files[rng.usize(..files.len())]),
+            };
+            let fault = Fault::draw(&file, &mut rng);
+            fault.inject(&file).expect("the fault should apply to the file");
+            let what = format!("CORRUPTION_SEED={seed} ({}, {fault:?})", file.display());
+            let logged = cluster.nodes[0].log().len();
+            cluster.nodes[0].spawn();
+            match cluster.nodes[0].ready_or_exit().await {
+                None => {
+                    assert_eq!(listed(&rest).await, registered, "{what}");
+                    *outcomes.entry("exact").or_default() += 1;
+                }
+                Some(code) => {
+                    let log = cluster.nodes[0].log()[logged..].to_owned();
+                    let helps = log.contains("--join") && log.contains(&*home.to_string_lossy());
+                    assert!(code == Some(78) && helps, "{what}: code {code:?}\n{log}");
+                    *outcomes.entry("refused").or_default() += 1;
+                }
+            }
+            cluster.nodes[0].kill();
+        }
+        println!("{outcomes:?}");
+        assert_eq!(outcomes.len(), 2, "too few cases to see both outcomes: {outcomes:?}");
     }
-    println!("{outcomes:?}");
-    assert_eq!(outcomes.len(), 2, "too few cases to see both outcomes: {outcomes:?}");
 }
 
 async fn listed(rest: &str) -> Vec<(String, String)> {

@@ -27,7 +27,7 @@ async fn count(node: &str) -> usize {
     list.json()["instances"].as_array().map_or(0, Vec::len)
 }
 
-/// The first segment of the Raft log.
+/// The first segment of the Raft log in the journal store.
 const JOURNAL: &str = "sled/journal/00000001";
 
 /// Overwrites a file with zeros. sled treats a zeroed database as a new one and reports no error.
@@ -41,8 +41,11 @@ fn zero(dir: &Path, file: &str) {
 /// again, because the test kills another node and a quorum needs its vote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_node_is_repaired_by_its_peers_and_votes_again() {
-    for (file, flags) in [(JOURNAL, &[][..]), ("sled/db", &["--snapshot-every", "20", "--log-keep", "5"])] {
-        let mut cluster = Cluster::start(3, flags).await;
+    let purging = &["--snapshot-every", "20", "--log-keep", "5"][..];
+    let cases =
+        [("journal", JOURNAL, &[][..]), ("journal", "sled/db", purging), ("sled", "sled/db", purging)];
+    for (store, file, flags) in cases {
+        let mut cluster = Cluster::start(3, &[flags, &["--log-store", store]].concat()).await;
         let leader = cluster.leader().await;
         register(&cluster.nodes[leader].rest, 0..60).await;
         let victim = (leader + 1) % 3;
@@ -139,16 +142,18 @@ async fn damaged_node_does_not_help_elect_a_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_node_without_peers_refuses_to_start() {
-    let mut cluster = Cluster::start(1, &[]).await;
-    register(&cluster.nodes[0].rest, 0..5).await;
-    cluster.nodes[0].kill();
-    zero(&cluster.nodes[0].dir(), JOURNAL);
-    let node = &mut cluster.nodes[0];
-    node.spawn();
-    assert_eq!(node.exit_code().await, Some(78), "{}", node.log());
-    let log = node.log();
-    for word in ["node-1/sled: ", "no other voter", "--join", "recover"] {
-        assert!(log.contains(word), "{word}: {log}");
+    for (store, file) in [("sled", "sled/db"), ("journal", JOURNAL)] {
+        let mut cluster = Cluster::start(1, &["--log-store", store]).await;
+        register(&cluster.nodes[0].rest, 0..5).await;
+        cluster.nodes[0].kill();
+        zero(&cluster.nodes[0].dir(), file);
+        let node = &mut cluster.nodes[0];
+        node.spawn();
+        assert_eq!(node.exit_code().await, Some(78), "{}", node.log());
+        let log = node.log();
+        for word in ["node-1/sled: ", "no other voter", "--join", "recover"] {
+            assert!(log.contains(word), "{word}: {log}");
+        }
+        assert!(node.dir().join("sled/db").exists() && !node.dir().join("sled.damaged-1").exists());
     }
-    assert!(node.dir().join("sled/db").exists() && !node.dir().join("sled.damaged-1").exists());
 }

@@ -211,10 +211,9 @@ async fn register_when_space_is_free(node: &Node, id: usize) {
 /// Below the free space threshold, writes fail with a clear error while reads and heartbeats continue. The node
 /// restarts repeatedly on a completely full disk, and accepts writes once space is freed. No acknowledged write is
 /// lost.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_disk_refuses_writes_and_loses_nothing() {
+async fn full_disk_refuses_writes_and_loses_nothing(store: &str) {
     let Some(disk) = Disk::new(144) else { return };
-    let flags = ["--disk-free-min-mib", "32", "--ballast-mib", "16"];
+    let flags = ["--log-store", store, "--disk-free-min-mib", "32", "--ballast-mib", "16"];
     let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
     disk.wait_for_ballast(16 * MIB).await;
     disk.fill(36 * MIB);
@@ -276,10 +275,10 @@ async fn full_disk_refuses_writes_and_loses_nothing() {
 }
 
 /// When the log fills the disk, the node compacts it long before the entry count would trigger a snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn log_is_compacted_when_it_fills_the_disk() {
+async fn log_is_compacted_when_it_fills_the_disk(store: &str) {
     let Some(disk) = Disk::new(144) else { return };
-    let flags = ["--disk-free-min-mib", "32", "--ballast-mib", "16", "--log-keep", "10"];
+    let flags =
+        ["--log-store", store, "--disk-free-min-mib", "32", "--ballast-mib", "16", "--log-keep", "10"];
     let cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
     disk.wait_for_ballast(16 * MIB).await;
     disk.fill(54 * MIB);
@@ -321,10 +320,9 @@ async fn follower_with_a_full_disk_waits_and_catches_up() {
 
 /// Without a threshold, writes fail with ENOSPC. The node exits without acknowledging an unwritten entry, and deletes
 /// the ballast to restart.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_exits_when_a_write_runs_out_of_space() {
+async fn node_exits_when_a_write_runs_out_of_space(store: &str) {
     let Some(disk) = Disk::new(80) else { return };
-    let flags = ["--disk-free-min-mib", "0", "--ballast-mib", "16"];
+    let flags = ["--log-store", store, "--disk-free-min-mib", "0", "--ballast-mib", "16"];
     let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &flags).await;
     disk.wait_for_ballast(16 * MIB).await;
     disk.fill(4 * MIB);
@@ -348,10 +346,10 @@ async fn node_exits_when_a_write_runs_out_of_space() {
 }
 
 /// The node exits at the first I/O error, and every acknowledged write is on the device.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_exits_on_a_disk_io_error() {
+async fn node_exits_on_a_disk_io_error(store: &str) {
     let Some(mut disk) = Disk::thin(256, 24) else { return };
-    let mut cluster = Cluster::start_on(Some(&disk.mount), 1, &["--ballast-mib", "0"]).await;
+    let mut cluster =
+        Cluster::start_on(Some(&disk.mount), 1, &["--log-store", store, "--ballast-mib", "0"]).await;
     let mut acknowledged = BTreeSet::new();
     let answer = register_until_refused(&cluster.nodes[0], &mut acknowledged).await;
     assert!(answer.is_none_or(|status| status >= 500), "{answer:?}");
@@ -369,3 +367,27 @@ async fn node_exits_on_a_disk_io_error() {
     );
     assert!(found.len() <= acknowledged.len() + 1, "{} of {}", found.len(), acknowledged.len());
 }
+
+/// Runs each function as two tests, one for each log store.
+macro_rules! on_both_stores {
+    ($($test:ident),* $(,)?) => {$(
+        mod $test {
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn sled() {
+                super::$test("sled").await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn journal() {
+                super::$test("journal").await;
+            }
+        }
+    )*};
+}
+
+on_both_stores!(
+    full_disk_refuses_writes_and_loses_nothing,
+    log_is_compacted_when_it_fills_the_disk,
+    node_exits_when_a_write_runs_out_of_space,
+    node_exits_on_a_disk_io_error,
+);

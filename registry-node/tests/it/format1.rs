@@ -16,8 +16,6 @@ use super::wire::call;
 /// The original length of the sled file. The fixture omits its trailing zeros.
 const DATABASE_BYTES: u64 = 524_287;
 
-const MIGRATING: &str = "the store has format 1: migrating it to 3";
-
 /// Restores the fixture `name` in `into` and returns its `expected.json`.
 fn unpack(name: &str, into: &Path) -> Value {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/format1").join(name);
@@ -46,11 +44,12 @@ async fn instances(rest: &str) -> (Value, Vec<Value>) {
     (header, found)
 }
 
-async fn assert_migrated(name: &str) {
+/// Starts a node with `flags` on the fixture `name`, which must then have `format`.
+async fn assert_migrated(name: &str, flags: &[&str], format: u32) {
     let data = tempfile::tempdir().expect("a directory");
     let dir = data.path().join("node-1");
     let fixture = unpack(name, &dir);
-    let mut cluster = Cluster::start_on(Some(data.path()), 1, &[]).await;
+    let mut cluster = Cluster::start_on(Some(data.path()), 1, flags).await;
     let rest = cluster.nodes[0].rest.clone();
     let (header, found) = instances(&rest).await;
     assert_eq!(found.len(), 37, "{name}");
@@ -77,16 +76,21 @@ async fn assert_migrated(name: &str) {
         assert_eq!(added["instances"].as_array().map(Vec::len), Some(number + 1), "{name}: {added}");
     }
     let log = cluster.nodes[0].log();
-    assert_eq!(log.matches(MIGRATING).count(), 1, "{name}: {log}");
+    let migrating = format!("the store has format 1: migrating it to {format}");
+    assert_eq!(log.matches(&migrating).count(), 1, "{name}: {log}");
     cluster.nodes[0].kill();
     let inspect = Command::new(env!("CARGO_BIN_EXE_registry-node")).arg("inspect").arg(&dir).output();
     let inspect = inspect.expect("the binary starts");
     let stdout = String::from_utf8_lossy(&inspect.stdout);
-    assert!(inspect.status.success() && stdout.contains("format     3"), "{name}: {inspect:?}");
+    assert!(
+        inspect.status.success() && stdout.contains(&format!("format     {format}")),
+        "{name}: {inspect:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn format_1_directory_is_migrated() {
-    assert_migrated("terminated").await;
-    assert_migrated("killed").await;
+    assert_migrated("terminated", &[], 3).await;
+    assert_migrated("killed", &[], 3).await;
+    assert_migrated("killed", &["--log-store", "sled"], 4).await;
 }

@@ -3,6 +3,7 @@
 mod contract;
 mod corruption;
 mod damage;
+mod data_directory;
 mod deploys;
 mod disk;
 mod divergence;

@@ -75,7 +75,7 @@ impl Node {
 
 impl Nodes {
     /// Starts the nodes in `dir` and waits until they are ready.
-    pub async fn launch(dir: &Path) -> Result<Self> {
+    pub async fn launch(dir: &Path, log_store: &str) -> Result<Self> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -85,6 +85,7 @@ impl Nodes {
                 // A directory stores its ports, so each attempt uses a new one.
                 dir: Some(dir.join(attempt.to_string())),
                 ports: Ports::Free,
+                node_args: vec!["--log-store".into(), log_store.into()],
                 ..Options::default()
             };
             match Box::pin(Cluster::launch(options)).await {

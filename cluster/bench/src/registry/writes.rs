@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{
     Run,
-    nodes::{Unary, VALUE_BYTES, key},
+    nodes::{Nodes, Unary, VALUE_BYTES, key},
     pipeline::{Pipeline, Writes},
 };
 use crate::{
@@ -46,52 +46,57 @@ struct Measurements {
 }
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    let ways = 2 + u32::from(run.has_etcd);
+    let ways = 2 * run.args.log_store.len() as u32 + u32::from(run.has_etcd);
     run.window().mul_f64(1.15) * ways * run.rounds() * STEPS.len() as u32 + Duration::from_secs(6)
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
-    let nodes = run.nodes("writes").await?;
+    let mut registries = Vec::new();
+    for (number, store) in run.args.log_store.iter().enumerate() {
+        let nodes = Nodes::launch(&run.dir.join(format!("writes-{number}")), store).await?;
+        let clients = nodes.clients(run.connections()).await?;
+        let pipelines = Pipeline::open(&clients).await?;
+        let label = if run.args.log_store.len() > 1 { format!("{store}, ") } else { String::new() };
+        registries.push((label, nodes, clients, pipelines));
+    }
     let etcd = run.etcd("writes-etcd").await?;
-    let clients = nodes.clients(run.connections()).await?;
-    let pipelines = Pipeline::open(&clients).await?;
     let puts = match &etcd {
         Some(etcd) => etcd.clients(run.connections()).await?,
         None => Vec::new(),
     };
-    let ours = || nodes.cpu_time().unwrap_or_default();
+    // The methods are the pipeline and the unary calls of each registry, and then etcd.
+    let methods = 2 * registries.len() + 1;
     for step in &STEPS {
-        let (mut pipeline, mut unary, mut baseline) =
-            (Measurements::default(), Measurements::default(), Measurements::default());
-        for round in 0..run.rounds() {
+        let mut measured: Vec<Measurements> = (0..methods).map(|_| Measurements::default()).collect();
+        for round in 0..run.rounds() as usize {
             // Rotate the order in each round, so that no method always runs first.
-            for turn in 0..3 {
-                match (round + turn) % 3 {
-                    0 => {
-                        let callers = Writes::callers(&pipelines, step.callers);
-                        pipeline.add(closed_loop(callers, KEYS, run.window()), ours, "pipeline").await?;
+            for method in (round..round + methods).map(|turn| turn % methods) {
+                let measured = &mut measured[method];
+                if let Some((_, nodes, clients, pipelines)) = registries.get(method / 2) {
+                    let cpu = || nodes.cpu_time().unwrap_or_default();
+                    if method % 2 == 0 {
+                        let callers = Writes::callers(pipelines, step.callers);
+                        measured.add(closed_loop(callers, KEYS, run.window()), cpu, "pipeline").await?;
+                    } else {
+                        let callers = Unary::callers(clients, step.callers);
+                        measured.add(closed_loop(callers, KEYS, run.window()), cpu, "unary").await?;
                     }
-                    1 => {
-                        let callers = Unary::callers(&clients, step.callers);
-                        unary.add(closed_loop(callers, KEYS, run.window()), ours, "unary").await?;
-                    }
-                    _ => {
-                        let Some(etcd) = &etcd else { continue };
-                        let caller = |client| Puts { client, key, value_bytes: VALUE_BYTES };
-                        let callers = puts.iter().cloned().map(caller).cycle().take(step.callers).collect();
-                        let cpu = || etcd.cpu_time();
-                        baseline.add(closed_loop(callers, KEYS, run.window()), cpu, "etcd").await?;
-                    }
+                } else if let Some(etcd) = &etcd {
+                    let caller = |client| Puts { client, key, value_bytes: VALUE_BYTES };
+                    let callers = puts.iter().cloned().map(caller).cycle().take(step.callers).collect();
+                    let cpu = || etcd.cpu_time();
+                    measured.add(closed_loop(callers, KEYS, run.window()), cpu, "etcd").await?;
                 }
             }
         }
         run.progress(&format!("writes, {} callers: done", step.callers));
-        for (way, measured, rate) in [("pipeline", pipeline, step.pipeline), ("unary", unary, step.unary)] {
-            let [rate, p99, cpu] =
-                lines(&format!("{way}, {} callers", step.callers), &measured, &baseline, rate, step.p99);
-            run.line(rate);
-            run.line(p99);
-            run.line(cpu);
+        let baseline = &measured[methods - 1];
+        for ((label, ..), ours) in registries.iter().zip(measured.chunks(2)) {
+            for (way, ours, rate) in [("pipeline", &ours[0], step.pipeline), ("unary", &ours[1], step.unary)]
+            {
+                let what = format!("{label}{way}, {} callers", step.callers);
+                lines(&what, ours, baseline, rate, step.p99).into_iter().for_each(|line| run.line(line));
+            }
         }
     }
     if let Some(etcd) = &etcd
@@ -101,7 +106,10 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
             "etcd's leader changed during the measurement, which skews its results; run the benchmark again"
         );
     }
-    nodes.shutdown().await
+    for (_, nodes, ..) in registries {
+        nodes.shutdown().await?;
+    }
+    Ok(())
 }
 
 impl Measurements {

@@ -1,4 +1,5 @@
-//! The background task that checks the disk once a second. It warns of slow fsyncs and runs the [`SnapshotTrigger`].
+//! The background task that checks the disk once a second. It warns of slow fsyncs, runs the [`SnapshotTrigger`], and
+//! defragments the store on a nearly full disk.
 //!
 //! An election needs two fsyncs in sequence, the candidate's and the voters', and a follower needs one before it acknowledges
 //! entries. When an fsync takes about a third of the minimum election timeout, elections fail and busy leaders are deposed
@@ -89,6 +90,7 @@ impl DiskMonitor {
             if self.snapshots.is_due(now, &node.store) {
                 let _ = node.raft.trigger().snapshot().await; // fails only during shutdown
             }
+            let _ = node.store.defragment_if_full().await; // the store reports its own failure
             let slow = self.consensus.disk_slow();
             match (self.warnings.update(now, slow.is_some()), slow) {
                 (Some(Notice::Slow), Some(why)) => tracing::warn!(node = node.id, "{why}"),

@@ -300,16 +300,19 @@ pub struct NewCluster {
     pub term: u64,
     /// The recovered catalog.
     pub catalog: Catalog,
+    /// The log store of the new directory.
+    pub log_store: storage::StoreKind,
 }
 
 /// Writes the store of a single-node cluster into the empty directory `dir`. On return, the store is durable and
 /// closed.
 pub fn force_new_cluster(dir: &Path, beginning: &NewCluster) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (store, _) = Store::open(dir, &super::verify, Arc::new(Metrics::new()), |_| ())
-        .map_err(|error| io::Error::other(format!("{error}")))?;
+    let (store, _) =
+        Store::open_as(dir, Some(beginning.log_store), &super::verify, Arc::new(Metrics::new()), |_| ())
+            .map_err(|error| io::Error::other(format!("{error}")))?;
     runtime.block_on(async {
-        let NewCluster { identity, address, last, term, catalog } = beginning;
+        let NewCluster { identity, address, last, term, catalog, .. } = beginning;
         let id = identity.node_id;
         let last_id = LogId { leader_id: LeaderId::new(last.term, last.leader), index: last.index };
         let nodes: BTreeMap<u64, Address> = [(id, address.clone())].into();

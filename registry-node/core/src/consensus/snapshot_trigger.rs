@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use registry_storage::Store;
+use registry_storage::{SLED_SPACE_FACTOR, Store, StoreKind};
 use tokio::time::Instant;
 
 /// Bytes of log that trigger a snapshot, however few entries they are. At most as much again is kept behind the snapshot:
 /// 1,000 entries of 60 KiB. Unit tests use a limit that they can reach.
 const LOG_BYTES_MAX: u64 = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// The limit on a nearly full disk. With a lower one, the snapshot could take more space than purging the log frees.
+/// The limit for the log's disk space on a nearly full disk. With a lower one,
+/// the snapshot could take more space than purging the log frees.
 const LOG_BYTES_MAX_FULL: u64 = LOG_BYTES_MAX / 4;
 /// Minimum interval between two attempts. An attempt fails if there is no space for the snapshot.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,5 +39,6 @@ impl SnapshotTrigger {
 
 fn is_log_too_large(store: &Store) -> bool {
     let full = store.space().for_proposals().is_err();
-    store.bytes_since_snapshot() >= if full { LOG_BYTES_MAX_FULL } else { LOG_BYTES_MAX }
+    let space_factor = if store.kind() == StoreKind::Sled { SLED_SPACE_FACTOR } else { 1 };
+    store.bytes_since_snapshot() >= if full { LOG_BYTES_MAX_FULL / space_factor } else { LOG_BYTES_MAX }
 }

@@ -46,13 +46,14 @@ mod trio;
 
 use super::test_support::SingleNode;
 
-struct OnSled;
+struct OnDisk(registry_storage::StoreKind);
 
-impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for OnSled {
+impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for OnDisk {
     async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a directory");
-        let (store, found) = Store::open(dir.path(), &super::verify, Arc::new(NoMetrics), |e| panic!("{e}"))
-            .expect("an empty store");
+        let (store, found) =
+            Store::open_as(dir.path(), Some(self.0), &super::verify, Arc::new(NoMetrics), |e| panic!("{e}"))
+                .expect("an empty store");
         let log = LogStore::open(store.clone(), &found).await.expect("an empty log");
         let machine = StateMachine::open(WatchableStore::new(8), store, None).expect("no snapshot");
         Ok((dir, log, machine))
@@ -62,7 +63,9 @@ impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for OnSled {
 #[test]
 fn openrafts_storage_suite_passes() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(Suite::test_all(OnSled)).expect("every test of the suite");
+    for kind in registry_storage::StoreKind::ALL {
+        runtime.block_on(Suite::test_all(OnDisk(kind))).expect("every test of the suite");
+    }
 }
 
 fn id(term: u64, node: u64, index: u64) -> LogId {

@@ -19,13 +19,13 @@ use super::{
         peers::Peers,
         types::{Address, Entry, Vote},
     },
-    OnSled, id,
+    OnDisk, id,
 };
 use crate::config::Config;
 
 #[tokio::test]
 async fn missing_entry_fails_the_stream_instead_of_reading_nothing() {
-    let (_dir, mut log, _) = OnSled.build().await.expect("an empty store");
+    let (_dir, mut log, _) = OnDisk(Default::default()).build().await.expect("an empty store");
     let entries = (0..10).map(|index| Entry { log_id: id(1, 1, index), payload: EntryPayload::Blank });
     log.blocking_append(entries).await.expect("the disk works");
     log.purge(id(1, 1, 3)).await.expect("the disk works");
