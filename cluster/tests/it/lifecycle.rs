@@ -191,9 +191,10 @@ fn cluster_stored_by_the_release_starts_again() {
         std::fs::write(dir.join("cluster.json"), stored).expect("the directory is writable");
         shell.ok("--dir kept up --detach").await;
         let status = shell.status("--dir kept").await;
+        let running = pids(&status).len();
         shell.ok("--dir kept down").await;
         assert_eq!((status.nodes.len(), status.balancers.len(), status.backends.len()), (1, 1, 1));
-        assert_eq!(pids(&status).len(), 3);
+        assert_eq!(running, 3);
         assert_eq!(status.balancers[0].http, format!("http://{}:8080", shell.host));
     });
 }

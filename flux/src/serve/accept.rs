@@ -12,10 +12,11 @@ use std::{
     time::Duration,
 };
 
-use axum::Router;
+use axum::{Router, response::IntoResponse as _};
 use hyper::{
-    Request,
+    Request, StatusCode,
     body::Incoming,
+    header::CONNECTION,
     service::{Service as _, service_fn},
 };
 use hyper_util::{
@@ -86,7 +87,17 @@ fn connection(
         let (got_request, router) = (got_request.clone(), TowerToHyperService::new(router));
         service_fn(move |request: Request<Incoming>| {
             got_request.store(true, Ordering::Relaxed);
-            router.call(request)
+            // hyper's buffer limit is approximate: it accepts a larger head that arrives in few reads.
+            let bytes: usize =
+                request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+            let response = (bytes <= HEADER_BYTES_MAX as usize).then(|| router.call(request));
+            async move {
+                match response {
+                    Some(response) => response.await,
+                    None => Ok((StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, [(CONNECTION, "close")])
+                        .into_response()),
+                }
+            }
         })
     };
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);

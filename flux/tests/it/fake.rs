@@ -638,7 +638,13 @@ fn rest(node: Node) -> Router {
         .route("/v1/members", get(members))
         .route("/v1/status", get(status))
         .route("/v1/watch", get(poll))
+        .route("/v1/{*other}", axum::routing::any(no_such_path))
         .with_state(node)
+}
+
+async fn no_such_path() -> Response {
+    let problem = serde_json::json!({"code": "NO_SUCH_PATH", "retryable": false, "had_no_effect": true});
+    (StatusCode::NOT_FOUND, Json(problem)).into_response()
 }
 
 fn number(params: &Params, name: &str) -> u64 {

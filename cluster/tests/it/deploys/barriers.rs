@@ -79,15 +79,17 @@ fn killed_balancer_blocks_barriers_until_it_is_removed() {
 
 #[test]
 fn settings_guard_drains_and_split_traffic() {
-    with_cluster(Options { backends: 2, ..one_node("barrier_settings") }, async |cluster| {
+    with_cluster(one_node("barrier_settings"), async |cluster| {
         let (first, second) = (instance_of(cluster, "backend-1"), instance_of(cluster, "backend-2"));
         let Kind::Backend { url, .. } = cluster.spec("backend-2").expect("it exists").kind else {
             unreachable!()
         };
-        expect(cluster, 0, &["service", "set", "hello", "--min-ready", "2"]).await;
+        expect(cluster, 0, &["service", "set", "hello", "--min-ready", "3"]).await;
         let output = expect(cluster, 4, &["drain", &first, "--wait", "--deadline", "1s"]).await;
-        assert!(output.contains("minReady: 1 of 2") && output.contains("still up"), "{output}");
+        assert!(output.contains("minReady: 2 of 3") && output.contains("still up"), "{output}");
 
+        // The canary takes over the address of the second backend.
+        expect(cluster, 0, &["service", "set", "hello", "--min-ready", "2"]).await;
         expect(cluster, 0, &["register", "hello", "--id", "canary", "--url", &url, "--version", "v2"]).await;
         expect(cluster, 0, &["wait", "canary"]).await;
         assert!(

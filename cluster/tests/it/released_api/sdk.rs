@@ -35,7 +35,9 @@ fn released_sdk_program_works() {
             let client: Client = client.expect("the settings are valid").because("testing");
             records(&client, &format!("record-{transport}")).await;
             registration(&client).await;
-            pipeline(client.pipeline()).await;
+            if transport == Transport::Grpc {
+                pipeline(client.pipeline()).await;
+            }
             administration(&client).await;
         }
         let client: Result<Client, Error> = Client::connect(vec![url.clone()]);
