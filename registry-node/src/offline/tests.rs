@@ -260,6 +260,12 @@ fn unopenable_database_is_reported() {
     let dir = tempfile::tempdir().expect("tempdir");
     store(dir.path(), StoreKind::Journal, false);
     std::fs::write(dir.path().join("sled/db"), "").expect("writable");
+    // The second open left an index of the data file, which is lost with it.
+    for file in std::fs::read_dir(dir.path().join("sled")).expect("readable").flatten() {
+        if file.file_name().to_string_lossy().starts_with("snap.") {
+            std::fs::remove_file(file.path()).expect("writable");
+        }
+    }
     let corruptions = corruptions(dir.path());
     assert!(
         corruptions.iter().any(|corruption| corruption.contains("the database cannot be opened")),
