@@ -51,7 +51,17 @@ pub struct Observations {
 
 /// Returns the rule that a log line or alarm shows to be violated, if any.
 pub(crate) fn violated_rule_in(message: &str) -> Option<&'static str> {
+    if is_sled_panic(message) {
+        return Some(NO_CORRUPTION);
+    }
     VIOLATION_MESSAGES.iter().find(|(_, words)| message.contains(words)).map(|(rule, _)| *rule)
+}
+
+/// Returns whether `message` reports a panic in sled. sled panics on some damaged files, and the node treats that as
+/// damage.
+fn is_sled_panic(message: &str) -> bool {
+    let location = message.split_once("panicked at ").and_then(|(_, rest)| rest.split_once(": "));
+    location.is_some_and(|(location, _)| location.contains("/sled-"))
 }
 
 /// Returns whether `error` can only be caused by a bug in the responding node.

@@ -50,6 +50,26 @@ fn divergence_and_panic_in_log_are_violations() {
 }
 
 #[test]
+fn panic_in_sled_is_allowed_only_after_disk_fault() {
+    let log = "ERROR panicked at /src/sled-0.34.7/src/serialization.rs:662:18: tried to serialize\n";
+    check(("flip", "node-1"), log, expect![""]);
+    check(
+        ("flip", "node-2"),
+        log,
+        expect![
+            "D3: node-1: ERROR panicked at /src/sled-0.34.7/src/serialization.rs:662:18: tried to serialize"
+        ],
+    );
+    check(
+        ("flip", "node-1"),
+        "ERROR panicked at src/disk.rs:1:1: a bug backtrace=/src/sled-0.34.7/src/tree.rs\n",
+        expect![
+            "R4: node-1: ERROR panicked at src/disk.rs:1:1: a bug backtrace=/src/sled-0.34.7/src/tree.rs"
+        ],
+    );
+}
+
+#[test]
 fn panic_response_is_violation_without_log() {
     check_lines(
         r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"read","key":"web-1","consistency":"linearizable"}
