@@ -1,4 +1,4 @@
-//! Process setup shared by the servers: non-blocking log output, panic logging and the open file limit.
+//! Process setup shared by the servers: logging, signals, systemd, the open file limit and the version.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write};
@@ -10,11 +10,17 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd;
 use tracing::{error, field};
 
+pub use self::logging::{LogFormat, log_to_stderr};
 pub use self::signals::{ShutdownSignals, shutdown_signals};
 
+mod logging;
 mod signals;
+pub mod systemd;
 #[cfg(test)]
 mod tests;
+
+/// The version and commit, for `--version`.
+pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FLUX_COMMIT"), ")");
 
 /// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF`, see pipe(7)).
 const PIPE_BUF: usize = 4096;
