@@ -1,62 +1,9 @@
-//! Checks that the generated code matches the `.proto` files, and that the JSON mapping matches the REST API.
+//! Checks the generated code, the backup format, and that the JSON mapping matches the REST API.
 
 mod backup;
-
-use std::{fs, path::Path};
+mod generated;
 
 use proto::registry::v1 as pb;
-
-const FILES: [&str; 5] = [
-    "registry/v1/registry.proto",
-    "registry/v1/catalog.proto",
-    "registry/v1/deploys.proto",
-    "raft/v1/raft.proto",
-    "service_registry.proto",
-];
-
-/// Generates Rust code from the `.proto` files into `out`.
-fn generate(root: &Path, out: &Path) {
-    let mut compiler = protox::Compiler::new([root.join("proto")]).expect("the include path exists");
-    compiler.include_source_info(true).open_files(FILES).expect("the .proto files compile");
-    let descriptors = compiler.file_descriptor_set();
-    let encoded = compiler.encode_file_descriptor_set();
-
-    let mut prost = prost_build::Config::new();
-    prost.btree_map(["."]).bytes([".raft.v1"]);
-    tonic_prost_build::configure()
-        .out_dir(out)
-        .build_transport(true)
-        .compile_fds_with_config(descriptors, prost)
-        .expect("code can be generated");
-    pbjson_build::Builder::new()
-        .register_descriptors(&encoded)
-        .expect("descriptors decode")
-        .ignore_unknown_fields()
-        .btree_map(["."])
-        .out_dir(out)
-        .build(&[".registry.v1"])
-        .expect("JSON code can be generated");
-}
-
-#[test]
-fn generated_code_is_current() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let fresh = tempfile::tempdir().expect("a temporary directory");
-    generate(root, fresh.path());
-    let mut stale = Vec::new();
-    for entry in fs::read_dir(fresh.path()).expect("readable").map(|e| e.expect("readable")) {
-        let committed = root.join("src/gen").join(entry.file_name());
-        let new = fs::read(entry.path()).expect("readable");
-        if fs::read(&committed).ok().as_ref() != Some(&new) {
-            if std::env::var_os("UPDATE").is_some() {
-                fs::write(&committed, new).expect("src/gen is writable");
-            } else {
-                stale.push(entry.file_name());
-            }
-        }
-    }
-    assert!(stale.is_empty(), "{stale:?} differ from the .proto files: run `UPDATE=1 cargo test -p proto`");
-}
 
 #[test]
 fn json_follows_the_proto3_mapping() {
