@@ -22,6 +22,9 @@ mod tests;
 /// The version and commit, for `--version`.
 pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FLUX_COMMIT"), ")");
 
+/// The stylesheet that the web pages of both servers share.
+pub const STYLESHEET: &str = include_str!("../assets/style.css");
+
 /// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF`, see pipe(7)).
 const PIPE_BUF: usize = 4096;
 
