@@ -7,14 +7,18 @@
 //! and the CRC-32C of all preceding bytes. Every byte is therefore checksummed, and truncated or spliced files are
 //! detected.
 //!
-//! Format 2 adds frames with service settings after the header. A backup without settings is written in format 1.
+//! Format 2 adds frames with service settings after the header, and format 3 adds frames with tokens after those. A
+//! backup is written in the lowest format that holds its contents.
 
 use std::fmt;
 use std::io::{self, Read};
 
 use prost::Message;
 
-use crate::registry::v1::{BackupEnd, BackupHead, BackupRecords, BackupSettings, Instance, ServiceSettings};
+use crate::registry::v1::{
+    BackupEnd, BackupHead, BackupRecords, BackupSettings, BackupTokens, Instance, ServiceSettings,
+    StoredToken,
+};
 
 /// The first bytes of every backup file.
 pub const MAGIC: &[u8; 8] = b"REGSNAP\0";
@@ -24,6 +28,9 @@ pub const VERSION: u32 = 1;
 
 /// The format version of a backup with service settings.
 pub const VERSION_WITH_SETTINGS: u32 = 2;
+
+/// The format version of a backup with tokens.
+pub const VERSION_WITH_TOKENS: u32 = 3;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
 /// length can cause.
@@ -36,9 +43,20 @@ const HEAD: u8 = 1;
 const RECORDS: u8 = 2;
 const END: u8 = 3;
 const SETTINGS: u8 = 4;
+const TOKENS: u8 = 5;
 
-/// The number of services in a settings frame. The settings of one service have at most 9 KiB.
-const SETTINGS_PER_FRAME: usize = 64;
+/// The number of items in a frame of settings or tokens. Each has at most 9 KiB.
+const ITEMS_PER_FRAME: usize = 64;
+
+/// What a backup holds besides instances.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Extras {
+    /// The settings of the services that have any.
+    pub settings: Vec<ServiceSettings>,
+    /// The tokens, with the hashes of their secrets.
+    pub tokens: Vec<StoredToken>,
+}
 
 /// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
 /// [`Encoder::finish`].
@@ -78,19 +96,26 @@ pub enum Error {
 impl Encoder {
     /// Returns a new encoder and the first bytes of the file.
     pub fn begin(head: &BackupHead) -> (Encoder, Vec<u8>) {
-        Encoder::begin_with_settings(head, &[])
+        Encoder::begin_with(head, &Extras::default())
     }
 
-    /// Like [`Encoder::begin`], and also writes service settings. If there are any, only [`read_with_settings`] can read
-    /// the file.
-    pub fn begin_with_settings(head: &BackupHead, settings: &[ServiceSettings]) -> (Encoder, Vec<u8>) {
+    /// Like [`Encoder::begin`], and also writes service settings and tokens. If there are any, only [`read_all`] can
+    /// read the file.
+    pub fn begin_with(head: &BackupHead, extras: &Extras) -> (Encoder, Vec<u8>) {
         let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
-        let version = if settings.is_empty() { VERSION } else { VERSION_WITH_SETTINGS };
+        let version = match (extras.settings.is_empty(), extras.tokens.is_empty()) {
+            (true, true) => VERSION,
+            (false, true) => VERSION_WITH_SETTINGS,
+            (_, false) => VERSION_WITH_TOKENS,
+        };
         bytes.extend(version.to_le_bytes());
         frame(&mut bytes, HEAD, head);
-        for settings in settings.chunks(SETTINGS_PER_FRAME) {
+        for settings in extras.settings.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, SETTINGS, &BackupSettings { settings: settings.to_vec() });
+        }
+        for tokens in extras.tokens.chunks(ITEMS_PER_FRAME) {
+            frame(&mut bytes, TOKENS, &BackupTokens { tokens: tokens.to_vec() });
         }
         encoder.crc = crc32c::crc32c(&bytes);
         (encoder, bytes)
@@ -134,25 +159,22 @@ fn frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
 ///
 /// Do not act on the records until this function returns `Ok`, because a later frame may be corrupt.
 ///
-/// A backup with service settings is rejected, so that they are never dropped unnoticed. Use [`read_with_settings`] to
+/// A backup with service settings or tokens is rejected, so that they are never dropped unnoticed. Use [`read_all`] to
 /// read every backup.
 pub fn read(input: impl Read, each: impl FnMut(Instance)) -> Result<Summary, Error> {
     read_up_to(VERSION, input, each).map(|(summary, _)| summary)
 }
 
-/// Like [`read`], but accepts every format and also returns the service settings.
-pub fn read_with_settings(
-    input: impl Read,
-    each: impl FnMut(Instance),
-) -> Result<(Summary, Vec<ServiceSettings>), Error> {
-    read_up_to(VERSION_WITH_SETTINGS, input, each)
+/// Like [`read`], but accepts every format and also returns the service settings and tokens.
+pub fn read_all(input: impl Read, each: impl FnMut(Instance)) -> Result<(Summary, Extras), Error> {
+    read_up_to(VERSION_WITH_TOKENS, input, each)
 }
 
 fn read_up_to(
     newest: u32,
     input: impl Read,
     mut each: impl FnMut(Instance),
-) -> Result<(Summary, Vec<ServiceSettings>), Error> {
+) -> Result<(Summary, Extras), Error> {
     let mut input = Input { input, offset: 0, crc: 0 };
     let version = input.magic(newest)?;
     let (at, kind, payload) = input.frame()?;
@@ -161,7 +183,7 @@ fn read_up_to(
     }
     let head = BackupHead::decode(&payload[..])
         .map_err(|error| damaged(at, format!("invalid header frame: {error}")))?;
-    let (mut records, mut last, mut settings) = (0, None, Vec::new());
+    let (mut records, mut last, mut extras) = (0, None, Extras::default());
     loop {
         let crc = input.crc;
         let (at, kind, payload) = input.frame()?;
@@ -181,7 +203,12 @@ fn read_up_to(
             SETTINGS if version >= VERSION_WITH_SETTINGS => {
                 let part = BackupSettings::decode(&payload[..]);
                 let part = part.map_err(|error| damaged(at, format!("invalid settings frame: {error}")))?;
-                settings.extend(part.settings);
+                extras.settings.extend(part.settings);
+            }
+            TOKENS if version >= VERSION_WITH_TOKENS => {
+                let part = BackupTokens::decode(&payload[..]);
+                let part = part.map_err(|error| damaged(at, format!("invalid token frame: {error}")))?;
+                extras.tokens.extend(part.tokens);
             }
             END => {
                 let end = BackupEnd::decode(&payload[..]);
@@ -196,7 +223,7 @@ fn read_up_to(
                     return Err(damaged(at, format!("found {records} records, expected {}", end.records)));
                 }
                 input.expect_eof()?;
-                return Ok((Summary { head, records, bytes: input.offset }, settings));
+                return Ok((Summary { head, records, bytes: input.offset }, extras));
             }
             kind => return Err(damaged(at, format!("unknown frame kind {kind}"))),
         }
@@ -223,7 +250,7 @@ impl<R: Read> Input<R> {
         match u32::from_le_bytes(version) {
             version if (VERSION..=newest).contains(&version) => Ok(version),
             other => {
-                let or_newer = if newest > VERSION { format!(" or {newest}") } else { String::new() };
+                let or_newer = if newest > VERSION { format!(" to {newest}") } else { String::new() };
                 Err(damaged(
                     8,
                     format!("unsupported backup format {other}, expected format {VERSION}{or_newer}"),

@@ -6,6 +6,11 @@
 
 pub mod backup;
 
+use std::fmt;
+
+/// The encoded `FileDescriptorSet` of all `.proto` files, with their comments.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/descriptors.bin");
+
 /// The client API of the registry, with its proto3 JSON mapping.
 pub mod registry {
     /// Version 1.
@@ -29,4 +34,12 @@ pub mod raft {
 #[allow(missing_docs, clippy::all, unused_qualifications)]
 pub mod legacy {
     include!("gen/serviceregistry.rs");
+}
+
+/// Omits the secret.
+impl fmt::Debug for registry::v1::CreateTokenResponse {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = out.debug_struct("CreateTokenResponse");
+        fields.field("header", &self.header).field("info", &self.info).finish_non_exhaustive()
+    }
 }

@@ -1,6 +1,6 @@
 //! Tests that backup files round-trip and that corrupt files are rejected.
 
-use proto::backup::{Encoder, Error, Summary, read, read_with_settings};
+use proto::backup::{Encoder, Error, Extras, Summary, read, read_all};
 use proto::registry::v1::{BackupHead, Instance, Provenance, ServiceSettings};
 
 fn head() -> BackupHead {
@@ -124,7 +124,9 @@ fn settings_round_trip_in_format_2() {
         traffic: [("v1".to_owned(), 100)].into(),
     };
     let with = |settings: &[ServiceSettings]| {
-        let (mut encoder, mut bytes) = Encoder::begin_with_settings(&head(), settings);
+        let mut extras = Extras::default();
+        extras.settings = settings.to_vec();
+        let (mut encoder, mut bytes) = Encoder::begin_with(&head(), &extras);
         bytes.extend(encoder.record(instance(1, 1)).unwrap_or_default());
         [bytes, encoder.finish()].concat()
     };
@@ -132,15 +134,32 @@ fn settings_round_trip_in_format_2() {
     for count in [0, 1, 200] {
         let settings: Vec<_> = (0..count).map(service).collect();
         let mut records = Vec::new();
-        let (_, found) =
-            read_with_settings(&with(&settings)[..], |record| records.push(record)).expect("valid");
-        assert_eq!((found, records), (settings, vec![instance(1, 1)]));
+        let (_, found) = read_all(&with(&settings)[..], |record| records.push(record)).expect("valid");
+        assert_eq!((found.settings, records), (settings, vec![instance(1, 1)]));
     }
     let bytes = with(&[service(1)]);
     assert_eq!(corruption(&bytes).0, 8, "`read` must not drop the settings");
     for at in 0..bytes.len() {
         let mut bad = bytes.clone();
         bad[at] ^= 0x03;
-        read_with_settings(&bad[..], drop).expect_err("a flipped byte was not noticed");
+        read_all(&bad[..], drop).expect_err("a flipped byte was not noticed");
+    }
+}
+
+#[test]
+fn tokens_round_trip_in_format_3() {
+    let token = |number: usize| proto::registry::v1::StoredToken {
+        info: Some(proto::registry::v1::TokenInfo { name: format!("t{number}"), ..Default::default() }),
+        sha256: format!("{number:064x}"),
+    };
+    for (tokens, settings, format) in [(0, 0, 1), (0, 1, 2), (1, 0, 3), (200, 1, 3)] {
+        let mut extras = Extras::default();
+        extras.tokens = (0..tokens).map(token).collect();
+        extras.settings = vec![ServiceSettings::default(); settings];
+        let (encoder, first) = Encoder::begin_with(&head(), &extras);
+        let bytes = [first, encoder.finish()].concat();
+        assert_eq!(bytes[8], format);
+        assert_eq!(read_all(&bytes[..], drop).expect("valid").1, extras);
+        assert_eq!(read(&bytes[..], drop).is_ok(), format == 1, "`read` must not drop the tokens");
     }
 }

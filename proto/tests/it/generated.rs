@@ -2,10 +2,12 @@
 
 use std::{fs, path::Path};
 
-const FILES: [&str; 5] = [
+const FILES: &[&str] = &[
     "registry/v1/registry.proto",
     "registry/v1/catalog.proto",
     "registry/v1/deploys.proto",
+    "registry/v1/auth.proto",
+    "registry/v1/overview.proto",
     "raft/v1/raft.proto",
     "service_registry.proto",
 ];
@@ -16,9 +18,10 @@ fn generate(root: &Path, out: &Path) {
     compiler.include_source_info(true).open_files(FILES).expect("the .proto files compile");
     let descriptors = compiler.file_descriptor_set();
     let encoded = compiler.encode_file_descriptor_set();
+    fs::write(out.join("descriptors.bin"), &encoded).expect("the directory is writable");
 
     let mut prost = prost_build::Config::new();
-    prost.btree_map(["."]).bytes([".raft.v1"]);
+    prost.btree_map(["."]).bytes([".raft.v1"]).skip_debug([".registry.v1.CreateTokenResponse"]);
     tonic_prost_build::configure()
         .out_dir(out)
         .build_transport(true)

@@ -26,3 +26,9 @@ fn json_follows_the_proto3_mapping() {
             .expect("snake_case names, numeric integers and unknown fields are accepted");
     assert_eq!((back.health_path.as_str(), back.reg_rev), ("/health", 7));
 }
+
+#[test]
+fn debug_output_omits_a_new_secret() {
+    let response = pb::CreateTokenResponse { token: "secret".into(), ..Default::default() };
+    assert!(!format!("{response:?}").contains("secret"));
+}
