@@ -4,35 +4,43 @@
 //! golden test beside the old one, and the next [`FEATURE_LEVEL`]. A new enum variant goes at the end, which leaves the
 //! encoding of the others unchanged. Each value is written with the lowest version that has its variant.
 
-use std::{borrow::Cow, sync::Arc};
+mod access;
+mod convert;
+
+use std::borrow::Cow;
 
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
+use self::access::ScopeV3;
+pub use self::access::TokenV3;
 use super::{
     metadata::Metadata,
-    settings::{Settings, SettingsChange, Traffic},
-    types::{
-        Command, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Refusal, ServiceName,
-        Spec, Status,
-    },
+    settings::Traffic,
+    types::{Command, Invalid, Outcome, Proposal, Refusal, Status},
 };
 
-/// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1.
-const VERSION: u16 = 2;
+/// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
+/// adds those of level 2, and appends the identity to both and the guard to a proposal.
+const VERSION: u16 = 3;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 1;
+pub const FEATURE_LEVEL: u32 = 2;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
 
+/// The feature level that adds tokens, identities and guards.
+pub const AUTH_LEVEL: u32 = 2;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
+    let identity = proposal.cause.identity.as_str();
     let version = match proposal.command {
+        _ if !identity.is_empty() || proposal.guard.is_some() => 3,
         Command::Register { .. }
         | Command::Deregister { .. }
         | Command::SetStatus { .. }
@@ -42,38 +50,63 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
         | Command::Leave { .. }
         | Command::SetSettings { .. }
         | Command::Drain { .. } => 2,
+        Command::CreateToken { .. } | Command::RevokeToken { .. } => 3,
     };
-    envelope::seal(Kind::COMMAND, version, &ProposalV1::from(proposal))
+    let base = ProposalV1::from(proposal);
+    if version < 3 {
+        return envelope::seal(Kind::COMMAND, version, &base);
+    }
+    let guard = proposal.guard.as_ref().map(|guard| guard.scopes().iter().map(ScopeV3::from).collect());
+    envelope::seal(Kind::COMMAND, version, &ProposalV3 { base, identity, guard })
 }
 
 /// Decodes the output of [`encode_proposal`].
 pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, envelope::Error> {
-    let proposal: ProposalV1<'_> = open(bytes, Kind::COMMAND)?;
+    let proposal = match open(bytes, Kind::COMMAND)? {
+        (..3, payload) => ProposalV3 { base: envelope::decode(payload)?, identity: "", guard: None },
+        (_, payload) => envelope::decode(payload)?,
+    };
     proposal.try_into().map_err(invalid)
 }
 
 /// Encodes an outcome for sending to another node.
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
-    let version = match outcome {
+    let (base, identity) = (OutcomeV1::from(outcome), outcome.identity());
+    match outcome_version(outcome) {
+        version @ ..3 => envelope::seal(Kind::OUTCOME, version, &base),
+        version => envelope::seal(Kind::OUTCOME, version, &OutcomeV3 { base, identity }),
+    }
+}
+
+/// Returns the lowest version that can encode `outcome`.
+pub fn outcome_version(outcome: &Outcome) -> u16 {
+    match outcome {
+        _ if !outcome.identity().is_empty() => 3,
+        Outcome::TokenCreated
+        | Outcome::TokenRevoked { .. }
+        | Outcome::Refused(Refusal::Forbidden | Refusal::TokenExists | Refusal::Revoked) => 3,
         Outcome::Joined
         | Outcome::Left { .. }
         | Outcome::SettingsSet { .. }
         | Outcome::Refused(Refusal::BudgetNotMet | Refusal::Full) => 2,
         _ => 1,
-    };
-    envelope::seal(Kind::OUTCOME, version, &OutcomeV1::from(outcome))
+    }
 }
 
 /// Decodes the output of [`encode_outcome`].
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, envelope::Error> {
-    let outcome: OutcomeV1<'_> = open(bytes, Kind::OUTCOME)?;
-    outcome.try_into().map_err(invalid)
+    let OutcomeV3 { base, identity } = match open(bytes, Kind::OUTCOME)? {
+        (..3, payload) => OutcomeV3 { base: envelope::decode(payload)?, identity: "" },
+        (_, payload) => envelope::decode(payload)?,
+    };
+    base.into_outcome(identity).map_err(invalid)
 }
 
-fn open<'a, T: Deserialize<'a>>(bytes: &'a [u8], kind: Kind) -> Result<T, envelope::Error> {
+/// Returns the version and the payload.
+fn open(bytes: &[u8], kind: Kind) -> Result<(u16, &[u8]), envelope::Error> {
     let (version, payload) = envelope::open(bytes, kind)?;
     envelope::require_version(kind, version, VERSION)?;
-    envelope::decode(payload)
+    Ok((version, payload))
 }
 
 /// Converts a validation error in an otherwise intact payload.
@@ -92,6 +125,22 @@ struct ProposalV1<'a> {
     cause: ProvenanceV1<'a>,
     #[serde(borrow)]
     origin: Option<OriginV1<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ProposalV3<'a> {
+    #[serde(borrow)]
+    base: ProposalV1<'a>,
+    identity: &'a str,
+    guard: Option<Vec<ScopeV3<'a>>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OutcomeV3<'a> {
+    #[serde(borrow)]
+    base: OutcomeV1<'a>,
+    /// The identity in the provenance of the outcome's record.
+    identity: &'a str,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -139,6 +188,14 @@ pub enum CommandV1<'a> {
         id: Cow<'a, str>,
         reg_rev: u64,
         ready: Option<Cow<'a, [u64]>>,
+    },
+    /// Since version 3, like the variant below.
+    CreateToken {
+        token: Box<TokenV3<'a>>,
+        restored: bool,
+    },
+    RevokeToken {
+        name: Cow<'a, str>,
     },
 }
 
@@ -234,6 +291,11 @@ pub enum OutcomeV1<'a> {
         traffic: Cow<'a, Traffic>,
         revision: u64,
     },
+    /// Since version 3, like the variant below.
+    TokenCreated,
+    TokenRevoked {
+        found: bool,
+    },
 }
 
 /// Version 1 encoding of [`Refusal`], checked by the compiler in the same way.
@@ -249,219 +311,8 @@ enum RefusalV1 {
     // Since version 2.
     BudgetNotMet,
     Full,
-}
-
-impl<'a> From<&'a Proposal> for ProposalV1<'a> {
-    fn from(proposal: &'a Proposal) -> ProposalV1<'a> {
-        ProposalV1 {
-            command: (&proposal.command).into(),
-            cause: proposal.cause.as_ref().into(),
-            origin: proposal
-                .origin
-                .as_ref()
-                .map(|Origin { client, seq }| OriginV1 { client: client.as_str().into(), seq: *seq }),
-        }
-    }
-}
-
-impl TryFrom<ProposalV1<'_>> for Proposal {
-    type Error = Invalid;
-    fn try_from(proposal: ProposalV1<'_>) -> Result<Proposal, Invalid> {
-        Ok(Proposal {
-            command: proposal.command.try_into()?,
-            cause: Arc::new(proposal.cause.into()),
-            origin: proposal.origin.map(|OriginV1 { client, seq }| Origin { client: client.into(), seq }),
-        })
-    }
-}
-
-impl<'a> From<&'a Command> for CommandV1<'a> {
-    fn from(command: &'a Command) -> CommandV1<'a> {
-        match command {
-            Command::Register { spec, expected } => {
-                CommandV1::Register { spec: Box::new(spec.as_ref().into()), expected: *expected }
-            }
-            Command::Deregister { id, reg_rev } => {
-                CommandV1::Deregister { id: id.as_str().into(), reg_rev: *reg_rev }
-            }
-            Command::SetStatus { id, status, reg_rev } => {
-                CommandV1::SetStatus { id: id.as_str().into(), status: *status, reg_rev: *reg_rev }
-            }
-            Command::Expire { term, victims } => CommandV1::Expire {
-                term: *term,
-                victims: victims.iter().map(|(id, reg_rev)| (id.as_str().into(), *reg_rev)).collect(),
-            },
-            Command::SetFeatureLevel { level } => CommandV1::SetFeatureLevel { level: *level },
-            Command::Join { id, name, service } => CommandV1::Join {
-                id: id.into(),
-                name: name.into(),
-                service: service.as_ref().map(|service| service.as_str().into()),
-            },
-            Command::Leave { id } => CommandV1::Leave { id: id.into() },
-            Command::SetSettings { service, change } => CommandV1::SetSettings {
-                service: service.as_str().into(),
-                min_ready: change.min_ready,
-                traffic: change.traffic.as_ref().map(Cow::Borrowed),
-            },
-            Command::Drain { term, id, reg_rev, ready } => CommandV1::Drain {
-                term: *term,
-                id: id.as_str().into(),
-                reg_rev: *reg_rev,
-                ready: ready.as_deref().map(Cow::Borrowed),
-            },
-        }
-    }
-}
-
-impl TryFrom<CommandV1<'_>> for Command {
-    type Error = Invalid;
-    fn try_from(command: CommandV1<'_>) -> Result<Command, Invalid> {
-        Ok(match command {
-            CommandV1::Register { spec, expected } => {
-                Command::Register { spec: Arc::new((*spec).try_into()?), expected }
-            }
-            CommandV1::Deregister { id, reg_rev } => {
-                Command::Deregister { id: InstanceId::new(id)?, reg_rev }
-            }
-            CommandV1::SetStatus { id, status, reg_rev } => {
-                Command::SetStatus { id: InstanceId::new(id)?, status, reg_rev }
-            }
-            CommandV1::Expire { term, victims } => {
-                let victims = victims.into_iter().map(|(id, reg_rev)| Ok((InstanceId::new(id)?, reg_rev)));
-                Command::Expire { term, victims: victims.collect::<Result<_, Invalid>>()? }
-            }
-            CommandV1::SetFeatureLevel { level } => Command::SetFeatureLevel { level },
-            CommandV1::Join { id, name, service } => {
-                let service = service.map(ServiceName::new).transpose()?;
-                Command::Join { id: id.into(), name: name.into(), service }
-            }
-            CommandV1::Leave { id } => Command::Leave { id: id.into() },
-            CommandV1::SetSettings { service, min_ready, traffic } => Command::SetSettings {
-                service: ServiceName::new(service)?,
-                change: SettingsChange { min_ready, traffic: traffic.map(Cow::into_owned) },
-            },
-            CommandV1::Drain { term, id, reg_rev, ready } => {
-                Command::Drain { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
-            }
-        })
-    }
-}
-
-impl<'a> From<&'a Provenance> for ProvenanceV1<'a> {
-    fn from(provenance: &'a Provenance) -> ProvenanceV1<'a> {
-        let Provenance { by, why, at_ms } = provenance;
-        ProvenanceV1 { by: by.as_str().into(), why: why.as_str().into(), at_ms: *at_ms }
-    }
-}
-
-impl From<ProvenanceV1<'_>> for Provenance {
-    fn from(ProvenanceV1 { by, why, at_ms }: ProvenanceV1<'_>) -> Provenance {
-        Provenance { by: by.into(), why: why.into(), at_ms }
-    }
-}
-
-impl<'a> From<&'a Spec> for SpecV1<'a> {
-    fn from(spec: &'a Spec) -> SpecV1<'a> {
-        SpecV1 {
-            id: spec.id.as_str().into(),
-            service: spec.service.as_str().into(),
-            host: spec.host.as_str().into(),
-            port: spec.port,
-            url: spec.url.as_str().into(),
-            health_path: spec.health_path.as_str().into(),
-            ttl_ms: spec.ttl_ms,
-            weight: spec.weight,
-            zone: spec.zone.as_str().into(),
-            version: spec.version.as_str().into(),
-            tags: (&spec.tags).into(),
-            metadata: Cow::Borrowed(&spec.metadata),
-            status: spec.status,
-        }
-    }
-}
-
-impl TryFrom<SpecV1<'_>> for Spec {
-    type Error = Invalid;
-    fn try_from(spec: SpecV1<'_>) -> Result<Spec, Invalid> {
-        Ok(Spec {
-            id: InstanceId::new(spec.id)?,
-            service: ServiceName::new(spec.service)?,
-            host: spec.host.into(),
-            port: spec.port,
-            url: spec.url.into(),
-            health_path: spec.health_path.into(),
-            ttl_ms: spec.ttl_ms,
-            weight: spec.weight,
-            zone: spec.zone.into(),
-            version: spec.version.into(),
-            tags: spec.tags.into_owned(),
-            metadata: spec.metadata.into_owned(),
-            status: spec.status,
-        })
-    }
-}
-
-impl<'a> From<&'a Record> for RecordV1<'a> {
-    fn from(record: &'a Record) -> RecordV1<'a> {
-        RecordV1 { spec: record.spec.as_ref().into(), tail: record.into() }
-    }
-}
-
-impl<'a> From<&'a Record> for RecordTailV1<'a> {
-    fn from(record: &'a Record) -> RecordTailV1<'a> {
-        let (reg_rev, mod_rev) = (record.reg_rev, record.mod_rev);
-        RecordTailV1 { reg_rev, mod_rev, changed: record.changed.as_ref().into() }
-    }
-}
-
-impl TryFrom<RecordV1<'_>> for Record {
-    type Error = Invalid;
-    fn try_from(RecordV1 { spec, tail }: RecordV1<'_>) -> Result<Record, Invalid> {
-        let RecordTailV1 { reg_rev, mod_rev, changed } = tail;
-        Ok(Record { spec: Arc::new(spec.try_into()?), reg_rev, mod_rev, changed: Arc::new(changed.into()) })
-    }
-}
-
-impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
-    fn from(outcome: &'a Outcome) -> OutcomeV1<'a> {
-        match outcome {
-            Outcome::Registered(record) => OutcomeV1::Registered(Box::new(record.as_ref().into())),
-            Outcome::Deregistered { found } => OutcomeV1::Deregistered { found: *found },
-            Outcome::StatusSet(record) => OutcomeV1::StatusSet(Box::new(record.as_ref().into())),
-            Outcome::Expired { ids } => {
-                OutcomeV1::Expired { ids: ids.iter().map(|id| id.as_str().into()).collect() }
-            }
-            Outcome::FeatureLevel(level) => OutcomeV1::FeatureLevel(*level),
-            Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
-            Outcome::Joined => OutcomeV1::Joined,
-            Outcome::Left { found } => OutcomeV1::Left { found: *found },
-            Outcome::SettingsSet { settings, revision } => OutcomeV1::SettingsSet {
-                min_ready: settings.min_ready,
-                traffic: Cow::Borrowed(&settings.traffic),
-                revision: *revision,
-            },
-        }
-    }
-}
-
-impl TryFrom<OutcomeV1<'_>> for Outcome {
-    type Error = Invalid;
-    fn try_from(outcome: OutcomeV1<'_>) -> Result<Outcome, Invalid> {
-        Ok(match outcome {
-            OutcomeV1::Registered(record) => Outcome::Registered(Arc::new((*record).try_into()?)),
-            OutcomeV1::Deregistered { found } => Outcome::Deregistered { found },
-            OutcomeV1::StatusSet(record) => Outcome::StatusSet(Arc::new((*record).try_into()?)),
-            OutcomeV1::Expired { ids } => Outcome::Expired {
-                ids: ids.into_iter().map(InstanceId::new).collect::<Result<_, Invalid>>()?,
-            },
-            OutcomeV1::FeatureLevel(level) => Outcome::FeatureLevel(level),
-            OutcomeV1::Refused(refusal) => Outcome::Refused(refusal),
-            OutcomeV1::Joined => Outcome::Joined,
-            OutcomeV1::Left { found } => Outcome::Left { found },
-            OutcomeV1::SettingsSet { min_ready, traffic, revision } => Outcome::SettingsSet {
-                settings: Settings { min_ready, traffic: traffic.into_owned() },
-                revision,
-            },
-        })
-    }
+    // Since version 3.
+    Forbidden,
+    TokenExists,
+    Revoked,
 }

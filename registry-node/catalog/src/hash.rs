@@ -43,9 +43,18 @@ impl SpecHash {
 
 /// Returns a record's contribution to the catalog hash. `spec` is the hash of its spec, if already computed.
 pub fn record_hash(record: &Record, spec: Option<SpecHash>) -> u64 {
-    match spec {
+    let hash = match spec {
         Some(spec) => hash_on(spec.in_record, &RecordTailV1::from(record)),
         None => hash_on(FNV_OFFSET, &RecordV1::from(record)),
+    };
+    with_identity(hash, &record.changed.identity)
+}
+
+/// Adds an authenticated identity to the hash of an item. An item without one hashes as it does below feature level 2.
+pub fn with_identity(hash: u64, identity: &str) -> u64 {
+    match identity {
+        "" => hash,
+        _ => chain(&[hash, name_hash(identity)]),
     }
 }
 
@@ -59,12 +68,13 @@ pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
 
 /// Hashes an outcome. `spec` is the hash of the registered spec, if already computed.
 pub fn outcome_hash(outcome: &Outcome, spec: Option<SpecHash>) -> u64 {
-    match (outcome, spec) {
+    let hash = match (outcome, spec) {
         (Outcome::Registered(record), Some(spec)) => {
             hash_on(spec.in_first, &RecordTailV1::from(record.as_ref()))
         }
         _ => hash_on(FNV_OFFSET, &OutcomeV1::from(outcome)),
-    }
+    };
+    with_identity(hash, outcome.identity())
 }
 
 /// Hashes a client name.
@@ -84,6 +94,9 @@ pub mod tag {
     pub const ROSTER_VERSION: u64 = 8;
     pub const SETTINGS: u64 = 9;
     pub const SETTINGS_REVISION: u64 = 10;
+    pub const TOKEN: u64 = 11;
+    pub const REVOKED_TOKEN: u64 = 12;
+    pub const TOKENS_STATE: u64 = 13;
 }
 
 /// Hashes the encoding of an item of the kind `tag`.
@@ -161,7 +174,7 @@ mod tests {
             let mut spec = Spec::new(id, ServiceName::new("web").expect("it is valid"), text.as_str());
             (spec.weight, spec.tags) = (weight, vec![text.clone()]);
             spec.metadata = [("key", text.as_str())].into_iter().collect();
-            let (spec, changed) = (Arc::new(spec), Arc::new(Provenance { by: "me".into(), why: text.into(), at_ms }));
+            let (spec, changed) = (Arc::new(spec), Arc::new(Provenance { by: "me".into(), why: text.into(), at_ms, ..Default::default() }));
             let hash = SpecHash::of(&spec);
             let record = Arc::new(Record { spec: spec.clone(), reg_rev, mod_rev, changed });
             let bytes = envelope::encode(&RecordV1::from(record.as_ref()));

@@ -5,15 +5,18 @@
 //! least one event, which lets watchers detect gaps.
 //!
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
-//! `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
-//! catalog. `maintenance`, `roster` and `settings` hold state that changes without a revision, because watchers do not
-//! see it.
+//! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
+//! catalog. `maintenance`, `roster`, `settings` and `tokens` hold state that changes without a revision, because
+//! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order.
 //!
 //! [`history`] (recent events), [`lessor`] (lease deadlines) and [`barriers`] (acknowledgements) are pure too, but are
 //! not replicated.
 
 pub mod barriers;
 mod codec;
+mod execute;
+mod grants;
+mod guard;
 mod hash;
 pub mod history;
 pub mod lessor;
@@ -24,6 +27,7 @@ mod roster;
 mod sessions;
 mod settings;
 mod snapshot;
+mod tokens;
 mod types;
 
 #[cfg(test)]
@@ -35,9 +39,11 @@ use std::{
 };
 
 pub use codec::{
-    DEPLOYS_LEVEL, FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome, encode_proposal,
+    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome,
+    encode_proposal,
 };
 use failpoints::Bug;
+pub use grants::{GRANTS_MAX, Grant, Grants, Guard, Role, Scope};
 pub use hash::HASH_VERSION;
 use hash::SpecHash;
 use maintenance::ExpiredInMaintenance;
@@ -47,6 +53,10 @@ pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
 pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable, Traffic};
 pub use snapshot::{RestoreError, Restoring};
+pub use tokens::{
+    ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
+    check_token_name,
+};
 pub use types::{
     Applied, Command, Effect, Event, EventKind, InstanceId, Invalid, NAME_BYTES_MAX, Origin, Outcome,
     Proposal, Provenance, Record, Refusal, ServiceName, ServiceSummary, Spec, SpecLimits, Status,
@@ -66,6 +76,7 @@ pub struct Catalog {
     maintenance: ExpiredInMaintenance,
     roster: Roster,
     settings: SettingsTable,
+    tokens: TokenTable,
     /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
     /// it.
     records_hash: u64,
@@ -90,17 +101,23 @@ impl Catalog {
     /// Applies a proposal from a log entry of term `entry_term`. The result depends only on the arguments and the
     /// catalog.
     pub fn apply(&mut self, entry_term: u64, proposal: &Proposal) -> Applied {
-        let Proposal { command, cause, origin } = proposal;
+        let Proposal { command, cause, origin, guard } = proposal;
+        let origin = origin.as_ref().map(|origin| sessions::scoped(origin, &cause.identity));
         let spec = match command {
             Command::Register { spec, .. } => Some(SpecHash::of(spec)),
             _ => None,
         };
-        let numbered = origin.as_ref().filter(|_| !failpoints::is(Bug::NoDedupe));
+        let numbered = origin.as_deref().filter(|_| !failpoints::is(Bug::NoDedupe));
         let ticket = numbered.map(|origin| (origin, hash::command_digest(command, spec)));
         if let Some(outcome) = ticket.and_then(|(origin, digest)| self.sessions.recall(origin, digest)) {
             return Applied { revision: self.revision, outcome, events: Vec::new() };
         }
-        let (outcome, events) = self.execute(entry_term, command, spec, cause);
+        let (outcome, events) = match guard {
+            Some(guard) if !self.permits(guard, &cause.identity, command) => {
+                (Outcome::Refused(Refusal::Forbidden), Vec::new())
+            }
+            _ => self.execute(entry_term, command, spec, cause),
+        };
         if let Some((origin, digest)) = ticket {
             // A registration that stays in maintenance stores another spec than the one that was hashed.
             let spec = spec.filter(|_| {
@@ -142,6 +159,16 @@ impl Catalog {
         &self.settings
     }
 
+    /// Returns the tokens.
+    pub fn tokens(&self) -> &TokenTable {
+        &self.tokens
+    }
+
+    /// Returns the service that holds `id`: that of its record, or of its last record if it expired in maintenance.
+    pub fn service_of(&self, id: &InstanceId) -> Option<&ServiceName> {
+        self.get(id).or_else(|| self.maintenance.get(id)).map(|record| record.service())
+    }
+
     /// Iterates in id order over the last records of the instances that expired in maintenance and have not returned.
     pub fn expired_in_maintenance(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.maintenance.iter().map(|(_, record)| record)
@@ -160,22 +187,28 @@ impl Catalog {
         }
     }
 
-    /// Like [`Catalog::list`], but returns only the first `limit` records whose id follows `after`.
+    /// Like [`Catalog::list`], but returns only the first `limit` visible records whose id follows `after`.
     pub fn list_after(
         &self,
         service: Option<&ServiceName>,
         after: Option<&InstanceId>,
         limit: usize,
+        visible: impl Fn(&Record) -> bool,
     ) -> Vec<Arc<Record>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let Some(service) = service else {
             let records = self.records.range::<InstanceId, _>(range);
-            return records.take(limit).map(|(_, kept)| kept.record.clone()).collect();
+            return records
+                .map(|(_, kept)| &kept.record)
+                .filter(|record| visible(record))
+                .take(limit)
+                .cloned()
+                .collect();
         };
         let members = self.services.get(service).into_iter();
         let ids = members.flat_map(|members| members.ids.range::<InstanceId, _>(range));
-        ids.take(limit).filter_map(|id| self.get(id).cloned()).collect()
+        ids.filter_map(|id| self.get(id)).filter(|record| visible(record)).take(limit).cloned().collect()
     }
 
     /// Returns every service that has an instance, sorted by name.
@@ -231,209 +264,9 @@ impl Catalog {
             self.maintenance.hash(),
             self.roster.hash(),
             self.settings.hash(),
+            self.tokens.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
-    }
-
-    /// Executes a command. `hash` is the hash of the command's spec, if it has one.
-    fn execute(
-        &mut self,
-        entry_term: u64,
-        command: &Command,
-        hash: Option<SpecHash>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        match command {
-            Command::Register { spec, expected } => self.register(spec, hash, *expected, cause),
-            Command::Deregister { id, reg_rev } => self.deregister(id, *reg_rev, cause),
-            Command::SetStatus { id, status, reg_rev } => self.set_status(id, *status, *reg_rev, cause),
-            Command::Expire { term, .. } if *term != entry_term && !failpoints::is(Bug::ExpireUnchecked) => {
-                refused(Refusal::StaleTerm)
-            }
-            Command::Expire { victims, .. } => self.expire(victims, cause),
-            Command::SetFeatureLevel { level } => {
-                self.feature_level = self.feature_level.max(*level);
-                (Outcome::FeatureLevel(self.feature_level), Vec::new())
-            }
-            Command::Join { id, name, service } => {
-                match self.roster.join(id, name, service.clone(), self.revision) {
-                    true => (Outcome::Joined, Vec::new()),
-                    false => refused(Refusal::Full),
-                }
-            }
-            Command::Leave { id } => (Outcome::Left { found: self.roster.leave(id) }, Vec::new()),
-            Command::SetSettings { service, change } => match self.settings.change(service, change) {
-                Some(settings) => {
-                    (Outcome::SettingsSet { settings, revision: self.settings.revision() }, Vec::new())
-                }
-                None => refused(Refusal::Full),
-            },
-            Command::Drain { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
-            Command::Drain { id, reg_rev, ready, .. } => self.drain(id, *reg_rev, ready.as_deref(), cause),
-        }
-    }
-
-    fn register(
-        &mut self,
-        spec: &Arc<Spec>,
-        hash: Option<SpecHash>,
-        expected: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        if let Some(expected) = expected {
-            let current = self.get(&spec.id).map(|record| record.mod_rev);
-            if expected != current.unwrap_or(0) {
-                return refused(Refusal::Precondition { current });
-            }
-        }
-        self.revision += 1;
-        let (reg_rev, mod_rev) = (self.revision, self.revision);
-        let in_maintenance = self.maintenance.remove(&spec.id).is_some()
-            || self.get(&spec.id).is_some_and(|record| self.stays_in_maintenance(record));
-        let (spec, hash) = match in_maintenance {
-            true => (Arc::new(Spec { status: Status::Maintenance, ..Spec::clone(spec) }), None),
-            false => (spec.clone(), hash),
-        };
-        let record = Arc::new(Record { spec, reg_rev, mod_rev, changed: cause.clone() });
-        let previous = self.put(record.clone(), hash);
-        let mut events = Vec::with_capacity(1);
-        if let Some(moved) = previous.as_ref().filter(|previous| previous.service() != record.service()) {
-            events.push(self.event(EventKind::Delete, moved.clone(), cause));
-        }
-        events.push(Event { previous, ..self.event(EventKind::Put, record.clone(), cause) });
-        (Outcome::Registered(record), events)
-    }
-
-    fn deregister(
-        &mut self,
-        id: &InstanceId,
-        reg_rev: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        match self.incarnation(id, reg_rev) {
-            Err(Refusal::NotFound) => {
-                let found = self.maintenance.remove_incarnation(id, reg_rev).is_some();
-                (Outcome::Deregistered { found }, Vec::new())
-            }
-            Err(refusal) => refused(refusal),
-            Ok(record) => {
-                self.revision += 1;
-                self.take(id);
-                (Outcome::Deregistered { found: true }, vec![self.event(EventKind::Delete, record, cause)])
-            }
-        }
-    }
-
-    fn set_status(
-        &mut self,
-        id: &InstanceId,
-        status: Status,
-        reg_rev: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let record = match self.incarnation(id, reg_rev) {
-            Err(Refusal::NotFound) if status == Status::Up => {
-                return self.end_maintenance(id, reg_rev, cause);
-            }
-            Err(refusal) => return refused(refusal),
-            // An instance sets itself to draining when it shuts down, which must not undo the operator's decision.
-            Ok(record) if status == Status::Draining && self.stays_in_maintenance(&record) => {
-                return (Outcome::StatusSet(record), Vec::new());
-            }
-            Ok(record) if record.spec.status == status => return (Outcome::StatusSet(record), Vec::new()),
-            Ok(record) => record,
-        };
-        self.revision += 1;
-        let mut changed = Record::clone(&record);
-        Arc::make_mut(&mut changed.spec).status = status;
-        changed.mod_rev = self.revision;
-        changed.changed = cause.clone();
-        let record = Arc::new(changed);
-        let previous = self.put(record.clone(), None);
-        let event = Event { previous, ..self.event(EventKind::Put, record.clone(), cause) };
-        (Outcome::StatusSet(record), vec![event])
-    }
-
-    /// Sets an instance that expired in maintenance to up. It stays unregistered, and the outcome has its last record.
-    fn end_maintenance(
-        &mut self,
-        id: &InstanceId,
-        reg_rev: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let Some(last) = self.maintenance.remove_incarnation(id, reg_rev) else {
-            return refused(Refusal::NotFound);
-        };
-        let spec = Arc::new(Spec { status: Status::Up, ..Spec::clone(&last.spec) });
-        let record = Record { spec, changed: cause.clone(), ..Record::clone(&last) };
-        (Outcome::StatusSet(Arc::new(record)), Vec::new())
-    }
-
-    fn stays_in_maintenance(&self, record: &Record) -> bool {
-        record.spec.status == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
-    }
-
-    /// Drains an instance if enough of the `ready` records are unchanged. Counting here, in log order, keeps concurrent
-    /// drains from taking the same slot.
-    fn drain(
-        &mut self,
-        id: &InstanceId,
-        reg_rev: u64,
-        ready: Option<&[u64]>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let record = match self.incarnation(id, Some(reg_rev)) {
-            Err(refusal) => return refused(refusal),
-            Ok(record) if record.spec.status != Status::Up => {
-                return (Outcome::StatusSet(record), Vec::new());
-            }
-            Ok(record) => record,
-        };
-        if let Some(ready) = ready {
-            let min_ready = self.settings.min_ready(record.service()) as usize;
-            let ready: BTreeSet<&u64> = ready.iter().collect();
-            let still_ready = self.members(record.service()).filter(|other| {
-                other.spec.status == Status::Up && other.spec.id != *id && ready.contains(&other.mod_rev)
-            });
-            if still_ready.take(min_ready).count() < min_ready {
-                return refused(Refusal::BudgetNotMet);
-            }
-        }
-        self.set_status(id, Status::Draining, Some(reg_rev), cause)
-    }
-
-    fn expire(&mut self, victims: &[(InstanceId, u64)], cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
-        let mut gone = Vec::new();
-        for (id, reg_rev) in victims {
-            let named = Some(*reg_rev).filter(|_| !failpoints::is(Bug::ExpireUnchecked));
-            if self.incarnation(id, named).is_ok() {
-                gone.extend(self.take(id));
-            }
-        }
-        if !gone.is_empty() {
-            self.revision += 1;
-        }
-        for record in &gone {
-            if self.stays_in_maintenance(record) {
-                self.maintenance.insert(self.revision, record.clone());
-            }
-        }
-        let ids = gone.iter().map(|record| record.spec.id.clone()).collect();
-        let events = gone.into_iter().map(|record| self.event(EventKind::Expire, record, cause)).collect();
-        (Outcome::Expired { ids }, events)
-    }
-
-    /// Returns the record of `id` if it is incarnation `reg_rev`. `None` matches any incarnation.
-    fn incarnation(&self, id: &InstanceId, reg_rev: Option<u64>) -> Result<Arc<Record>, Refusal> {
-        let record = self.get(id).ok_or(Refusal::NotFound)?;
-        if reg_rev.is_some_and(|reg_rev| reg_rev != record.reg_rev) {
-            return Err(Refusal::Superseded { current: record.reg_rev });
-        }
-        Ok(record.clone())
-    }
-
-    fn event(&self, kind: EventKind, record: Arc<Record>, cause: &Arc<Provenance>) -> Event {
-        Event { revision: self.revision, kind, record, previous: None, cause: cause.clone() }
     }
 
     fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
@@ -484,8 +317,4 @@ impl Catalog {
             self.services.remove(record.service());
         }
     }
-}
-
-fn refused(refusal: Refusal) -> (Outcome, Vec<Event>) {
-    (Outcome::Refused(refusal), Vec::new())
 }

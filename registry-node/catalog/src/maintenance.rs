@@ -44,6 +44,11 @@ impl ExpiredInMaintenance {
         }
     }
 
+    /// Returns the record of `id`.
+    pub fn get(&self, id: &InstanceId) -> Option<&Arc<Record>> {
+        self.records.get(id).map(|(_, record)| record)
+    }
+
     /// Removes and returns the record of `id`.
     pub fn remove(&mut self, id: &InstanceId) -> Option<Arc<Record>> {
         let (id, (revision, record)) = self.records.remove_entry(id)?;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use compact_str::CompactString;
+
 use super::{
-    hash::{chain, item_hash, tag},
+    hash::{chain, item_hash, tag, with_identity},
     types::ServiceName,
 };
 
@@ -21,6 +23,15 @@ pub struct Participant {
     pub revision: u64,
     /// The roster version that its latest join created.
     pub version: u64,
+    /// The authenticated identity of its latest join. Empty if there was none.
+    pub owner: CompactString,
+}
+
+impl Participant {
+    /// Returns whether `identity` may act for the participant. One that joined without authentication has no owner.
+    pub fn belongs_to(&self, identity: &str) -> bool {
+        self.owner.is_empty() || self.owner == identity
+    }
 }
 
 /// The participants by id.
@@ -49,12 +60,20 @@ impl Roster {
     }
 
     /// Adds or replaces a participant at catalog revision `revision`. Returns false if the roster is full.
-    pub(crate) fn join(&mut self, id: &str, name: &str, service: Option<ServiceName>, revision: u64) -> bool {
+    pub(crate) fn join(
+        &mut self,
+        id: &str,
+        name: &str,
+        service: Option<ServiceName>,
+        owner: &str,
+        revision: u64,
+    ) -> bool {
         if self.participants.len() >= PARTICIPANTS_MAX && self.get(id).is_none() {
             return false;
         }
         self.version += 1;
-        self.insert(id, Participant { name: name.to_owned(), service, revision, version: self.version });
+        let (name, owner) = (name.to_owned(), owner.into());
+        self.insert(id, Participant { name, service, revision, version: self.version, owner });
         true
     }
 
@@ -93,6 +112,7 @@ impl Roster {
 }
 
 fn participant_hash(id: &str, participant: &Participant) -> u64 {
-    let Participant { name, service, revision, version } = participant;
-    item_hash(tag::PARTICIPANT, &(id, name, service.as_ref().map(ServiceName::as_str), revision, version))
+    let Participant { name, service, revision, version, owner } = participant;
+    let fields = (id, name, service.as_ref().map(ServiceName::as_str), revision, version);
+    with_identity(item_hash(tag::PARTICIPANT, &fields), owner)
 }

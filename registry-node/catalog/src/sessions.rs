@@ -4,9 +4,12 @@
 //! bounded. A retry whose outcome was evicted is rejected. A client that was evicted is treated as new: see
 //! [`CLIENTS_MAX`].
 
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+};
 
-use compact_str::CompactString;
+use compact_str::{CompactString, format_compact};
 
 use super::{
     hash::{self, SpecHash, chain, name_hash, tag},
@@ -23,6 +26,15 @@ pub const CLIENTS_MAX: usize = 1_024;
 
 /// Maximum outcomes stored per client, and therefore the maximum number of its writes in flight.
 pub const OUTCOMES_MAX: usize = 32;
+
+/// Qualifies the client id with the authenticated identity, so that no caller can read or evict the outcomes in another
+/// identity's session by using its client id. An identity never contains the separator.
+pub fn scoped<'a>(origin: &'a Origin, identity: &str) -> Cow<'a, Origin> {
+    match identity {
+        "" => Cow::Borrowed(origin),
+        _ => Cow::Owned(Origin { client: format_compact!("{identity}\0{}", origin.client), seq: origin.seq }),
+    }
+}
 
 /// The sessions of all clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

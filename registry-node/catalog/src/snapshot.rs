@@ -3,23 +3,25 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use compact_str::CompactString;
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Catalog,
-    codec::{self, OutcomeV1, RecordV1},
+    codec::{self, OutcomeV1, RecordV1, TokenV3},
     hash,
     roster::Participant,
     sessions::Done,
     settings::{Settings, Traffic},
-    types::{Outcome, Record, ServiceName},
+    tokens::TokenHash,
+    types::ServiceName,
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Version 3 adds the items of feature level 1. A catalog without such items is
-/// written as version 2.
-const VERSION: u16 = 3;
+/// 1 covers only the revision and records. Version 3 adds the items of feature level 1, and version 4 those of level 2.
+/// A catalog is written with the lowest version from 2 that has all of its items.
+const VERSION: u16 = 4;
 
 /// Maximum chunk size including the envelope, unless a single item is larger. A store leaf of 16 such chunks fits in
 /// one file.
@@ -64,8 +66,8 @@ pub enum RestoreError {
 
 impl Catalog {
     /// Encodes the catalog as chunks of at most 7 KiB. A larger item gets its own chunk. The order is header, records
-    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings. Equal catalogs produce
-    /// equal chunks.
+    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens. Equal catalogs
+    /// produce equal chunks.
     pub fn to_chunks(&self) -> Vec<Vec<u8>> {
         let has_level_1_items = self.expired_in_maintenance().next().is_some()
             || self.roster.version() > 0
@@ -73,12 +75,17 @@ impl Catalog {
         let mut chunks = Chunks { version: if has_level_1_items { 3 } else { 2 }, ..Chunks::default() };
         chunks.push(&ItemV1::Header(HeaderV1::of(self)));
         for record in self.records() {
+            chunks.push_identity(&record.changed.identity);
             chunks.push(&ItemV1::Record(Box::new(RecordV1::from(record.as_ref()))));
         }
         for (client, session) in self.sessions.iter() {
             let (client, used, forgotten) = (client.as_str(), session.used, session.forgotten);
             chunks.push(&ItemV1::Session { client: client.into(), used, forgotten });
             for (seq, done) in &session.outcomes {
+                if codec::outcome_version(&done.outcome) >= 3 {
+                    chunks.version = 4;
+                }
+                chunks.push_identity(done.outcome.identity());
                 let (digest, outcome) = (done.digest, (&done.outcome).into());
                 chunks.push(&ItemV1::Outcome { client: client.into(), seq: *seq, digest, outcome });
             }
@@ -93,16 +100,33 @@ impl Catalog {
         if has_level_1_items {
             self.push_level_1_items(&mut chunks);
         }
+        if self.tokens.version() > 0 {
+            self.push_tokens(&mut chunks);
+        }
         chunks.finish()
+    }
+
+    fn push_tokens(&self, chunks: &mut Chunks) {
+        chunks.version = 4;
+        let (revoked_floor, revoked) = self.tokens.revoked();
+        chunks.push(&ItemV1::Tokens { version: self.tokens.version(), revoked_floor });
+        for token in self.tokens.iter() {
+            chunks.push(&ItemV1::Token(Box::new(token.as_ref().into())));
+        }
+        for (created_at_ms, hash) in revoked {
+            chunks.push(&ItemV1::RevokedToken { created_at_ms: *created_at_ms, hash: hash.0 });
+        }
     }
 
     fn push_level_1_items(&self, chunks: &mut Chunks) {
         for (revision, record) in self.maintenance.iter() {
+            chunks.push_identity(&record.changed.identity);
             let record = Box::new(RecordV1::from(record.as_ref()));
             chunks.push(&ItemV1::ExpiredInMaintenance { revision: *revision, record });
         }
         chunks.push(&ItemV1::Versions { roster: self.roster.version(), settings: self.settings.revision() });
-        for (id, Participant { name, service, revision, version }) in self.roster.iter() {
+        for (id, Participant { name, service, revision, version, owner }) in self.roster.iter() {
+            chunks.push_identity(owner);
             chunks.push(&ItemV1::Participant {
                 id: id.into(),
                 name: name.into(),
@@ -136,18 +160,21 @@ pub struct Restoring {
     header: Option<(u16, HeaderV1)>,
     /// The number of chunks added.
     chunks: usize,
+    /// The identity of the next item, which may be in the next chunk.
+    identity: CompactString,
 }
 
 impl Restoring {
     /// Adds the next chunk. After an error, the restore must be abandoned.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        let Self { catalog, header, chunks } = self;
+        let Self { catalog, header, chunks, identity: next_identity } = self;
         let chunk = *chunks;
         *chunks += 1;
         let unreadable = |source| RestoreError::Chunk { chunk, source };
         let invalid = |error| unreadable(codec::invalid(error));
         let (version, items) = open_chunk(bytes).map_err(unreadable)?;
         for item in items {
+            let identity = std::mem::take(next_identity);
             match item {
                 ItemV1::Header(said) if header.is_none() => {
                     (catalog.revision, catalog.feature_level) = (said.revision, said.feature_level);
@@ -156,21 +183,19 @@ impl Restoring {
                 ItemV1::Header(_) => return Err(RestoreError::Header { found: 2 }),
                 _ if header.is_none() => return Err(RestoreError::Header { found: 0 }),
                 ItemV1::Record(record) => {
-                    catalog.put(Arc::new(Record::try_from(*record).map_err(invalid)?), None);
+                    catalog.put(record.into_record(&identity).map_err(invalid)?, None);
                 }
                 ItemV1::Session { client, used, forgotten } => {
                     catalog.sessions.insert(client.into(), used, forgotten);
                 }
                 ItemV1::Outcome { client, seq, digest, outcome } => {
-                    let done = Done::new(digest, Outcome::try_from(outcome).map_err(invalid)?, None);
+                    let done = Done::new(digest, outcome.into_outcome(&identity).map_err(invalid)?, None);
                     catalog.sessions.insert_outcome(&client, seq, done);
                 }
                 ItemV1::RetiredFloor { id, revision } => catalog.retired.set_floor((id, revision)),
                 ItemV1::Retired { id, revision } => catalog.retired.note(id, revision),
                 ItemV1::ExpiredInMaintenance { revision, record } => {
-                    catalog
-                        .maintenance
-                        .insert(revision, Arc::new(Record::try_from(*record).map_err(invalid)?));
+                    catalog.maintenance.insert(revision, record.into_record(&identity).map_err(invalid)?);
                 }
                 ItemV1::Versions { roster, settings } => {
                     catalog.roster.set_version(roster);
@@ -178,11 +203,20 @@ impl Restoring {
                 }
                 ItemV1::Participant { id, name, service, revision, version } => {
                     let service = service.map(ServiceName::new).transpose().map_err(invalid)?;
-                    catalog.roster.insert(&id, Participant { name: name.into(), service, revision, version });
+                    let (name, owner) = (name.into(), identity);
+                    catalog.roster.insert(&id, Participant { name, service, revision, version, owner });
                 }
                 ItemV1::Settings { service, min_ready, traffic } => {
                     let service = ServiceName::new(service).map_err(invalid)?;
                     catalog.settings.insert(&service, Settings { min_ready, traffic: traffic.into_owned() });
+                }
+                ItemV1::Identity(identity) => *next_identity = identity.into(),
+                ItemV1::Tokens { version, revoked_floor } => catalog.tokens.set_state(version, revoked_floor),
+                ItemV1::Token(token) => {
+                    catalog.tokens.insert(Arc::new((*token).try_into().map_err(invalid)?))
+                }
+                ItemV1::RevokedToken { created_at_ms, hash } => {
+                    catalog.tokens.insert_revoked(created_at_ms, TokenHash(hash));
                 }
             }
         }
@@ -199,8 +233,10 @@ impl Restoring {
 /// Packs items into chunks.
 #[derive(Default)]
 struct Chunks {
+    /// The lowest version that has all items so far.
     version: u16,
-    sealed: Vec<Vec<u8>>,
+    /// The payloads of the complete chunks.
+    closed: Vec<Vec<u8>>,
     /// The payload of the current chunk: a sequence of length-prefixed items.
     open: Vec<u8>,
 }
@@ -216,14 +252,22 @@ impl Chunks {
         self.open.extend_from_slice(&item);
     }
 
+    /// Records the identity of the item that is pushed next, if it has one.
+    fn push_identity(&mut self, identity: &str) {
+        if !identity.is_empty() {
+            self.version = 4;
+            self.push(&ItemV1::Identity(identity));
+        }
+    }
+
     fn close(&mut self) {
-        let payload = std::mem::take(&mut self.open);
-        self.sealed.push(envelope::seal_bytes(Kind::RECORDS, self.version, &payload));
+        self.closed.push(std::mem::take(&mut self.open));
     }
 
     fn finish(mut self) -> Vec<Vec<u8>> {
         self.close();
-        self.sealed
+        let seal = |payload: Vec<u8>| envelope::seal_bytes(Kind::RECORDS, self.version, &payload);
+        self.closed.into_iter().map(seal).collect()
     }
 }
 
@@ -296,6 +340,18 @@ enum ItemV1<'a> {
         service: Cow<'a, str>,
         min_ready: u32,
         traffic: Cow<'a, Traffic>,
+    },
+    /// Since version 4, like the variants below. The identity in the next item's record, or the owner of the next
+    /// participant.
+    Identity(&'a str),
+    Tokens {
+        version: u64,
+        revoked_floor: Option<u64>,
+    },
+    Token(Box<TokenV3<'a>>),
+    RevokedToken {
+        created_at_ms: u64,
+        hash: [u8; 32],
     },
 }
 

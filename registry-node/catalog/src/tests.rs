@@ -58,7 +58,7 @@ fn parse(line: &str) -> Proposal {
         other => panic!("{other} is no command"),
     };
     let origin = origin.map(|(client, seq)| Origin { client: client.into(), seq: number(&seq) });
-    Proposal { command, cause: Arc::default(), origin }
+    Proposal { command, cause: Arc::default(), origin, guard: None }
 }
 
 fn describe(outcome: &Outcome) -> String {
@@ -212,7 +212,7 @@ fn feature_level_only_rises_and_takes_no_revision() {
     let mut catalog = Catalog::default();
     let mut raise = |level| {
         let command = Command::SetFeatureLevel { level };
-        catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None })
+        catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None, guard: None })
     };
     assert_eq!(raise(3).outcome, Outcome::FeatureLevel(3));
     assert_eq!(raise(2).outcome, Outcome::FeatureLevel(3));
@@ -274,8 +274,9 @@ fn sample() -> Proposal {
     spec.status = Status::Draining;
     Proposal {
         command: Command::Register { spec: spec.into(), expected: Some(4) },
-        cause: Arc::new(Provenance { by: "me".into(), why: "test".into(), at_ms: 1 }),
+        cause: Arc::new(Provenance { by: "me".into(), why: "test".into(), at_ms: 1, identity: "".into() }),
         origin: Some(Origin { client: "c".into(), seq: 2 }),
+        guard: None,
     }
 }
 
@@ -470,6 +471,7 @@ fn proposal() -> impl Strategy<Value = Proposal> {
         command,
         cause: Arc::default(),
         origin: origin.map(|(client, seq)| Origin { client: client.into(), seq }),
+        guard: None,
     })
 }
 

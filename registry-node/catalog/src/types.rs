@@ -1,16 +1,16 @@
-//! The catalog's data model: records, commands, outcomes and events.
+//! The catalog's data model: names, specs and records. `commands` has the changes to them.
 //!
 //! Names are validated on construction. Values are stored and sent through the frozen structs in `codec`.
+
+mod commands;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    metadata::Metadata,
-    settings::{Settings, SettingsChange},
-};
+pub use self::commands::{Applied, Command, Effect, Event, EventKind, Origin, Outcome, Proposal, Refusal};
+use super::metadata::Metadata;
 
 /// Maximum length of an instance id or service name, in bytes. Names are used as map keys, log fields and path
 /// segments.
@@ -109,7 +109,7 @@ pub enum Status {
     Maintenance,
 }
 
-/// The actor, reason and time of a change. It is informational and never affects an outcome.
+/// The actor, reason and time of a change. Only `identity` can affect an outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Provenance {
     /// The actor: a program, a person or an address.
@@ -118,6 +118,9 @@ pub struct Provenance {
     pub why: CompactString,
     /// Unix time in milliseconds, from the clock of the node that received the request.
     pub at_ms: u64,
+    /// The authenticated identity: a token's name, `root` or `anonymous`. Empty if authentication is off, and for the
+    /// registry's own changes. It must be empty below feature level 2.
+    pub identity: CompactString,
 }
 
 /// The client-supplied description of an instance. The API layer checks it once with [`Spec::validate`].
@@ -173,209 +176,6 @@ pub struct ServiceSummary {
     pub instances: usize,
     /// The number of instances that are up.
     pub up: usize,
-}
-
-/// A change to the catalog.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Registers an instance as a new incarnation.
-    Register {
-        /// The instance to register.
-        spec: Arc<Spec>,
-        /// If set, the record's `mod_rev` must equal this value. 0 requires that the id is not registered.
-        expected: Option<u64>,
-    },
-    /// Removes an instance.
-    Deregister {
-        /// The instance id.
-        id: InstanceId,
-        /// If set, only this incarnation is removed.
-        reg_rev: Option<u64>,
-    },
-    /// Changes only the status of an instance.
-    SetStatus {
-        /// The instance id.
-        id: InstanceId,
-        /// The new status.
-        status: Status,
-        /// If set, only this incarnation is changed.
-        reg_rev: Option<u64>,
-    },
-    /// Removes instances whose leases expired on the leader of `term`.
-    Expire {
-        /// The term of the leader that proposed the expiry.
-        term: u64,
-        /// The id and `reg_rev` of each expired instance.
-        victims: Vec<(InstanceId, u64)>,
-    },
-    /// Raises the feature level that every member is known to support.
-    SetFeatureLevel {
-        /// The new level; a lower one changes nothing.
-        level: u32,
-    },
-    /// Adds a participant to the roster, or replaces it. Needs feature level 1, like the commands below.
-    Join {
-        /// The participant's id.
-        id: String,
-        /// The name shown to operators.
-        name: String,
-        /// The only service that the participant sends requests to. `None` means any service.
-        service: Option<ServiceName>,
-    },
-    /// Removes a participant from the roster.
-    Leave {
-        /// The participant's id.
-        id: String,
-    },
-    /// Changes the settings of a service.
-    SetSettings {
-        /// The service, which need not have instances.
-        service: ServiceName,
-        /// The fields to change.
-        change: SettingsChange,
-    },
-    /// Sets an instance that is up to draining, if its service's `min_ready` allows it.
-    Drain {
-        /// The term of the leader that judged which instances are ready.
-        term: u64,
-        /// The instance id.
-        id: InstanceId,
-        /// The incarnation to drain.
-        reg_rev: u64,
-        /// The `mod_rev` of other instances that the leader saw as ready. Each identifies one incarnation and its status.
-        /// At least `min_ready` of them must be unchanged. `None` skips the check.
-        ready: Option<Vec<u64>>,
-    },
-}
-
-/// Identifies a command so that a retry is applied only once.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Origin {
-    /// The client id.
-    pub client: CompactString,
-    /// The sequence number, which is unique and increasing per client.
-    pub seq: u64,
-}
-
-/// The unit of replication. A log entry contains one or more proposals.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposal {
-    /// The command to apply.
-    pub command: Command,
-    /// The provenance of the command.
-    pub cause: Arc<Provenance>,
-    /// Set if the client requests deduplication of retries.
-    pub origin: Option<Origin>,
-}
-
-/// The result of a command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The instance was registered with this record.
-    Registered(Arc<Record>),
-    /// The instance is no longer registered.
-    Deregistered {
-        /// False if the id was not registered.
-        found: bool,
-    },
-    /// The record after the status change.
-    StatusSet(Arc<Record>),
-    /// An expiry was applied.
-    Expired {
-        /// The ids that were removed, in the order of the command.
-        ids: Vec<InstanceId>,
-    },
-    /// The feature level after the command.
-    FeatureLevel(u32),
-    /// The command was rejected and changed nothing.
-    Refused(Refusal),
-    /// The participant is on the roster.
-    Joined,
-    /// The participant is no longer on the roster.
-    Left {
-        /// False if it was not on the roster.
-        found: bool,
-    },
-    /// The settings of a service after a change.
-    SettingsSet {
-        /// The service's settings.
-        settings: Settings,
-        /// The settings revision.
-        revision: u64,
-    },
-}
-
-/// The reason why a command was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// `expected` does not match.
-    Precondition {
-        /// The record's `mod_rev`, or `None` if the id is not registered.
-        current: Option<u64>,
-    },
-    /// The id is not registered.
-    NotFound,
-    /// Another incarnation holds the id.
-    Superseded {
-        /// The `reg_rev` of the current incarnation.
-        current: u64,
-    },
-    /// The expiry or drain was proposed in an earlier term.
-    StaleTerm,
-    /// The sequence number is older than the stored outcomes, so it is unknown whether the command was applied.
-    StaleSequence,
-    /// The client has already used the sequence number for another command.
-    SequenceReused,
-    /// The drain would leave fewer than `min_ready` instances ready.
-    BudgetNotMet,
-    /// The roster or the settings have reached their size limit.
-    Full,
-}
-
-/// A change to one record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    /// The revision of the change. Several events may share a revision.
-    pub revision: u64,
-    /// The kind of change.
-    pub kind: EventKind,
-    /// The new record for a put, or the removed record otherwise.
-    pub record: Arc<Record>,
-    /// The record that a put replaced, which allows the change to be undone.
-    pub previous: Option<Arc<Record>>,
-    /// The provenance of the change.
-    pub cause: Arc<Provenance>,
-}
-
-/// The kind of an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum EventKind {
-    /// The instance was registered or changed.
-    Put,
-    /// The instance was deregistered or moved to another service.
-    Delete,
-    /// The instance's lease expired.
-    Expire,
-}
-
-/// The outcome of a proposal and the catalog's revision after it.
-#[derive(Debug, Clone)]
-pub struct Effect {
-    /// The catalog's revision after the proposal.
-    pub revision: u64,
-    /// The outcome of the proposal.
-    pub outcome: Outcome,
-}
-
-/// The full result of applying one proposal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
-    /// The catalog's revision after the proposal.
-    pub revision: u64,
-    /// The outcome to return to the proposer.
-    pub outcome: Outcome,
-    /// The events for watchers: none, or all events of `revision`.
-    pub events: Vec<Event>,
 }
 
 impl Spec {
@@ -434,13 +234,6 @@ impl Record {
     /// Returns the service that the instance belongs to.
     pub fn service(&self) -> &ServiceName {
         &self.spec.service
-    }
-}
-
-impl Event {
-    /// Returns the affected service. A move between services produces one event for each.
-    pub fn service(&self) -> &ServiceName {
-        &self.record.spec.service
     }
 }
 

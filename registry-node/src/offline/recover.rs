@@ -218,6 +218,13 @@ fn lost(report: &StoreReport, last: EntryId) -> Vec<String> {
             last.index
         ));
     }
+    if report.catalog.as_ref().is_some_and(|(_, catalog)| !catalog.tokens().is_empty()) {
+        lost.push(
+            "Kept: the tokens. If a revocation was among the lost writes, that token is valid again. Check\n  \
+             `registryctl token list` after the start."
+                .to_owned(),
+        );
+    }
     if report.log.last().is_some_and(|logged| logged.entry_id.index > last.index) {
         lost.push(format!("Lost: the log after entry {}, because earlier data is damaged.", last.index));
     }

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Spec, Status};
+use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Scope, Spec, Status, Token};
 use registry_core::consensus::{Content, EntryId, Peer, StoreReport};
 use registry_storage::StoreKind;
 use serde_json::{Map, Value, json};
@@ -168,6 +168,8 @@ fn command_line(position: usize, proposal: &Proposal, applied: Option<&Applied>)
         "by": proposal.cause.by,
         "why": proposal.cause.why,
         "at_ms": proposal.cause.at_ms,
+        "identity": identity(&proposal.cause.identity),
+        "guard": proposal.guard.as_ref().map(|guard| guard.scopes().iter().map(Scope::to_string).collect::<Vec<_>>()),
     })
 }
 
@@ -198,7 +200,26 @@ fn command(command: &Command) -> Value {
         Command::Drain { term, id, reg_rev, ready } => {
             json!({ "do": "drain", "term": term, "id": id, "reg_rev": reg_rev, "ready_mod_revs": ready })
         }
+        Command::CreateToken { token: created, restored } => {
+            json!({ "do": "create_token", "token": token(created), "restored": restored })
+        }
+        Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
     }
+}
+
+/// Describes a token without the hash of its secret.
+fn token(token: &Token) -> Value {
+    json!({
+        "name": token.name,
+        "grants": token.grants.to_strings(),
+        "created_at_ms": token.created_at_ms,
+        "expires_at_ms": token.expires_at_ms,
+        "created_by": token.created_by,
+    })
+}
+
+fn identity(identity: &str) -> Option<&str> {
+    Some(identity).filter(|identity| !identity.is_empty())
 }
 
 fn outcome(outcome: &Outcome) -> &'static str {
@@ -214,6 +235,9 @@ fn outcome(outcome: &Outcome) -> &'static str {
         Outcome::Left { found: true } => "left",
         Outcome::Left { found: false } => "not_found",
         Outcome::SettingsSet { .. } => "settings_set",
+        Outcome::TokenCreated => "token_created",
+        Outcome::TokenRevoked { found: true } => "token_revoked",
+        Outcome::TokenRevoked { found: false } => "not_found",
     }
 }
 
@@ -226,8 +250,9 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
     let settings = catalog.settings().iter().map(|(service, settings)| {
         json!({ "service": service, "min_ready": settings.min_ready, "traffic": settings.traffic })
     });
-    let participants =
-        catalog.roster().iter().map(|(id, it)| json!({ "id": id, "name": it.name, "service": it.service }));
+    let participants = catalog.roster().iter().map(
+        |(id, it)| json!({ "id": id, "name": it.name, "service": it.service, "owner": identity(&it.owner) }),
+    );
     let value = json!({
         "last": at.map(entry_id),
         "revision": catalog.revision(),
@@ -237,6 +262,7 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
         "settings": settings.collect::<Vec<_>>(),
         "settings_revision": catalog.settings().revision(),
         "participants": participants.collect::<Vec<_>>(),
+        "tokens": catalog.tokens().iter().map(|it| token(it)).collect::<Vec<_>>(),
     });
     writeln!(io::stdout().lock(), "{value:#}")
 }
@@ -247,6 +273,9 @@ fn record(record: &Record) -> Value {
     value["mod_rev"] = record.mod_rev.into();
     let changed = &record.changed;
     value["changed"] = json!({ "by": changed.by, "why": changed.why, "at_ms": changed.at_ms });
+    if let Some(identity) = identity(&changed.identity) {
+        value["changed"]["identity"] = identity.into();
+    }
     value
 }
 

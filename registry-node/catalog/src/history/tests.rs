@@ -157,7 +157,7 @@ proptest! {
         let (mut catalog, mut history) = (Catalog::default(), History::with_bounds(usize::MAX, batches_max));
         let mut kept = vec![catalog.clone()];
         for command in commands {
-            let applied = catalog.apply(1, &Proposal { command, cause: Arc::default(), origin: None });
+            let applied = catalog.apply(1, &Proposal { command, cause: Arc::default(), origin: None, guard: None });
             if !applied.events.is_empty() {
                 history.push(Arc::new(Batch { revision: applied.revision, events: applied.events }));
                 kept.push(catalog.clone());

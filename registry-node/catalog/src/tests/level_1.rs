@@ -5,7 +5,7 @@ use expect_test::{expect, expect_file};
 use super::*;
 
 fn propose(command: Command) -> Proposal {
-    Proposal { command, cause: Arc::default(), origin: None }
+    Proposal { command, cause: Arc::default(), origin: None, guard: None }
 }
 
 fn at_level_1() -> Catalog {

@@ -146,13 +146,13 @@ impl Balancer {
             let ack = Acknowledgement {
                 id: self.id.clone(),
                 revision,
-                settings_revision: 0,
                 seq,
                 base_seq,
                 obstacles: new
                     .map(|(id, kind)| (id.clone(), Obstacle { kind: *kind, reason: String::new() }))
                     .collect(),
                 cleared: known.keys().filter(|id| !obstacles.contains_key(id)).cloned().collect(),
+                ..Acknowledgement::default()
             };
             let not_ready = self.state().not_ready(&obstacles);
             actor.checker().ledger().reported(revision, &not_ready, base_seq == 0);

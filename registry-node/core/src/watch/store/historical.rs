@@ -56,14 +56,15 @@ impl WatchableStore {
         Ok(records.filter(|record| service.is_none_or(|service| record.service() == service)).collect())
     }
 
-    /// Like [`WatchableStore::at`], but returns only the first `limit` records whose ID follows `after`. The time
-    /// depends on `limit` and on the changes since `revision`, not on the size of the catalog.
+    /// Like [`WatchableStore::at`], but returns only the first `limit` visible records whose ID follows `after`. If
+    /// all are visible, the time depends on `limit` and on the changes since `revision`, not on the size of the catalog.
     pub fn page_at(
         &self,
         service: Option<&ServiceName>,
         revision: u64,
         after: Option<&InstanceId>,
         limit: usize,
+        visible: impl Fn(&Record) -> bool,
     ) -> Result<Vec<Arc<Record>>, u64> {
         let (records, batches) = {
             let state = self.state();
@@ -73,17 +74,18 @@ impl WatchableStore {
             };
             // Undoing an event removes at most one record, so `limit` of these remain.
             let events: usize = batches.iter().map(|batch| batch.events.len()).sum();
-            (state.catalog.list_after(service, after, limit + events), batches)
+            (state.catalog.list_after(service, after, limit + events, &visible), batches)
         };
         let records = history::rewind(&records, &batches).into_values().filter(|record| {
             after.is_none_or(|after| record.spec.id > *after)
                 && service.is_none_or(|service| record.service() == service)
+                && visible(record)
         });
         Ok(records.take(limit).collect())
     }
 
-    /// Returns the latest `limit` events of `id`. Scans the whole history, so call it on a blocking thread.
-    pub fn past(&self, id: &InstanceId, limit: usize) -> InstanceHistory {
+    /// Returns the latest `limit` visible events of `id`. Scans the whole history, so call it on a blocking thread.
+    pub fn past(&self, id: &InstanceId, limit: usize, visible: impl Fn(&Event) -> bool) -> InstanceHistory {
         let (revision, record, batches) = {
             let state = self.state();
             let Slice::Batches(batches) = state.history.since(state.history.compact_revision()) else {
@@ -93,7 +95,7 @@ impl WatchableStore {
             (state.catalog.revision(), record, batches.cloned().collect::<Vec<_>>())
         };
         let newest_first = batches.iter().rev().flat_map(|batch| batch.events.iter().rev());
-        let mut newest_first = newest_first.filter(|event| event.record.spec.id == *id);
+        let mut newest_first = newest_first.filter(|event| event.record.spec.id == *id && visible(event));
         let mut events: Vec<Event> = newest_first.by_ref().take(limit).cloned().collect();
         events.reverse();
         let more = newest_first.next().is_some();

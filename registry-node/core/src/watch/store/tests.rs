@@ -11,7 +11,7 @@ fn name(service: &str) -> ServiceName {
 }
 
 fn proposal(command: Command) -> Proposal {
-    Proposal { command, cause: Arc::default(), origin: None }
+    Proposal { command, cause: Arc::default(), origin: None, guard: None }
 }
 
 fn register(id: &str, service: &str) -> Proposal {

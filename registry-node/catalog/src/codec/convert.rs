@@ -1,0 +1,241 @@
+//! Conversions between the catalog's types and their frozen encodings.
+
+use std::{borrow::Cow, sync::Arc};
+
+use super::{
+    CommandV1, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProvenanceV1, RecordTailV1, RecordV1, SpecV1,
+};
+use crate::{
+    Command, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
+    Settings, SettingsChange, Spec,
+};
+
+impl<'a> From<&'a Proposal> for ProposalV1<'a> {
+    fn from(proposal: &'a Proposal) -> ProposalV1<'a> {
+        ProposalV1 {
+            command: (&proposal.command).into(),
+            cause: proposal.cause.as_ref().into(),
+            origin: proposal
+                .origin
+                .as_ref()
+                .map(|Origin { client, seq }| OriginV1 { client: client.as_str().into(), seq: *seq }),
+        }
+    }
+}
+
+impl TryFrom<ProposalV3<'_>> for Proposal {
+    type Error = Invalid;
+    fn try_from(ProposalV3 { base, identity, guard }: ProposalV3<'_>) -> Result<Proposal, Invalid> {
+        Ok(Proposal {
+            command: base.command.try_into()?,
+            cause: base.cause.into_provenance(identity),
+            origin: base.origin.map(|OriginV1 { client, seq }| Origin { client: client.into(), seq }),
+            guard: guard.map(|scopes| scopes.into_iter().map(Scope::try_from).collect()).transpose()?,
+        })
+    }
+}
+
+impl<'a> From<&'a Command> for CommandV1<'a> {
+    fn from(command: &'a Command) -> CommandV1<'a> {
+        match command {
+            Command::Register { spec, expected } => {
+                CommandV1::Register { spec: Box::new(spec.as_ref().into()), expected: *expected }
+            }
+            Command::Deregister { id, reg_rev } => {
+                CommandV1::Deregister { id: id.as_str().into(), reg_rev: *reg_rev }
+            }
+            Command::SetStatus { id, status, reg_rev } => {
+                CommandV1::SetStatus { id: id.as_str().into(), status: *status, reg_rev: *reg_rev }
+            }
+            Command::Expire { term, victims } => CommandV1::Expire {
+                term: *term,
+                victims: victims.iter().map(|(id, reg_rev)| (id.as_str().into(), *reg_rev)).collect(),
+            },
+            Command::SetFeatureLevel { level } => CommandV1::SetFeatureLevel { level: *level },
+            Command::Join { id, name, service } => CommandV1::Join {
+                id: id.into(),
+                name: name.into(),
+                service: service.as_ref().map(|service| service.as_str().into()),
+            },
+            Command::Leave { id } => CommandV1::Leave { id: id.into() },
+            Command::SetSettings { service, change } => CommandV1::SetSettings {
+                service: service.as_str().into(),
+                min_ready: change.min_ready,
+                traffic: change.traffic.as_ref().map(Cow::Borrowed),
+            },
+            Command::Drain { term, id, reg_rev, ready } => CommandV1::Drain {
+                term: *term,
+                id: id.as_str().into(),
+                reg_rev: *reg_rev,
+                ready: ready.as_deref().map(Cow::Borrowed),
+            },
+            Command::CreateToken { token, restored } => {
+                CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
+            }
+            Command::RevokeToken { name } => CommandV1::RevokeToken { name: name.into() },
+        }
+    }
+}
+
+impl TryFrom<CommandV1<'_>> for Command {
+    type Error = Invalid;
+    fn try_from(command: CommandV1<'_>) -> Result<Command, Invalid> {
+        Ok(match command {
+            CommandV1::Register { spec, expected } => {
+                Command::Register { spec: Arc::new((*spec).try_into()?), expected }
+            }
+            CommandV1::Deregister { id, reg_rev } => {
+                Command::Deregister { id: InstanceId::new(id)?, reg_rev }
+            }
+            CommandV1::SetStatus { id, status, reg_rev } => {
+                Command::SetStatus { id: InstanceId::new(id)?, status, reg_rev }
+            }
+            CommandV1::Expire { term, victims } => {
+                let victims = victims.into_iter().map(|(id, reg_rev)| Ok((InstanceId::new(id)?, reg_rev)));
+                Command::Expire { term, victims: victims.collect::<Result<_, Invalid>>()? }
+            }
+            CommandV1::SetFeatureLevel { level } => Command::SetFeatureLevel { level },
+            CommandV1::Join { id, name, service } => {
+                let service = service.map(ServiceName::new).transpose()?;
+                Command::Join { id: id.into(), name: name.into(), service }
+            }
+            CommandV1::Leave { id } => Command::Leave { id: id.into() },
+            CommandV1::SetSettings { service, min_ready, traffic } => Command::SetSettings {
+                service: ServiceName::new(service)?,
+                change: SettingsChange { min_ready, traffic: traffic.map(Cow::into_owned) },
+            },
+            CommandV1::Drain { term, id, reg_rev, ready } => {
+                Command::Drain { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
+            }
+            CommandV1::CreateToken { token, restored } => {
+                Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
+            }
+            CommandV1::RevokeToken { name } => Command::RevokeToken { name: name.into() },
+        })
+    }
+}
+
+impl<'a> From<&'a Provenance> for ProvenanceV1<'a> {
+    fn from(provenance: &'a Provenance) -> ProvenanceV1<'a> {
+        let Provenance { by, why, at_ms, identity: _ } = provenance;
+        ProvenanceV1 { by: by.as_str().into(), why: why.as_str().into(), at_ms: *at_ms }
+    }
+}
+
+impl ProvenanceV1<'_> {
+    fn into_provenance(self, identity: &str) -> Arc<Provenance> {
+        let ProvenanceV1 { by, why, at_ms } = self;
+        Arc::new(Provenance { by: by.into(), why: why.into(), at_ms, identity: identity.into() })
+    }
+}
+
+impl<'a> From<&'a Spec> for SpecV1<'a> {
+    fn from(spec: &'a Spec) -> SpecV1<'a> {
+        SpecV1 {
+            id: spec.id.as_str().into(),
+            service: spec.service.as_str().into(),
+            host: spec.host.as_str().into(),
+            port: spec.port,
+            url: spec.url.as_str().into(),
+            health_path: spec.health_path.as_str().into(),
+            ttl_ms: spec.ttl_ms,
+            weight: spec.weight,
+            zone: spec.zone.as_str().into(),
+            version: spec.version.as_str().into(),
+            tags: (&spec.tags).into(),
+            metadata: Cow::Borrowed(&spec.metadata),
+            status: spec.status,
+        }
+    }
+}
+
+impl TryFrom<SpecV1<'_>> for Spec {
+    type Error = Invalid;
+    fn try_from(spec: SpecV1<'_>) -> Result<Spec, Invalid> {
+        Ok(Spec {
+            id: InstanceId::new(spec.id)?,
+            service: ServiceName::new(spec.service)?,
+            host: spec.host.into(),
+            port: spec.port,
+            url: spec.url.into(),
+            health_path: spec.health_path.into(),
+            ttl_ms: spec.ttl_ms,
+            weight: spec.weight,
+            zone: spec.zone.into(),
+            version: spec.version.into(),
+            tags: spec.tags.into_owned(),
+            metadata: spec.metadata.into_owned(),
+            status: spec.status,
+        })
+    }
+}
+
+impl<'a> From<&'a Record> for RecordV1<'a> {
+    fn from(record: &'a Record) -> RecordV1<'a> {
+        RecordV1 { spec: record.spec.as_ref().into(), tail: record.into() }
+    }
+}
+
+impl<'a> From<&'a Record> for RecordTailV1<'a> {
+    fn from(record: &'a Record) -> RecordTailV1<'a> {
+        let (reg_rev, mod_rev) = (record.reg_rev, record.mod_rev);
+        RecordTailV1 { reg_rev, mod_rev, changed: record.changed.as_ref().into() }
+    }
+}
+
+impl RecordV1<'_> {
+    /// `identity` is encoded outside the record, and is empty before version 3.
+    pub fn into_record(self, identity: &str) -> Result<Arc<Record>, Invalid> {
+        let RecordTailV1 { reg_rev, mod_rev, changed } = self.tail;
+        let (spec, changed) = (Arc::new(self.spec.try_into()?), changed.into_provenance(identity));
+        Ok(Arc::new(Record { spec, reg_rev, mod_rev, changed }))
+    }
+}
+
+impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
+    fn from(outcome: &'a Outcome) -> OutcomeV1<'a> {
+        match outcome {
+            Outcome::Registered(record) => OutcomeV1::Registered(Box::new(record.as_ref().into())),
+            Outcome::Deregistered { found } => OutcomeV1::Deregistered { found: *found },
+            Outcome::StatusSet(record) => OutcomeV1::StatusSet(Box::new(record.as_ref().into())),
+            Outcome::Expired { ids } => {
+                OutcomeV1::Expired { ids: ids.iter().map(|id| id.as_str().into()).collect() }
+            }
+            Outcome::FeatureLevel(level) => OutcomeV1::FeatureLevel(*level),
+            Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
+            Outcome::Joined => OutcomeV1::Joined,
+            Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } => OutcomeV1::SettingsSet {
+                min_ready: settings.min_ready,
+                traffic: Cow::Borrowed(&settings.traffic),
+                revision: *revision,
+            },
+            Outcome::TokenCreated => OutcomeV1::TokenCreated,
+            Outcome::TokenRevoked { found } => OutcomeV1::TokenRevoked { found: *found },
+        }
+    }
+}
+
+impl OutcomeV1<'_> {
+    /// `identity` is that of the outcome's record, if it has one.
+    pub fn into_outcome(self, identity: &str) -> Result<Outcome, Invalid> {
+        Ok(match self {
+            OutcomeV1::Registered(record) => Outcome::Registered(record.into_record(identity)?),
+            OutcomeV1::Deregistered { found } => Outcome::Deregistered { found },
+            OutcomeV1::StatusSet(record) => Outcome::StatusSet(record.into_record(identity)?),
+            OutcomeV1::Expired { ids } => Outcome::Expired {
+                ids: ids.into_iter().map(InstanceId::new).collect::<Result<_, Invalid>>()?,
+            },
+            OutcomeV1::FeatureLevel(level) => Outcome::FeatureLevel(level),
+            OutcomeV1::Refused(refusal) => Outcome::Refused(refusal),
+            OutcomeV1::Joined => Outcome::Joined,
+            OutcomeV1::Left { found } => Outcome::Left { found },
+            OutcomeV1::SettingsSet { min_ready, traffic, revision } => Outcome::SettingsSet {
+                settings: Settings { min_ready, traffic: traffic.into_owned() },
+                revision,
+            },
+            OutcomeV1::TokenCreated => Outcome::TokenCreated,
+            OutcomeV1::TokenRevoked { found } => Outcome::TokenRevoked { found },
+        })
+    }
+}
