@@ -94,6 +94,7 @@ def watch(run, deploy, work):
     config = (deploy / "prometheus" / "prometheus.yml").read_text().replace("scrape_interval: 5s", f"scrape_interval: {SCRAPE}")
     assert SCRAPE in config, "the Prometheus file has another scrape interval than this script knows"
     (work / "prometheus.yml").write_text(config)
+    (work / "alerts.yml").write_text((deploy / "prometheus" / "alerts.yml").read_text())
     prometheus = subprocess.Popen(
         ["prometheus", f"--config.file={work}/prometheus.yml", f"--storage.tsdb.path={work}/tsdb",
          f"--web.listen-address={PROMETHEUS[0]}:{PROMETHEUS[1]}", "--log.level=warn"])
@@ -119,6 +120,7 @@ def watch(run, deploy, work):
         run("kill", *backends)
         eventually("requests failed", lambda: bool(ask('loadbalancer_total_requests{status=~"5.."}')) or "none yet")
         run("start", *backends)
+        run("deploy")
         wanted = sorted(set(expressions(json.loads((deploy / "grafana" / "dashboards" / "flux.json").read_text()))))
         assert len(wanted) > 40, f"the dashboard has hardly any queries: {wanted}"
         missing = set(wanted)

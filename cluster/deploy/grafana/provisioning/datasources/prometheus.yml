@@ -6,3 +6,6 @@ datasources:
     access: proxy
     url: http://127.0.0.1:9090
     isDefault: true
+    jsonData:
+      # Must equal the scrape interval. Grafana derives $__rate_interval from it.
+      timeInterval: 5s

@@ -1,0 +1,21 @@
+# The keys are described in /usr/share/doc/flux/docs/configuration.md, and the tokens in install.md beside it.
+serviceRegistryURL: https://127.0.0.1:8081
+registryCaFile: /etc/flux/ca.pem
+registryTokenFile: /etc/flux/balancer/registry.token
+stateDir: /var/lib/flux-balancer
+
+admin: 127.0.0.1:8060
+adminTokenFile: /etc/flux/balancer/admin.token
+
+# flux-balancer.socket has the same address.
+listeners:
+  - address: 0.0.0.0:80
+trustedProxies: []
+
+routes:
+  # The admin port serves the metrics. They contain the addresses of instances.
+  - name: hide-metrics
+    match: { path: /metrics }
+    respond: { status: 404 }
+  - name: web
+    service: web

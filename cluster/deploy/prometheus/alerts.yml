@@ -1,0 +1,121 @@
+# Alert rules for the jobs `registry` and `balancer`. docs/monitoring.md has the runbooks, and alerts_test.yml the tests.
+groups:
+  - name: flux
+    rules:
+      - alert: RegistryQuorumLost
+        expr: max by (job) (registry_ready{job="registry"}) == 0 or max by (job) (up{job="registry"}) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
+          runbook: docs/monitoring.md#lost-quorum
+
+      - alert: RegistryNodeDown
+        expr: up{job="registry"} == 0 or registry_ready{job="registry"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Registry node {{ $labels.instance }} is down or not ready.
+          runbook: docs/monitoring.md#node-down
+
+      - alert: RegistryNodeQuarantined
+        expr: registry_quarantined{job="registry"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Registry node {{ $labels.instance }} has damaged or diverged data.
+          runbook: docs/monitoring.md#quarantine
+
+      - alert: RegistryNodeAlarm
+        expr: registry_alarm{job="registry"} == 1 unless registry_quarantined == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Registry node {{ $labels.instance }} needs an operator.
+          runbook: docs/monitoring.md#alarm
+
+      - alert: RegistryDiskFull
+        expr: registry_disk_full{job="registry"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of registry node {{ $labels.instance }} is full.
+          runbook: docs/monitoring.md#full-disk
+
+      - alert: RegistryDiskLow
+        expr: registry_disk_free_bytes{job="registry"} < 1024 ^ 3 unless registry_disk_full == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Registry node {{ $labels.instance }} has less than 1 GiB of free disk space.
+          runbook: docs/monitoring.md#full-disk
+
+      - alert: RegistryDiskSlow
+        expr: registry_disk_slow{job="registry"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of registry node {{ $labels.instance }} is too slow for the election timeout.
+          runbook: docs/monitoring.md#slow-disk
+
+      - alert: RegistryMassExpiry
+        expr: registry_expiry_brake{job="registry"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: Many instances stopped sending heartbeats at once.
+          runbook: docs/monitoring.md#mass-expiry
+
+      - alert: BalancerDown
+        expr: up{job="balancer"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Balancer {{ $labels.instance }} does not respond to scrapes.
+          runbook: docs/monitoring.md#balancer-down
+
+      - alert: BalancerStale
+        expr: balancer_pool_age_seconds{job="balancer"} > 30
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Balancer {{ $labels.instance }} has lost contact with the registry.
+          runbook: docs/monitoring.md#stale-balancer
+
+      - alert: BalancerLost
+        expr: max by (job) (registry_participants{job="registry", state="lost"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Deploys no longer wait for {{ $value }} silent balancers.
+          runbook: docs/monitoring.md#lost-balancer
+
+      - alert: BalancerReloadFailed
+        expr: increase(balancer_config_reloads_total{job="balancer", result="failed"}[10m]) > 0 or increase(balancer_tls_reloads_total{job="balancer", result="failed"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Balancer {{ $labels.instance }} rejected a new configuration or certificate.
+          runbook: docs/monitoring.md#failed-reload
+
+      - alert: ServiceHasNoHealthyInstance
+        expr: min by (service) (balancer_healthy_endpoints{job="balancer"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: At least one balancer has no healthy instance of {{ $labels.service }}.
+          runbook: docs/monitoring.md#no-healthy-instance
+
+      - alert: RegistryCertificateExpiring
+        expr: registry_certificate_expiry_timestamp_seconds{job="registry"} - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate of registry node {{ $labels.instance }} expires within 14 days, or has expired.
+          runbook: docs/monitoring.md#expiring-certificate
+
+      - alert: BalancerCertificateExpiring
+        expr: balancer_tls_certificate_expiry_timestamp_seconds{job="balancer"} - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate of balancer {{ $labels.instance }} expires within 14 days, or has expired.
+          runbook: docs/monitoring.md#expiring-certificate

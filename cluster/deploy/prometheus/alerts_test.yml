@@ -1,0 +1,227 @@
+# Run with: promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 30s
+
+tests:
+  - name: one node that is not ready is not a lost quorum, but all are
+    interval: 1m
+    input_series:
+      - { series: 'registry_ready{job="registry", instance="n1"}', values: '1 0x10' }
+      - { series: 'registry_ready{job="registry", instance="n2"}', values: '1x5 0x5' }
+    alert_rule_test:
+      - { alertname: RegistryNodeDown, eval_time: 2m, exp_alerts: [] }
+      - alertname: RegistryNodeDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: Registry node n1 is down or not ready.
+              runbook: docs/monitoring.md#node-down
+      - { alertname: RegistryQuorumLost, eval_time: 4m, exp_alerts: [] }
+      - alertname: RegistryQuorumLost
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: registry, severity: critical }
+            exp_annotations:
+              summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
+              runbook: docs/monitoring.md#lost-quorum
+
+  - name: all nodes are down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="registry", instance="n1"}', values: '1 0x10' }
+      - { series: 'up{job="registry", instance="n2"}', values: '1x5 0x5' }
+    alert_rule_test:
+      - { alertname: RegistryQuorumLost, eval_time: 4m, exp_alerts: [] }
+      - alertname: RegistryNodeDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: Registry node n1 is down or not ready.
+              runbook: docs/monitoring.md#node-down
+      - alertname: RegistryQuorumLost
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: registry, severity: critical }
+            exp_annotations:
+              summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
+              runbook: docs/monitoring.md#lost-quorum
+
+  - name: a quarantine replaces the general alarm
+    interval: 1m
+    input_series:
+      - { series: 'registry_alarm{job="registry", instance="n1"}', values: '0 1x10' }
+      - { series: 'registry_quarantined{job="registry", instance="n1"}', values: '0x4 1x6' }
+    alert_rule_test:
+      - { alertname: RegistryNodeQuarantined, eval_time: 4m, exp_alerts: [] }
+      - alertname: RegistryNodeAlarm
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: Registry node n1 needs an operator.
+              runbook: docs/monitoring.md#alarm
+      - alertname: RegistryNodeQuarantined
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: critical }
+            exp_annotations:
+              summary: Registry node n1 has damaged or diverged data.
+              runbook: docs/monitoring.md#quarantine
+      - { alertname: RegistryNodeAlarm, eval_time: 9m, exp_alerts: [] }
+
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - { series: 'registry_disk_free_bytes{job="registry", instance="n1"}', values: '2e9x15 5e8x20' }
+      - { series: 'registry_disk_full{job="registry", instance="n1"}', values: '0x30 1x5' }
+    alert_rule_test:
+      - { alertname: RegistryDiskLow, eval_time: 14m, exp_alerts: [] }
+      - alertname: RegistryDiskLow
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: Registry node n1 has less than 1 GiB of free disk space.
+              runbook: docs/monitoring.md#full-disk
+      - { alertname: RegistryDiskFull, eval_time: 28m, exp_alerts: [] }
+      - alertname: RegistryDiskFull
+        eval_time: 34m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: critical }
+            exp_annotations:
+              summary: The disk of registry node n1 is full.
+              runbook: docs/monitoring.md#full-disk
+      - { alertname: RegistryDiskLow, eval_time: 34m, exp_alerts: [] }
+
+  - name: a disk is slow briefly, then for long
+    interval: 1m
+    input_series:
+      - { series: 'registry_disk_slow{job="registry", instance="n1"}', values: '0 1 1 0 1x10' }
+    alert_rule_test:
+      - { alertname: RegistryDiskSlow, eval_time: 7m, exp_alerts: [] }
+      - alertname: RegistryDiskSlow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: The disk of registry node n1 is too slow for the election timeout.
+              runbook: docs/monitoring.md#slow-disk
+
+  - name: many leases expire
+    interval: 1m
+    input_series:
+      - { series: 'registry_expiry_brake{job="registry", instance="n1"}', values: '0 0 1' }
+    alert_rule_test:
+      - { alertname: RegistryMassExpiry, eval_time: 1m, exp_alerts: [] }
+      - alertname: RegistryMassExpiry
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: Many instances stopped sending heartbeats at once.
+              runbook: docs/monitoring.md#mass-expiry
+
+  - name: a balancer is down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="balancer", instance="b1"}', values: '1 1 0x5' }
+      - { series: 'up{job="balancer", instance="b2"}', values: '1x7' }
+    alert_rule_test:
+      - { alertname: BalancerDown, eval_time: 1m, exp_alerts: [] }
+      - alertname: BalancerDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b1, severity: critical }
+            exp_annotations:
+              summary: Balancer b1 does not respond to scrapes.
+              runbook: docs/monitoring.md#balancer-down
+
+  - name: a balancer is cut off from the registry
+    interval: 1m
+    input_series:
+      - { series: 'balancer_pool_age_seconds{job="balancer", instance="b1"}', values: '1 1 1+60x10' }
+      - { series: 'balancer_pool_age_seconds{job="balancer", instance="b2"}', values: '1x12' }
+      - { series: 'registry_participants{job="registry", instance="n1", state="lost"}', values: '0 0 2x10' }
+      - { series: 'registry_participants{job="registry", instance="n1", state="connected"}', values: '3 3 1x10' }
+    alert_rule_test:
+      - { alertname: BalancerStale, eval_time: 2m, exp_alerts: [] }
+      - alertname: BalancerStale
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b1, severity: warning }
+            exp_annotations:
+              summary: Balancer b1 has lost contact with the registry.
+              runbook: docs/monitoring.md#stale-balancer
+      - { alertname: BalancerLost, eval_time: 3m, exp_alerts: [] }
+      - alertname: BalancerLost
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { job: registry, severity: warning }
+            exp_annotations:
+              summary: Deploys no longer wait for 2 silent balancers.
+              runbook: docs/monitoring.md#lost-balancer
+
+  - name: a reload fails
+    interval: 1m
+    input_series:
+      - { series: 'balancer_config_reloads_total{job="balancer", instance="b1", result="failed"}', values: '0 0 0 1x20' }
+      - { series: 'balancer_config_reloads_total{job="balancer", instance="b1", result="done"}', values: '0+1x23' }
+      - { series: 'balancer_tls_reloads_total{job="balancer", instance="b1", result="failed"}', values: '0x20 1x3' }
+    alert_rule_test:
+      - { alertname: BalancerReloadFailed, eval_time: 2m, exp_alerts: [] }
+      - alertname: BalancerReloadFailed
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b1, result: failed, severity: warning }
+            exp_annotations:
+              summary: Balancer b1 rejected a new configuration or certificate.
+              runbook: docs/monitoring.md#failed-reload
+      - { alertname: BalancerReloadFailed, eval_time: 18m, exp_alerts: [] }
+      - alertname: BalancerReloadFailed
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b1, result: failed, severity: warning }
+            exp_annotations:
+              summary: Balancer b1 rejected a new configuration or certificate.
+              runbook: docs/monitoring.md#failed-reload
+
+  - name: one balancer loses every instance of a service
+    interval: 1m
+    input_series:
+      - { series: 'balancer_healthy_endpoints{job="balancer", instance="b1", service="web"}', values: '2 1 0x5' }
+      - { series: 'balancer_healthy_endpoints{job="balancer", instance="b2", service="web"}', values: '2x7' }
+      - { series: 'balancer_healthy_endpoints{job="balancer", instance="b1", service="pay"}', values: '1x7' }
+    alert_rule_test:
+      - { alertname: ServiceHasNoHealthyInstance, eval_time: 1m, exp_alerts: [] }
+      - alertname: ServiceHasNoHealthyInstance
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { service: web, severity: critical }
+            exp_annotations:
+              summary: At least one balancer has no healthy instance of web.
+              runbook: docs/monitoring.md#no-healthy-instance
+
+  - name: certificates expire 14 days and 10 minutes after the start
+    interval: 1m
+    input_series:
+      - { series: 'registry_certificate_expiry_timestamp_seconds{job="registry", instance="n1"}', values: '1210200x20' }
+      - { series: 'balancer_tls_certificate_expiry_timestamp_seconds{job="balancer", instance="b1"}', values: '1210200x20' }
+    alert_rule_test:
+      - { alertname: RegistryCertificateExpiring, eval_time: 9m, exp_alerts: [] }
+      - alertname: RegistryCertificateExpiring
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: A certificate of registry node n1 expires within 14 days, or has expired.
+              runbook: docs/monitoring.md#expiring-certificate
+      - { alertname: BalancerCertificateExpiring, eval_time: 9m, exp_alerts: [] }
+      - alertname: BalancerCertificateExpiring
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b1, severity: warning }
+            exp_annotations:
+              summary: A certificate of balancer b1 expires within 14 days, or has expired.
+              runbook: docs/monitoring.md#expiring-certificate
