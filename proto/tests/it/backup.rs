@@ -1,6 +1,6 @@
 //! Tests that backup files round-trip and that corrupt files are rejected.
 
-use proto::backup::{Encoder, Error, Extras, Summary, read, read_all};
+use proto::backup::{self, Encoder, Error, Extras, Summary, read};
 use proto::registry::v1::{BackupHead, Instance, Provenance, ServiceSettings};
 
 fn head() -> BackupHead {
@@ -134,7 +134,8 @@ fn settings_round_trip_in_format_2() {
     for count in [0, 1, 200] {
         let settings: Vec<_> = (0..count).map(service).collect();
         let mut records = Vec::new();
-        let (_, found) = read_all(&with(&settings)[..], |record| records.push(record)).expect("valid");
+        let (_, found) =
+            backup::read_all(&with(&settings)[..], |record| records.push(record)).expect("valid");
         assert_eq!((found.settings, records), (settings, vec![instance(1, 1)]));
     }
     let bytes = with(&[service(1)]);
@@ -142,7 +143,7 @@ fn settings_round_trip_in_format_2() {
     for at in 0..bytes.len() {
         let mut bad = bytes.clone();
         bad[at] ^= 0x03;
-        read_all(&bad[..], drop).expect_err("a flipped byte was not noticed");
+        backup::read_all(&bad[..], drop).expect_err("a flipped byte was not noticed");
     }
 }
 
@@ -159,7 +160,7 @@ fn tokens_round_trip_in_format_3() {
         let (encoder, first) = Encoder::begin_with(&head(), &extras);
         let bytes = [first, encoder.finish()].concat();
         assert_eq!(bytes[8], format);
-        assert_eq!(read_all(&bytes[..], drop).expect("valid").1, extras);
+        assert_eq!(backup::read_all(&bytes[..], drop).expect("valid").1, extras);
         assert_eq!(read(&bytes[..], drop).is_ok(), format == 1, "`read` must not drop the tokens");
     }
 }
