@@ -1,10 +1,14 @@
 //! The leader's record of what each participant has acknowledged. It is not replicated: a new leader starts with the
 //! roster and waits for fresh acknowledgements.
 //!
-//! `verdict` decides whether a barrier holds, and `budget` decides whether a guarded drain may proceed. Time is an
-//! argument. The serializable types travel between nodes, so a change to one needs a new feature level.
+//! `verdict` decides whether a barrier holds, and `budget` decides whether a guarded drain may proceed. `rotation` and
+//! `log` describe instances and barriers for operators. Time is an argument. The serializable types travel between
+//! nodes, so a change to one needs a new feature level.
 
 mod budget;
+mod log;
+mod rotation;
+mod selectors;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -19,6 +23,9 @@ use serde::{Deserialize, Serialize};
 use self::budget::ReadySets;
 pub use self::{
     budget::{Budget, DrainPlan},
+    log::{BarrierFilter, BarrierList, BarrierLog, BarrierRecord, BarrierState, Confirmation, LISTED_MAX},
+    rotation::{Rotation, RotationList, RotationState, RotationSummary},
+    selectors::{SELECTOR_BYTES_MAX, Selectors},
     verdict::{Barrier, BarrierKind, Goal, Unconfirmed, Verdict},
 };
 use crate::{Catalog, InstanceId, PARTICIPANTS_MAX, Participant, Refusal, ServiceName};
@@ -82,6 +89,8 @@ pub struct Acknowledgement {
     pub obstacles: Vec<(InstanceId, Obstacle)>,
     /// Instances that no longer have an obstacle.
     pub cleared: Vec<InstanceId>,
+    /// What its routes select. `None` means no change or, in a complete set, everything.
+    pub selectors: Option<Selectors>,
 }
 
 /// The leader's response to an acknowledgement.
@@ -181,7 +190,8 @@ struct Report {
     revision: u64,
     settings_revision: u64,
     obstacles: BTreeMap<InstanceId, Obstacle>,
-    /// The estimated memory use of `obstacles`.
+    selectors: Option<Selectors>,
+    /// The estimated memory use of `obstacles` and `selectors`.
     bytes: usize,
 }
 
@@ -314,6 +324,7 @@ impl Tracker {
 
     fn has_room_for(&self, ack: &Acknowledgement) -> bool {
         let added: usize = ack.obstacles.iter().map(|(id, obstacle)| obstacle_bytes(id, obstacle)).sum();
+        let added = added + ack.selectors.as_ref().map_or(0, Selectors::bytes);
         let kept = self.entries.iter().filter(|(id, _)| ack.base_seq != 0 || **id != ack.id);
         let kept = kept.filter_map(|(_, entry)| entry.report.as_ref()).map(|report| report.bytes);
         added == 0 || added + kept.sum::<usize>() <= OBSTACLE_BYTES_MAX
@@ -344,7 +355,11 @@ impl Report {
         (self.seq, self.revision, self.settings_revision) = (ack.seq, ack.revision, ack.settings_revision);
         if ack.base_seq == 0 {
             changed |= !std::mem::take(&mut self.obstacles).is_empty();
-            self.bytes = 0;
+            (self.selectors, self.bytes) = (None, 0);
+        }
+        if let Some(selectors) = &ack.selectors {
+            self.bytes += selectors.bytes();
+            self.bytes -= self.selectors.replace(selectors.clone()).map_or(0, |old| old.bytes());
         }
         for id in &ack.cleared {
             self.bytes -= self.obstacles.remove(id).map_or(0, |old| obstacle_bytes(id, &old));

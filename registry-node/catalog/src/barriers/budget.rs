@@ -131,7 +131,7 @@ impl Tracker {
         self.version += 1;
     }
 
-    fn connected(&self, service: &ServiceName) -> impl Iterator<Item = &Entry> {
+    pub(super) fn connected(&self, service: &ServiceName) -> impl Iterator<Item = &Entry> {
         self.entries.values().filter(move |entry| entry.state == State::Connected && entry.sends_to(service))
     }
 

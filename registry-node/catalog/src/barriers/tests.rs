@@ -1,3 +1,5 @@
+mod overview;
+
 use std::sync::Arc;
 
 use super::*;
@@ -38,8 +40,10 @@ impl Leader {
     }
 
     fn apply(&mut self, command: Command) -> Outcome {
-        let outcome =
-            self.catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None }).outcome;
+        let outcome = self
+            .catalog
+            .apply(7, &Proposal { command, cause: Arc::default(), origin: None, guard: None })
+            .outcome;
         self.tracker.sync(&self.catalog, self.now);
         outcome
     }
@@ -142,7 +146,7 @@ fn a_crash_loop_cannot_fill_the_roster() {
     leader.pass(1);
     for number in 0..CROWDED {
         let command = Command::Join { id: number.to_string(), name: String::new(), service: None };
-        leader.catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None });
+        leader.catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None, guard: None });
     }
     leader.tracker.sync(&leader.catalog, leader.now);
     assert!(leader.tracker.overdue(leader.now).is_empty(), "only lost participants are removed");

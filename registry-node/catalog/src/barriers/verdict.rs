@@ -37,7 +37,7 @@ pub enum Barrier {
 }
 
 /// The kind of a [`Barrier`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BarrierKind {
     /// [`Barrier::Ready`].
     Ready,
@@ -87,11 +87,26 @@ pub struct Unconfirmed {
 }
 
 /// Why a participant has not confirmed.
-enum Reason<'a> {
+pub(super) enum Reason<'a> {
     Silent,
     NoReport,
     Behind(u64),
     Described(&'a str),
+}
+
+impl Reason<'_> {
+    /// `needed` is the catalog revision that the participant must apply.
+    pub(super) fn describe(&self, entry: &Entry, needed: u64, now: Instant) -> String {
+        match self {
+            Reason::Silent => {
+                format!("unreachable for {} s", now.saturating_duration_since(entry.heard).as_secs())
+            }
+            Reason::NoReport => "has not reported to the current leader yet".to_owned(),
+            Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),
+            Reason::Behind(applied) => format!("has applied revision {applied}, not yet {needed}"),
+            Reason::Described(reason) => (*reason).to_owned(),
+        }
+    }
 }
 
 impl Barrier {
@@ -141,17 +156,17 @@ impl Barrier {
 }
 
 impl Goal {
-    fn concerns(&self, entry: &Entry) -> bool {
+    pub(super) fn concerns(&self, entry: &Entry) -> bool {
         self.instance.as_ref().is_none_or(|(_, service)| entry.sends_to(service))
     }
 
-    fn waits_for(&self, entry: &Entry) -> bool {
+    pub(super) fn waits_for(&self, entry: &Entry) -> bool {
         entry.state == State::Connected || (entry.state == State::Unreachable && !self.reachable_only)
     }
 
     /// Returns why a participant has not confirmed, or `None` if it has. An applied revision and a finished drain stay
     /// true when the participant falls silent. An instance's health does not.
-    fn missing<'a>(&self, entry: &'a Entry) -> Option<Reason<'a>> {
+    pub(super) fn missing<'a>(&self, entry: &'a Entry) -> Option<Reason<'a>> {
         let silent = entry.state != State::Connected;
         let unheard = silent || entry.report.is_none();
         if self.kind == BarrierKind::Drained && unheard && failpoints::is(Bug::DrainSkipsSilent) {
@@ -180,21 +195,15 @@ impl Goal {
         report.obstacle(id, obstacle?).map(Reason::Described)
     }
 
-    fn describe(&self, reason: &Reason<'_>, entry: &Entry, now: Instant) -> String {
+    pub(super) fn describe(&self, reason: &Reason<'_>, entry: &Entry, now: Instant) -> String {
         let needed = self.revision;
         match reason {
-            Reason::Silent => {
-                format!("unreachable for {} s", now.saturating_duration_since(entry.heard).as_secs())
-            }
-            Reason::NoReport => "has not reported to the current leader yet".to_owned(),
             Reason::Behind(applied) if self.kind == BarrierKind::Settings => {
                 format!("has applied settings revision {applied}, not yet {needed}")
             }
-            Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),
-            Reason::Behind(applied) => format!("has applied revision {applied}, not yet {needed}"),
             Reason::Described("") if self.kind == BarrierKind::Ready => "not in rotation".to_owned(),
             Reason::Described("") => "still in use".to_owned(),
-            Reason::Described(reason) => (*reason).to_owned(),
+            _ => reason.describe(entry, needed, now),
         }
     }
 }
@@ -218,16 +227,18 @@ impl Tracker {
             let (id, name) = (id.clone(), entry.participant.name.clone());
             list.push(Unconfirmed { id, name, reason: goal.describe(&reason, entry, now) });
         }
-        verdict.warnings.extend(goal.blocked.map(str::to_owned));
-        if verdict.confirmed == 0 && verdict.holds {
-            verdict.warnings.push(match (verdict.lost.is_empty(), self.entries.is_empty()) {
-                (true, true) => "the roster is empty, so no balancer has confirmed".to_owned(),
-                (true, false) => {
-                    "no balancer on the roster uses this service, so none has confirmed".to_owned()
-                }
-                (false, _) => "no balancer is reachable, so none has confirmed".to_owned(),
-            });
-        }
+        let unattended = verdict.confirmed == 0 && verdict.unconfirmed.is_empty();
+        verdict.warnings.extend(self.warning(goal, unattended, !verdict.lost.is_empty()).map(str::to_owned));
         verdict
+    }
+
+    /// Returns a fact that limits what a barrier's state means. `unattended` means that no participant has confirmed
+    /// and none is waited for.
+    pub(super) fn warning(&self, goal: &Goal, unattended: bool, any_lost: bool) -> Option<&'static str> {
+        goal.blocked.or(unattended.then_some(match (any_lost, self.entries.is_empty()) {
+            (true, _) => "no balancer is reachable, so none has confirmed",
+            (false, true) => "the roster is empty, so no balancer has confirmed",
+            (false, false) => "no balancer on the roster uses this service, so none has confirmed",
+        }))
     }
 }
