@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use registry_catalog::{Catalog, Command, Outcome, Proposal, Provenance, Record, Spec, Status};
+use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Answer, Consistency, Registry, error::Error};
-use crate::consensus::{self, EncodedProposal};
+use super::{Answer, Consistency, Core, Registry, error::Error};
+use crate::{
+    access::Need,
+    consensus::{self, EncodedProposal},
+};
 
 /// The maximum records in one restore call, and the number proposed concurrently so that they share log entries.
 const RESTORE_MAX: usize = 1_024;
@@ -47,6 +51,16 @@ pub enum RestoreMode {
     Replace,
 }
 
+impl RestoreMode {
+    fn name(self) -> &'static str {
+        match self {
+            RestoreMode::IntoEmpty => "into_empty",
+            RestoreMode::Keep => "keep",
+            RestoreMode::Replace => "replace",
+        }
+    }
+}
+
 /// The result of one restore call.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Restored {
@@ -59,14 +73,40 @@ pub struct Restored {
 impl Registry {
     /// Returns the whole catalog with a linearizable read.
     pub async fn backup(&self) -> Result<Answer<Backup>, Error> {
-        self.fresh(Consistency::Linearizable, 0).await?;
-        let (catalog, index) = self.watchable.catalog_and_index();
-        Ok(self.answer_at(catalog.revision(), Backup { catalog, index }))
+        let core = self.authorize("backup", Need::Admin)?;
+        let entry = self.audit("backup", || json!({}));
+        let fresh = core.fresh(Consistency::Linearizable, 0).await;
+        entry.finish(&fresh);
+        fresh?;
+        let (catalog, index) = core.watchable.catalog_and_index();
+        Ok(core.answer_at(catalog.revision(), Backup { catalog, index }))
     }
 
-    /// Registers validated records concurrently, keeping their provenance. An error reports no effect only if no record
-    /// was restored. The call can be repeated in the `Keep` and `Replace` modes.
+    /// Registers validated records concurrently. Each keeps its actor, reason and time, and gets the caller's identity.
+    /// An error reports no effect only if no record was restored. The call can be repeated in the `Keep` and `Replace`
+    /// modes.
     pub async fn restore(
+        &self,
+        mut records: Vec<(Spec, Provenance)>,
+        mode: RestoreMode,
+    ) -> Result<Answer<Restored>, Error> {
+        let core = self.authorize("restore", Need::Admin)?;
+        let entry = self.audit("restore", || {
+            let ids: Vec<&str> = records.iter().take(RESTORE_MAX).map(|(spec, _)| spec.id.as_str()).collect();
+            json!({ "instances": ids, "mode": mode.name() })
+        });
+        let identity = if self.records_identity() { self.identity().name() } else { "" };
+        for (_, cause) in &mut records {
+            cause.identity = identity.into();
+        }
+        let restored = core.restore(records, mode).await;
+        entry.finish(&restored);
+        restored
+    }
+}
+
+impl Core {
+    async fn restore(
         &self,
         records: Vec<(Spec, Provenance)>,
         mode: RestoreMode,
@@ -93,7 +133,7 @@ impl Registry {
         let register = async |(spec, cause)| {
             let (spec, cause): (Arc<Spec>, Arc<Provenance>) = (Arc::new(spec), Arc::new(cause));
             let propose = |command| {
-                let proposal = Proposal { command, cause: cause.clone(), origin: None };
+                let proposal = Proposal::new(command, cause.clone());
                 self.consensus.propose(EncodedProposal::new(proposal), deadline)
             };
             let effect = propose(Command::Register { spec: spec.clone(), expected }).await?;
