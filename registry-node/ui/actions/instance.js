@@ -1,0 +1,117 @@
+// Drain, maintenance, up and deregister. Each names the registration that the user saw, so it cannot affect a newer one.
+
+/** @import { Child } from "../dom.js" */
+/** @import { BarrierList, BarrierResult, Instance } from "../data/types.js" */
+/** @import { Notice } from "./notices.js" */
+import { call, path } from "../data/api.js";
+import { allows } from "../data/grants.js";
+import { session } from "../data/session.js";
+import { plural } from "../format.js";
+import { barrierTimeline, inProgress } from "../views/barrier.js";
+import { button, text } from "../views/parts.js";
+import { reasonAt } from "../views/summary.js";
+import { checkbox, confirmAction } from "./dialog.js";
+
+const DRAIN_DEADLINE_MS = 30_000;
+/** The node may extend the wait for `minReady` to an hour. */
+const DRAIN_TIMEOUT_MS = 3_600_000 + 2 * DRAIN_DEADLINE_MS;
+
+/**
+ * Returns the buttons for the actions that the instance's status and the user's grants allow.
+ * @param {Instance} instance
+ * @returns {Child}
+ */
+export function instanceActions(instance) {
+  const { service, status } = instance;
+  return [
+    allows(session.identity, "status", service) && [
+      status === "UP" ? button("Drain", () => drain(instance)) : button("Set up", () => setUp(instance)),
+      status !== "MAINTENANCE" && button("Maintenance", () => startMaintenance(instance)),
+    ],
+    allows(session.identity, "deregister", service) && button("Deregister", () => deregister(instance), "is-bad"),
+  ];
+}
+
+/** @param {Instance} instance */
+function setUp({ id, regRev }) {
+  confirmAction({
+    title: ["Set ", text(id), " to up?"],
+    effect: "The balancers send it requests again once it passes their health checks.",
+    verb: "Set up",
+    async run(cause) {
+      await call(path`instances/${id}/status`, { method: "PUT", body: { status: "UP", regRev, ...cause } });
+      return { tone: "good", message: [text(id), " is up."] };
+    },
+  });
+}
+
+/** @param {Instance} instance */
+function startMaintenance({ id, regRev }) {
+  confirmAction({
+    title: ["Put ", text(id), " in maintenance?"],
+    effect: "It gets no new requests, even if it registers again, until it is set to up or deregistered. This does not wait for other instances to be ready.",
+    verb: "Start maintenance",
+    async run(cause) {
+      await call(path`instances/${id}/status`, { method: "PUT", body: { status: "MAINTENANCE", regRev, ...cause } });
+      return { tone: "good", message: [text(id), " is in maintenance."] };
+    },
+  });
+}
+
+/** @param {Instance} instance */
+function deregister({ id, regRev }) {
+  confirmAction({
+    title: ["Deregister ", text(id), "?"],
+    effect: "Its record is removed at once. If the program is still running, it will register again; use maintenance to keep it out of rotation.",
+    verb: "Deregister",
+    dangerous: true,
+    async run(cause) {
+      const { found } = await call(`${path`instances/${id}`}?${new URLSearchParams({ regRev, ...cause })}`, { method: "DELETE" });
+      return found
+        ? { tone: "good", message: [text(id), " was deregistered."] }
+        : { tone: "warn", message: ["Nothing was changed, because this registration of ", text(id), " had already ended."] };
+    },
+  });
+}
+
+/** @param {Instance} instance */
+function drain({ id, service, regRev }) {
+  const minReady = session.settings.byService.get(service)?.minReady ?? 0;
+  let force = false;
+  confirmAction({
+    title: ["Drain ", text(id), "?"],
+    effect: [
+      "The balancers send it no new requests, and confirm when its open requests have finished.",
+      minReady > 0 && ` The drain first waits until ${plural(minReady, "other instance is", "other instances are")} ready.`,
+    ],
+    verb: "Drain",
+    fields: () => minReady > 0 && checkbox("Drain even if too few instances remain", force, (checked) => (force = checked)),
+    progress() {
+      /** @type {BarrierList | undefined} */
+      const list = session.polls.get(`barriers?${new URLSearchParams({ instanceId: id, limit: "1" })}`).data;
+      return list?.barriers?.some(inProgress) && barrierTimeline(list.barriers);
+    },
+    async run(cause) {
+      const body = { regRev, force, deadlineMs: DRAIN_DEADLINE_MS, ...cause };
+      return drained(id, await call(path`instances/${id}/drain`, { method: "POST", body, timeoutMs: DRAIN_TIMEOUT_MS }));
+    },
+  });
+}
+
+/**
+ * @param {string} id
+ * @param {BarrierResult} result
+ * @returns {Notice}
+ */
+function drained(id, { outcome, confirmed = 0, unconfirmed = [], lost = [], budget }) {
+  if (outcome === "BUDGET_NOT_MET") {
+    const counts = `The service needs ${plural(budget?.minReady ?? 0, "other ready instance")} and has ${budget?.ready?.length ?? 0}.`;
+    return { tone: "bad", message: [text(id), ` is still up. ${counts} Start another instance, or drain anyway.`] };
+  }
+  const missing = [...unconfirmed, ...lost];
+  if (missing.length > 0) {
+    return { tone: "warn", message: [text(id), ` is draining, but ${plural(missing.length, "balancer")} did not confirm and may still use it. `, reasonAt(missing[0]), "."] };
+  }
+  if (confirmed === 0) return { tone: "warn", message: [text(id), " is draining. No balancer has joined, so none confirmed that its requests have finished."] };
+  return { tone: "good", message: [text(id), ` is drained and safe to stop. ${plural(confirmed, "balancer")} confirmed.`] };
+}

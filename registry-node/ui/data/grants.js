@@ -1,0 +1,25 @@
+// Decides which actions to offer. The node makes the same decision again for each request.
+
+/** @import { Identity } from "./types.js" */
+
+/** The roles that allow each action, besides `admin`. */
+const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"] };
+
+/**
+ * @param {Identity} identity
+ * @param {keyof typeof ROLES} action
+ * @param {string} service
+ */
+export function allows({ grants = [] }, action, service) {
+  return grants.some((grant) => {
+    const [, role = "", scope = "*"] = /^([a-z]+)(?::(.*))?$/s.exec(grant) ?? [];
+    const inScope = scope.endsWith("*") ? service.startsWith(scope.slice(0, -1)) : service === scope;
+    return inScope && (role === "admin" || ROLES[action].includes(role));
+  });
+}
+
+/** @param {Identity} identity */
+export const administersCluster = ({ grants = [] }) => grants.some((grant) => grant === "admin" || grant === "admin:*");
+
+/** @param {Identity} identity */
+export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !grant.startsWith("register"));

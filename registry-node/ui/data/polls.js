@@ -1,0 +1,68 @@
+// Polls the API for data that the watch does not carry. A view asks for what it needs each time it is drawn, and
+// polling stops when no view asks any more.
+
+import { redrawSoon } from "../redraw.js";
+import { ApiError, call } from "./api.js";
+
+/** The number of responses to keep, so that a view shows its last data while the node is unreachable. */
+const KEPT_MAX = 64;
+
+/**
+ * @template T
+ * @typedef {object} Polled
+ * @property {T | undefined} data The last successful response.
+ * @property {number} at When `data` arrived, by the browser's clock.
+ * @property {ApiError | undefined} error The failure of the last request.
+ */
+
+/** @typedef {Polled<any> & { due: number, running: boolean, version: unknown }} Entry */
+
+export class Polls {
+  /** @type {Map<string, Entry>} In order of last use. */
+  #entries = new Map();
+
+  /**
+   * Returns the last result for `target`, and requests a new one if it is due.
+   * @param {string} target
+   * @param {{ everyMs?: number, version?: unknown }} options A new `version` makes the request due at once.
+   * @returns {Polled<any>}
+   */
+  get(target, { everyMs = 1000, version } = {}) {
+    const entry = this.#entries.get(target) ?? { data: undefined, at: 0, error: undefined, due: 0, running: false, version };
+    this.#entries.delete(target);
+    this.#entries.set(target, entry);
+    const [oldest] = this.#entries.keys();
+    if (this.#entries.size > KEPT_MAX) this.#entries.delete(oldest);
+    if (!entry.running && !document.hidden && (performance.now() >= entry.due || version !== entry.version)) {
+      entry.version = version;
+      void this.#request(target, entry, everyMs);
+    }
+    return entry;
+  }
+
+  /** Makes all requests due, after an action has changed their results. */
+  refresh() {
+    for (const entry of this.#entries.values()) entry.due = 0;
+  }
+
+  /**
+   * @param {string} target
+   * @param {Entry} entry
+   * @param {number} everyMs
+   */
+  async #request(target, entry, everyMs) {
+    entry.running = true;
+    let waitMs = everyMs;
+    try {
+      Object.assign(entry, { data: await call(target), at: Date.now(), error: undefined });
+    } catch (error) {
+      entry.error = ApiError.from(error);
+      // A denial will not change, and each one adds a line to the audit log.
+      waitMs = entry.error.status === 403 ? 60_000 : 1000;
+    }
+    entry.running = false;
+    entry.due = performance.now() + waitMs;
+    redrawSoon();
+    setTimeout(redrawSoon, waitMs);
+  }
+}

@@ -1,0 +1,45 @@
+// Describes changes to instances, for the history and the list of recent changes.
+
+/** @import { Child } from "../dom.js" */
+/** @import { Change, Instance } from "../data/types.js" */
+import { h } from "../dom.js";
+import { toNumber, words } from "../format.js";
+import { clock, joined, link, note, pill, statePill, text } from "./parts.js";
+
+/** @type {(keyof Instance)[]} */
+const COMPARED = ["service", "url", "version", "zone", "weight", "healthPath", "ttlMs", "host", "port", "tags", "metadata"];
+
+/**
+ * @param {Change} change
+ * @returns {{ state: Child, summary: string }}
+ */
+function describe({ event: { kind, instance }, previous }) {
+  if (kind === "EXPIRE") return { state: pill("bad", "expired"), summary: "sent no heartbeat within its TTL" };
+  if (kind === "DELETE") return { state: pill("calm", "removed"), summary: "deregistered" };
+  const state = statePill(instance.status);
+  if (!previous) return { state, summary: "registered" };
+  if (previous.regRev === instance.regRev) return { state, summary: `changed from ${words(previous.status)}` };
+  /** @type {(value: unknown) => string | undefined} */
+  const canonical = (value) => JSON.stringify(typeof value === "object" ? Object.entries(value ?? {}).sort() : value);
+  const changed = COMPARED.filter((field) => canonical(previous[field]) !== canonical(instance[field]));
+  return { state, summary: changed.length > 0 ? `registered again with new ${changed.join(", ")}` : "registered again" };
+}
+
+/**
+ * @param {Change[]} changes
+ * @param {{ named: boolean }} options Whether each entry names its instance.
+ */
+export function changeLog(changes, { named }) {
+  return h("ol", { class: "log" }, changes.map((change) => {
+    const { event: { revision, kind, instance, cause = {} }, identity } = change;
+    const { state, summary } = describe(change);
+    return h("li", { key: `${revision} ${kind} ${instance.id}` },
+      clock(toNumber(cause.atMs)),
+      h("span", { class: "state" }, state),
+      h("span", { class: "what" },
+        named && [link("instances", instance.id), " "],
+        summary,
+        cause.why && [": ", h("q", {}, text(cause.why))],
+        note(joined(cause.by && ["by ", text(cause.by)], identity && ["authenticated as ", text(identity)], `revision ${revision}`))));
+  }));
+}

@@ -1,0 +1,73 @@
+// One service: its versions, traffic shares and instances.
+
+/** @import { Catalog } from "../data/catalog.js" */
+/** @import { Page } from "./parts.js" */
+import { changeShares } from "../actions/traffic.js";
+import { Group } from "../data/catalog.js";
+import { allows } from "../data/grants.js";
+import { rotation } from "../data/rotation.js";
+import { session } from "../data/session.js";
+import { h } from "../dom.js";
+import { integer, plural } from "../format.js";
+import { href } from "../router.js";
+import { instancesCard } from "./instances.js";
+import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text } from "./parts.js";
+import { serviceState, versionsOf } from "./summary.js";
+
+const VERSIONS_SHOWN = 50;
+
+/**
+ * @param {Catalog} catalog
+ * @param {string} name
+ * @returns {Page}
+ */
+export function servicePage(catalog, name) {
+  const settings = session.settings.byService.get(name);
+  const back = h("a", { href: href("services") }, "Services");
+  if (!catalog.services.has(name) && !settings) {
+    return messagePage("No such service", "No instance of ", h("b", {}, text(name)), " is registered",
+      session.identity.authenticationEnabled && ", or your token may not read it", ". This page updates when one registers. See all ", back, ".");
+  }
+  const group = catalog.services.get(name) ?? new Group();
+  const state = serviceState(name, group, rotation(name));
+  const facts = joined(
+    `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
+    settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
+    h("a", { href: `${href("deploys")}?${new URLSearchParams({ q: name })}` }, "deploys of this service"));
+  return {
+    title: name,
+    content: [
+      heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
+      versionsCard(name, group),
+      instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset.")),
+    ],
+  };
+}
+
+/**
+ * @param {string} service
+ * @param {Group} group
+ */
+function versionsCard(service, group) {
+  const title = "Versions and traffic";
+  const versions = versionsOf(service, group);
+  const named = versions.filter(({ version }) => version !== "");
+  if (named.length === 0) return card(title, null, empty("No instance has a version. Register instances with a version to split traffic between them."));
+  const { loaded, error } = session.settings;
+  const change = loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
+  return card(title, change,
+    !loaded && error && h("p", { key: "stale", class: "stale" }, "The traffic shares are unknown. ", explain(error)),
+    table(versions.slice(0, VERSIONS_SHOWN), ({ version }) => version, [
+      { title: "Version", kind: "id", cell: ({ version }) => (version ? text(version) : h("span", { class: "dim" }, "no version")) },
+      { title: "Share of traffic", kind: "wide", cell: ({ share, counts }) => share === undefined
+        ? h("span", { class: "dim" }, loaded ? "not split by version" : "unknown")
+        : [
+          h("span", { class: "share num" }, h("b", {}, `${share}%`), h("span", { class: "bar", "aria-hidden": "true" }, h("i", { "--size": `${share}%` }))),
+          share > 0 && counts.UP === 0 && note("No instance is up, so the other versions get this share."),
+        ] },
+      { title: "Up", kind: "n", cell: ({ counts }) => integer(counts.UP) },
+      { title: "Draining", kind: "n", cell: ({ counts }) => integer(counts.DRAINING) },
+      { title: "Maintenance", kind: "n", cell: ({ counts }) => integer(counts.MAINTENANCE) },
+    ]),
+    versions.length > VERSIONS_SHOWN && empty(`${plural(versions.length - VERSIONS_SHOWN, "more version is", "more versions are")} not shown.`));
+}

@@ -1,0 +1,111 @@
+// The front page: all services with their state, versions and traffic shares.
+
+/** @import { Child } from "../dom.js" */
+/** @import { Catalog, Counts } from "../data/catalog.js" */
+/** @import { Participant } from "../data/types.js" */
+/** @import { Page } from "./parts.js" */
+import { Group, matches } from "../data/catalog.js";
+import { rotation } from "../data/rotation.js";
+import { session } from "../data/session.js";
+import { h } from "../dom.js";
+import { compareNames, integer, plural, words } from "../format.js";
+import { changeLog } from "./changes.js";
+import { filtered, paged, searchBox, searchTerms } from "./list.js";
+import { card, empty, heading, link, note, pill, table, text, tiles } from "./parts.js";
+import { serviceState, versionsOf } from "./summary.js";
+
+const VERSIONS_SHOWN = 4;
+
+/**
+ * @param {Catalog} catalog
+ * @returns {Page}
+ */
+export function servicesPage(catalog) {
+  const balancers = rotation();
+  const names = new Set([...catalog.services.keys(), ...session.settings.byService.keys()]);
+  const services = [...names].map((name) => {
+    const group = catalog.services.get(name) ?? new Group();
+    return { name, group, state: serviceState(name, group, balancers) };
+  });
+  /** @type {(service: typeof services[0]) => boolean} */
+  const needsAttention = ({ state }) => state.tone === "warn" || state.tone === "bad";
+  const terms = searchTerms();
+  const found = services.filter(({ name, group }) =>
+    terms.every((term) => name.toLowerCase().includes(term)) || group.instances.some((instance) => matches(instance, terms)));
+  const { shown, chips } = filtered(found.sort((a, b) => compareNames(a.name, b.name)), {
+    "needs attention": needsAttention,
+    draining: ({ group }) => group.counts.DRAINING > 0,
+    maintenance: ({ group }) => group.counts.MAINTENANCE > 0,
+  });
+  const { counts } = catalog.all;
+  const troubled = services.filter(needsAttention).length;
+  const notReady = services.reduce((sum, { name }) => sum + (balancers?.service(name).notReady.length ?? 0), 0);
+  const { changes } = session.watch;
+  return {
+    title: "Services",
+    content: [
+      heading("Services"),
+      tiles([
+        { label: "Services", value: integer(names.size), detail: troubled ? `${plural(troubled, "needs", "need")} attention` : "none needs attention" },
+        { label: "Instances", value: integer(counts.total), detail: `${integer(counts.UP)} up` },
+        { label: "Not ready", value: balancers ? integer(notReady) + (balancers.incomplete ? "+" : "") : "–", tone: notReady > 0 && "bad", detail: "up, but failing" },
+        { label: "Draining", value: integer(counts.DRAINING), detail: "finishing requests" },
+        { label: "Maintenance", value: integer(counts.MAINTENANCE), detail: "out of rotation" },
+        balancersTile(),
+      ]),
+      names.size === 0
+        ? card("All services", null, firstSteps())
+        : card("All services", [chips, searchBox("Search services and instances")], paged(shown, "service", (page) =>
+          table(page, ({ name }) => name, [
+            { title: "Service", kind: "id", cell: ({ name }) => link("services", name) },
+            { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
+            { title: "Instances", kind: "wide", cell: ({ group }) => countsBar(group.counts) },
+            { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => versionTags(name, group) },
+          ]))),
+      card("Recent changes", null, changes.length > 0
+        ? changeLog(changes, { named: true })
+        : empty("No changes since this page was opened. Registrations, status changes and removals appear here.")),
+    ],
+  };
+}
+
+function balancersTile() {
+  /** @type {{ participants?: Participant[] } | undefined} */
+  const data = session.polls.get("balancers", { everyMs: 2000 }).data;
+  if (!data) return { label: "Balancers", value: "–", detail: "unknown" };
+  const { participants = [] } = data;
+  const silent = participants.filter(({ state }) => state !== "CONNECTED").length;
+  const detail = silent > 0 ? h("span", { class: "is-warn" }, `${integer(silent)} not responding`) : "all connected";
+  return { label: "Balancers", value: integer(participants.length), detail: participants.length > 0 ? detail : "none has joined" };
+}
+
+/** The empty state of the catalog. */
+export function firstSteps() {
+  const { authenticationEnabled } = session.identity;
+  const node = new URL("..", location.href).href.replace(/\/$/, "");
+  return h("div", { class: "empty" },
+    h("p", {}, authenticationEnabled ? "No instance that you may read is registered." : "No instance is registered.", " Register one, and it appears here:"),
+    h("pre", {}, `registryctl --endpoints ${node} register web --url http://127.0.0.1:9000 --keep`));
+}
+
+/** @param {Counts} counts */
+function countsBar(counts) {
+  const present = /** @type {const} */ (["UP", "DRAINING", "MAINTENANCE"]).filter((status) => counts[status] > 0);
+  return h("span", { class: "counts num" },
+    h("span", { class: "stack", "aria-hidden": "true" }, present.map((status) => h("i", { class: words(status), "--size": counts[status] }))),
+    h("span", {}, present.map((status) => `${integer(counts[status])} ${words(status)}`).join(", ") || "none"));
+}
+
+/**
+ * @param {string} service
+ * @param {Group} group
+ * @returns {Child}
+ */
+function versionTags(service, group) {
+  const versions = versionsOf(service, group).filter(({ version }) => version !== "");
+  if (versions.length === 0) return h("span", { class: "dim" }, "no versions");
+  return h("span", { class: "tags num" },
+    versions.slice(0, VERSIONS_SHOWN).map(({ version, counts, share }) =>
+      h("span", { class: "tag" }, text(version), " ", h("span", { class: "dim" }, `×${integer(counts.total)}`), share !== undefined && [" ", h("b", {}, `${share}%`)])),
+    versions.length > VERSIONS_SHOWN && h("span", { class: "dim" }, `and ${integer(versions.length - VERSIONS_SHOWN)} more`));
+}

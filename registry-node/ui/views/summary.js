@@ -1,0 +1,52 @@
+// Summarises a service for the front page and for its own page.
+
+/** @import { Child } from "../dom.js" */
+/** @import { Group } from "../data/catalog.js" */
+/** @import { RotationIndex } from "../data/rotation.js" */
+/** @import { Rotation } from "../data/types.js" */
+/** @import { Tone } from "./parts.js" */
+import { noInstances } from "../data/catalog.js";
+import { session } from "../data/session.js";
+import { compareNames, integer, words } from "../format.js";
+import { text } from "./parts.js";
+
+/**
+ * Names a balancer and gives its reason.
+ * @param {Rotation} rotation
+ */
+export const reasonAt = ({ id, name, state, reason }) => [text(name || id), ": ", text(reason || words(state))];
+
+/**
+ * @param {string} name
+ * @param {Group} group
+ * @param {RotationIndex | undefined} rotation
+ * @returns {{ tone: Tone, label: string, reason?: Child }}
+ */
+export function serviceState(name, { counts }, rotation) {
+  if (counts.total === 0) return { tone: "warn", label: "no instances" };
+  if (counts.UP === 0) return { tone: "bad", label: "none up" };
+  const { versions = [], notReady = [] } = rotation?.service(name) ?? {};
+  if (notReady[0]?.exception) {
+    const tone = notReady.length >= counts.UP ? "bad" : "warn";
+    return { tone, label: `${integer(notReady.length)} not ready`, reason: reasonAt(notReady[0].exception) };
+  }
+  if (versions.some(({ inRotation }) => inRotation) && !rotation?.incomplete) return { tone: "good", label: "in rotation" };
+  if (versions.length > 0 && versions.every(({ exception }) => exception?.state === "NOT_ROUTED")) {
+    return { tone: "calm", label: "not routed", reason: "no balancer has a route to it" };
+  }
+  return { tone: "good", label: "up" };
+}
+
+/**
+ * Lists the versions that have instances or a share. `share` is undefined if traffic is not split.
+ * @param {string} service
+ * @param {Group} group
+ */
+export function versionsOf(service, group) {
+  const shares = session.settings.shares(service);
+  return [...new Set([...group.versions.keys(), ...shares.keys()])].sort(compareNames).map((version) => ({
+    version,
+    counts: group.versions.get(version) ?? noInstances(),
+    share: shares.size > 0 ? (shares.get(version) ?? 0) : undefined,
+  }));
+}
