@@ -53,7 +53,8 @@ benchmark_smoke_tests() {
     "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
 }
 
-step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests --bins
+step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests -p registry-node -p balancer \
+    -p flux --features flux/cli --bins
 step "build of $released" build_released
 
 in_background simulation
@@ -66,6 +67,9 @@ step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
+step "packages" cluster/deploy/package --no-build "$logs/package"
+step "docs/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "benchmark smoke tests" benchmark_smoke_tests
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
 step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
+step "installation from a git URL" cluster/tests/install/from-git.sh

@@ -38,9 +38,12 @@ END
 }
 
 step "rustfmt" cargo fmt --all --check
-step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/lint-python .ci/python-env
+step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/lint-python .ci/python-env \
+    cluster/tests/install/*.sh cluster/deploy/{package,debian/*,container/setup,systemd/first-start} \
+    registry-node/tests/{ui,describe}/run.sh flux/examples/languages/run.sh
 step "ruff and mypy" .ci/lint-python
 step "dependency policy" "$deny_root/bin/cargo-deny" check --hide-inclusion-graph bans licenses sources
+step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "test build" cargo test --workspace --no-run
 
 in_background cpu_bound_steps
@@ -50,6 +53,9 @@ step "tests" env CORRUPTION_CASES=1500 cargo test --workspace
 step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
+step "web interfaces in Chromium, ESLint and tsc" registry-node/tests/ui/run.sh "$bin/cluster"
+step "Schemathesis and grpcurl" registry-node/tests/describe/run.sh "$bin/cluster"
+step "examples in Go, Python, Node.js and Java" flux/examples/languages/run.sh "$bin/cluster"
 step "fault runs of 20 s" short_fault_runs
 step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
 step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1

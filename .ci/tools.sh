@@ -4,11 +4,12 @@
 deny_version=0.19.0
 deny_root=$cache/flux-cargo-deny-$deny_version
 
-# Compilers for jemalloc and the fuzzer, tools for disk and network faults, and the benchmarks' baselines, as PROGRAM:PACKAGE.
+# Compilers, tools for disk and network faults and for packaging, and the benchmarks' baselines, as PROGRAM:PACKAGE.
 debian_tools=(
     cc:build-essential c++:build-essential make:build-essential git:git chrt:util-linux mkfs.ext4:e2fsprogs
     mkfs.xfs:xfsprogs mount:mount strace:strace ip:iproute2 curl:curl python3:python3-venv
-    shellcheck:shellcheck etcd:etcd-server haproxy:haproxy nginx:nginx-light
+    shellcheck:shellcheck etcd:etcd-server haproxy:haproxy nginx:nginx-light prometheus:prometheus
+    dpkg-shlibdeps:dpkg-dev
 )
 
 # Prints the tools that are not installed.

@@ -1,0 +1,179 @@
+"""Follows docs/install.md on Debian machines that run systemd, then operates the installed services.
+
+Usage: guide.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
+"""
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from machines import Site, enter, eventually, first_child, run
+
+GUIDE = Path(__file__).parents[3] / "docs" / "install.md"
+
+
+def steps(*places):
+    """Returns the guide's commands for these places, as (place, script). A block's first line names its place."""
+    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    found = [(place, script) for place, script in blocks if place in places]
+    assert {place for place, _ in found} == set(places), f"the guide has no commands for one of {places}"
+    return found
+
+
+class Host:
+    """A booted machine with one root shell, whose variables and directory last between scripts."""
+
+    def __init__(self, site, number, packages):
+        self.name = f"host-{number}"
+        self.root = site.root(self.name)
+        shutil.copytree(packages, self.root / "root", dirs_exist_ok=True)
+        shutil.copytree(site.work / "ssh", self.root / "root/.ssh")
+        machine = site.spawn(self.name, self.root, site.network(self.name, f"10.0.0.{number}"), "--boot")
+        self.enter = enter(eventually(f"{self.name} starts", lambda: first_child(machine)))
+        eventually(f"{self.name} boots", lambda: self.output("systemctl is-active ssh") == "active")
+        self.shell = subprocess.Popen([*self.enter, "bash", "-e"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.run("cd /root")
+        site.push(self.print_journal_on_failure)
+
+    def run(self, script):
+        """Runs `script` in the shell, and returns its output. Fails at its first failed command."""
+        (self.root / "root/step.sh").write_text(script)
+        self.shell.stdin.write(". /root/step.sh </dev/null; echo; echo STEP-DONE\n")
+        self.shell.stdin.flush()
+        lines = []
+        for line in self.shell.stdout:
+            if line == "STEP-DONE\n":
+                return "".join(lines).strip()
+            lines.append(line)
+        raise AssertionError(f"failed on {self.name}:\n{script}\nOutput:\n{''.join(lines)}")
+
+    def output(self, command):
+        """Runs `command` outside the shell, and returns its output even if it fails."""
+        return subprocess.run([*self.enter, "sh", "-c", command], capture_output=True, text=True, check=False).stdout.strip()
+
+    def unit(self, name, key):
+        return self.output(f"systemctl show --value -p {key} {name}")
+
+    def print_journal_on_failure(self, failure, *_):
+        if failure:
+            print(f"--- {self.name}\n{self.output('journalctl -n 60 -o cat -u flux-*')}")
+
+
+def under_load(host, url, action):
+    """Runs `action` while `host` sends requests to `url`, and fails if one of them does."""
+    loop = f"for i in $(seq 20000); do [ -e /root/stop ] && break; curl -s -m 30 -o /dev/null -w '%{{http_code}}\\n' {url}; done"
+    load = subprocess.Popen([*host.enter, "sh", "-c", loop], stdout=subprocess.PIPE, text=True)
+    statuses = [load.stdout.readline().strip()]
+    try:
+        action()
+        statuses.append(load.stdout.readline().strip())
+    finally:
+        (host.root / "root/stop").touch()
+        statuses += load.communicate(timeout=60)[0].split()
+        (host.root / "root/stop").unlink()
+    assert set(statuses) == {"200"}, f"{action.__name__}: {len(statuses)} requests got {set(statuses)}"
+    print(f"{action.__name__}: {len(statuses)} requests, none failed")
+
+
+def three_hosts(site, packages):
+    hosts = [Host(site, number, packages) for number in (1, 2, 3)]
+    first, second, third = hosts
+    output = ""
+    for place, script in steps("every host", "the first host"):
+        for number, host in enumerate(hosts if place == "every host" else [first], 1):
+            output = host.run(script.replace("n=1 ", f"n={number} "))
+    assert output.startswith("# flux\n"), f"the last step did not print the proxied file:\n{output}"
+    print(output)
+
+    status = "curl -s -o /dev/null -w %{http_code} --cacert /etc/flux/ca.pem "
+    assert first.output(status + "https://10.0.0.2:8081/v1/instances") == "401"
+    assert first.output(status + "https://10.0.0.2:8081/ui/") == "200"
+    assert first.output(status + "http://127.0.0.1:8060/metrics") == "401"
+    assert first.output(status + "http://10.0.0.2/metrics") == "404"
+
+    def urls():
+        return set(re.findall(r"http://10\.0\.0\.1:\d+", first.run("registryctl list web")))
+
+    def replace_the_service():
+        old = urls()
+        first.run("systemctl reload flux-run@web")
+        eventually("only the new instance is left", lambda: (now := urls()) and not now & old)
+
+    def upgrade_the_balancer():
+        old = third.unit("flux-balancer", "MainPID")
+        third.run("apt-get install -y --reinstall ./flux_*.deb; systemctl kill --kill-whom=main -s USR2 flux-balancer")
+        eventually("the old balancer exits", lambda: not third.output(f"ls /proc/{old}"), 90)
+        assert third.unit("flux-balancer", "ActiveState") == "active"
+        assert third.unit("flux-balancer", "NRestarts") == "0"
+
+    def reload_and_restart():
+        for action in ("reload", "restart"):
+            third.run(f"systemctl {action} flux-registry; systemctl {action} flux-balancer")
+
+    for action in (replace_the_service, upgrade_the_balancer, reload_and_restart):
+        under_load(second, "http://10.0.0.3/README.md", action)
+
+    for unit in ("flux-registry", "flux-balancer", "flux-run@web"):
+        check_watchdog(first, unit)
+    check_restart_rules(second)
+
+
+def check_watchdog(host, unit):
+    before = host.unit(unit, "WatchdogTimestampMonotonic")
+    eventually(f"{unit} notifies the watchdog", lambda: host.unit(unit, "WatchdogTimestampMonotonic") != before)
+    assert host.unit(unit, "NRestarts") == "0"
+
+
+def check_restart_rules(host):
+    """A crash is followed by a restart, and invalid settings are not."""
+    unit = "flux-registry"
+    host.run(f"systemctl kill -s KILL {unit}")
+    eventually("a restart", lambda: (host.unit(unit, "NRestarts"), host.unit(unit, "ActiveState")) == ("1", "active"))
+    host.run(f"echo 'no-such-key: 1' >>/etc/flux/registry-node.yaml; if systemctl reload {unit}; then false; fi")
+    assert host.unit(unit, "ActiveState") == "active"
+    host.output(f"systemctl restart {unit}")
+    assert (host.unit(unit, "ActiveState"), host.unit(unit, "ExecMainStatus")) == ("failed", "78")
+
+
+def one_host(site, packages):
+    host = Host(site, 11, packages)
+    for _, script in steps("a single host"):
+        host.run(script)
+    host.run(next(script for _, script in steps("the first host") if "flux-run@web" in script))
+    assert host.run("curl -fsS http://127.0.0.1/README.md").startswith("# flux\n")
+
+    for program in ("registry-node", "balancer", "registryctl", "flux-cluster"):
+        assert re.search(r" \d+\.\d+\.\d+ \([0-9a-f]{7,}\)$", host.run(f"{program} --version"))
+        host.run(f"ls /usr/share/man/man1/{program}.1* /usr/share/bash-completion/completions/{program}")
+        sections = run("readelf", "-S", host.root / "usr/bin" / program, capture_output=True, text=True).stdout
+        assert ".text" in sections and ".debug_line" not in sections, f"{program} is not stripped"
+
+    host.run("apt-get purge -y flux; test -s /etc/flux/ca/root.token; test -d /var/lib/flux-registry/data")
+    assert host.output("systemctl list-units --plain --no-legend --state=active 'flux-*'") == ""
+
+
+def tarball(site, packages):
+    host = Host(site, 12, packages)
+    host.run("sha256sum -c SHA256SUMS")
+    for _, script in steps("a host without the package"):
+        host.run(script)
+    host.run("systemctl start flux-registry")
+    eventually("the node is ready", lambda: host.output("curl -fs --cacert /etc/flux/ca.pem https://localhost:8081/readyz"))
+
+
+def main(base, work, packages):
+    ssh = Path(work) / "ssh"
+    ssh.mkdir(mode=0o700)
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", ssh / "id_ed25519")
+    shutil.copy(ssh / "id_ed25519.pub", ssh / "authorized_keys")
+    (ssh / "config").write_text("StrictHostKeyChecking accept-new\nLogLevel ERROR\n")
+    for test in (one_host, tarball, three_hosts):
+        with Site(base, work) as site:
+            test(site, packages)
+        print(f"install: {test.__name__} passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
