@@ -2863,13 +2863,15 @@ pub mod admin_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListInstancesRequest {
-    /// The first four fields are those of `ListRequest`.
+    /// Empty selects all services.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
     #[prost(enumeration = "Consistency", tag = "2")]
     pub consistency: i32,
+    /// The node waits until it has applied this revision, or fails with UNAVAILABLE.
     #[prost(uint64, tag = "3")]
     pub min_revision: u64,
+    /// Lists the instances as of this revision. 0 selects the current state.
     #[prost(uint64, tag = "4")]
     pub at_revision: u64,
     /// The maximum number of instances in the page. 0 selects the default of 1000.

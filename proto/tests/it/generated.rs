@@ -12,10 +12,16 @@ const FILES: &[&str] = &[
     "service_registry.proto",
 ];
 
-/// Generates Rust code from the `.proto` files into `out`.
-fn generate(root: &Path, out: &Path) {
+/// Compiles the `.proto` files, keeping their comments.
+pub fn compile(root: &Path) -> protox::Compiler {
     let mut compiler = protox::Compiler::new([root.join("proto")]).expect("the include path exists");
     compiler.include_source_info(true).open_files(FILES).expect("the .proto files compile");
+    compiler
+}
+
+/// Generates Rust code from the `.proto` files into `out`.
+fn generate(root: &Path, out: &Path) {
+    let compiler = compile(root);
     let descriptors = compiler.file_descriptor_set();
     let encoded = compiler.encode_file_descriptor_set();
     fs::write(out.join("descriptors.bin"), &encoded).expect("the directory is writable");

@@ -1,7 +1,8 @@
-//! Checks the generated code, the backup format, and that the JSON mapping matches the REST API.
+//! Checks the generated code, the OpenAPI document, the backup format, and that the JSON mapping matches the REST API.
 
 mod backup;
 mod generated;
+mod openapi;
 
 use proto::registry::v1 as pb;
 

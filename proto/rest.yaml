@@ -1,0 +1,330 @@
+# The REST routes of a registry node. `UPDATE=1 cargo test -p proto` generates openapi.json from this file and the
+# .proto files. tests/it/openapi.rs describes the keys of a route.
+
+# The parts of the OpenAPI document that are not generated.
+document:
+  openapi: 3.1.0
+  info:
+    title: Registry API
+    version: v1
+    license: { name: Apache-2.0, identifier: Apache-2.0 }
+    description: |
+      Registers, finds and watches the instances of services. Bodies are the gRPC messages in proto3 JSON: 64-bit
+      integers are strings, and a response omits the fields that have their default value and may gain fields. Limits
+      on the length of text are in bytes of UTF-8.
+
+      This document gives the canonical form of each request. A node also accepts snake_case names, body fields in the
+      query, `null` for an absent field, and numbers as strings. It ignores most unknown fields, with a warning.
+
+      A token is needed only if the node has authentication on and no anonymous grant covers the client's address.
+  servers:
+    - url: /
+  security:
+    - bearer: []
+  tags:
+    - { name: Registry, description: "Registrations, heartbeats, reads and watches." }
+    - { name: Deploys, description: Deploy barriers and service settings. }
+    - { name: Overview, description: Views of the whole cluster. }
+    - { name: Admin, description: "Members, leadership and backups." }
+    - { name: Auth, description: Tokens and the caller's identity. }
+    - { name: Node, description: "Probes, metrics and this document." }
+    - { name: Legacy, description: The API of the original registry. }
+  components:
+    securitySchemes:
+      bearer: { type: http, scheme: bearer, description: "A root token, or a token from `POST /v1/tokens`." }
+    schemas:
+      Warnings:
+        description: Input that was ignored or is probably a mistake.
+        type: array
+        items: { type: string }
+      Problem:
+        description: An error, as defined by RFC 9457.
+        type: object
+        required: [type, title, status, detail, code, retryable, had_no_effect]
+        properties:
+          type: { type: string, description: A URN derived from `code`. }
+          title: { type: string }
+          status: { type: integer }
+          detail: { type: string, description: "A description, which may change between versions." }
+          code: { type: string, description: "A stable code, such as `NOT_FOUND`." }
+          retryable: { type: boolean, description: The same call may succeed later. }
+          had_no_effect: { type: boolean, description: "The call certainly changed nothing. If false, the outcome is unknown." }
+          leader:
+            description: The leader's URLs, if known.
+            type: object
+            required: [grpc, rest]
+            properties:
+              grpc: { type: string }
+              rest: { type: string }
+          warnings: { $ref: "#/components/schemas/Warnings" }
+      LegacyInstance:
+        description: An instance as the original registry shows it.
+        type: object
+        required: [id, serviceName, host, port, url, healthPath, lastHeartbeat, alive]
+        properties:
+          id: { type: string }
+          serviceName: { type: string }
+          host: { type: [string, "null"] }
+          port: { type: integer }
+          url: { type: string }
+          healthPath: { type: string }
+          lastHeartbeat: { type: "null" }
+          alive: { type: boolean }
+          warnings: { $ref: "#/components/schemas/Warnings" }
+
+# What each error status means. Every route but the open ones can return 400, 401, 403, 429, 500 and 503. Those with
+# another method than GET can also return 413, 504 and 507.
+errors:
+  "400": "`INVALID` or `MALFORMED`: the request is wrong. The detail names the field."
+  "401": "`UNAUTHENTICATED`: the token is missing, unknown, expired or revoked."
+  "403": "`PERMISSION_DENIED`: the caller lacks the grant that the detail names. `CROSS_ORIGIN`: a browser sent the request for another site."
+  "404": "`NOT_FOUND`: the instance is not registered. `LEASE_LOST`: register again. `NO_SUCH_PATH`: a path parameter is empty."
+  "409": "`REFUSED`: the current state does not allow the call. `SUPERSEDED`: `reg_rev` belongs to an earlier registration. `STALE_SEQUENCE`: `seq` is too old. `UNSUPPORTED`: not all nodes support the call."
+  "410": "`COMPACTED`: the revision is no longer available."
+  "412": "`PRECONDITION`: the record is not at `expectedRevision`."
+  "413": "`TOO_LARGE`: the body exceeds 1 MiB."
+  "429": "`OVERLOADED`: a limit was reached. Retry later."
+  "500": "`INTERNAL`: a bug. The outcome is unknown."
+  "503": "`NOT_READY` or `NO_LEADER`: retry on the leader or another node."
+  "504": "`UNKNOWN_OUTCOME`: the call may have taken effect."
+  "507": "`DISK_FULL`: retry when there is free space."
+
+# Additions to the schemas of fields. A key is MESSAGE.FIELD.
+fields:
+  Instance.id: &name { minLength: 1, maxLength: 256 }
+  Instance.service: { minLength: 1, maxLength: 256, examples: [pay] }
+  Instance.host: &label { maxLength: 256 }
+  Instance.port: { maximum: 65535 }
+  Instance.url: { pattern: "^[Hh][Tt][Tt][Pp][Ss]?://.", examples: ["http://127.0.0.1:9000"] }
+  Instance.ttl_ms: { maximum: 3600000, examples: [30000] }
+  Instance.weight: { maximum: 1000 }
+  Instance.metadata: { maxProperties: 64 }
+  RegisterRequest.by: *label
+  RegisterRequest.why: *label
+  RegisterRequest.client: *label
+  HistoryRequest.limit: { maximum: 1000 }
+  RestoreRequest.instances: { maxItems: 1024 }
+  JoinRequest.id: *name
+  JoinRequest.name: *label
+  WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
+  DrainRequest.deadline_ms: *deadline
+  WaitSettingsRequest.deadline_ms: *deadline
+  SetServiceSettingsRequest.min_ready: { maximum: 3000 }
+  SetServiceSettingsRequest.traffic: { maxProperties: 32, examples: [{ v1: 90, v2: 10 }] }
+  ListBarriersRequest.limit: { maximum: 512 }
+  CreateTokenRequest.name: &token { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", examples: [web] }
+  CreateTokenRequest.grants: &grants
+    minItems: 1
+    maxItems: 32
+    items: { pattern: "^(read|register|balance|operate|admin)(:[^,]+)?$" }
+    examples: [["register:web"]]
+  RevokeTokenRequest.name: *token
+  TokenInfo.name: *token
+  TokenInfo.grants: *grants
+  StoredToken.sha256: { pattern: "^[0-9a-fA-F]{64}$" }
+  RestoreTokensRequest.tokens: { maxItems: 256 }
+
+# The methods of `registry.v1` that have no route of their own.
+grpcOnly: [Registry.Pipeline, Registry.List, Registry.History]
+
+routes:
+  PUT /v1/instances/{id}:
+    id: register
+    summary: Register an instance
+    rpc: Registry.Register
+    request: [Instance, RegisterRequest]
+    omit: [instance, reg_rev, mod_rev, changed]
+    required: [service, url]
+    status: 201
+    errors: [409, 412]
+  POST /v1/instances/{id}/heartbeat:
+    id: heartbeat
+    summary: Renew a lease
+    description: Renews one lease. Fails with LEASE_LOST if the client must register again.
+    rpc: Registry.Heartbeat
+    request: [Beat]
+  PUT /v1/instances/{id}/status:
+    id: setStatus
+    summary: Set an instance's status
+    rpc: Registry.SetStatus
+    required: [status]
+    errors: [409]
+  DELETE /v1/instances/{id}:
+    id: deregister
+    summary: Deregister an instance
+    rpc: Registry.Deregister
+    errors: [409]
+  GET /v1/instances/{id}:
+    id: getInstance
+    summary: Get an instance
+    rpc: Registry.Get
+  GET /v1/instances/{id}/history:
+    id: getHistory
+    summary: List the changes of an instance
+    description: Returns the changes that are still in the responding node's history, with the identity that made each.
+    tag: Registry
+    rpc: Catalog.InstanceHistory
+  GET /v1/instances:
+    id: listInstances
+    summary: List instances
+    description: &paged Lists instances in id order. The list is complete unless the request has `page_size` or `page_token`.
+    tag: Registry
+    rpc: Catalog.ListInstances
+    errors: [410]
+  GET /v1/services/{service}:
+    id: listServiceInstances
+    summary: List the instances of a service
+    description: *paged
+    tag: Registry
+    rpc: Catalog.ListInstances
+    errors: [410]
+  GET /v1/services:
+    id: listServices
+    summary: List services
+    rpc: Registry.ListServices
+    add:
+      service: { type: string, description: Lists only this service. }
+  GET /v1/watch:
+    id: watch
+    summary: Watch for changes
+    description: >-
+      A long poll, which returns the current instances or waits for the next change. With `Accept: text/event-stream`
+      it is a stream of server-sent events instead, each with one WatchResponse as its data.
+    rpc: Registry.Watch
+    request: [WatchOpen]
+    omit: [watcher]
+    add:
+      wait: { type: string, pattern: "^[0-9]+(ms|s|m)$", default: 30s, description: "The longest wait of a long poll, at most 55 s." }
+    content:
+      application/json:
+        type: object
+        required: [updates]
+        properties:
+          updates: { type: array, items: { $ref: "#/components/schemas/WatchResponse" } }
+      text/event-stream: { type: string }
+
+  PUT /v1/balancers/{id}: { id: join, summary: Join the roster, rpc: Deploys.Join, errors: [409] }
+  DELETE /v1/balancers/{id}: { id: leave, summary: Leave the roster, rpc: Deploys.Leave, errors: [409] }
+  POST /v1/balancers/{id}/acknowledge:
+    { id: acknowledge, summary: Report a participant's state, rpc: Deploys.Acknowledge, required: [seq], errors: [409] }
+  GET /v1/balancers: { id: listParticipants, summary: List the roster, rpc: Deploys.ListParticipants, errors: [409] }
+  POST /v1/instances/{id}/wait:
+    { id: waitReady, summary: Wait until an instance is in rotation, rpc: Deploys.WaitReady, errors: [409] }
+  POST /v1/instances/{id}/drain: { id: drain, summary: Drain an instance and wait, rpc: Deploys.Drain, errors: [409] }
+  GET /v1/services/{service}/settings:
+    { id: getServiceSettings, summary: Get a service's settings, rpc: Deploys.GetServiceSettings, errors: [409] }
+  PATCH /v1/services/{service}/settings:
+    { id: setServiceSettings, summary: Change a service's settings, rpc: Deploys.SetServiceSettings, errors: [409] }
+  GET /v1/settings:
+    { id: listServiceSettings, summary: List the settings of all services, rpc: Deploys.ListServiceSettings, errors: [409] }
+  POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, rpc: Deploys.WaitSettings, errors: [409] }
+
+  GET /v1/instances/{id}/rotation:
+    { id: getRotation, summary: Get an instance's state at each balancer, rpc: Overview.GetRotation, errors: [409] }
+  GET /v1/rotation: { id: listRotation, summary: Summarise the states at the balancers, rpc: Overview.ListRotation, errors: [409] }
+  GET /v1/barriers: { id: listBarriers, summary: List current and recent barriers, rpc: Overview.ListBarriers, errors: [409] }
+  GET /v1/cluster: { id: listNodes, summary: Get the status of every node, rpc: Overview.ListNodes }
+  POST /v1/cluster/leader: { id: moveLeader, summary: Transfer leadership through any node, rpc: Overview.MoveLeader, errors: [409] }
+
+  GET /v1/status: { id: getStatus, summary: Get this node's status, rpc: Admin.Status }
+  GET /v1/members: { id: listMembers, summary: List the members, rpc: Admin.Members }
+  POST /v1/members:
+    id: addLearner
+    summary: Add a learner
+    rpc: Admin.AddLearner
+    request: [Member]
+    omit: [role]
+    required: [id, peer, grpc, rest]
+    errors: [409]
+  POST /v1/members/{id}/promote: { id: promote, summary: Promote a learner, rpc: Admin.Promote, errors: [409] }
+  DELETE /v1/members/{id}: { id: removeMember, summary: Remove a member, rpc: Admin.RemoveMember, errors: [409] }
+  POST /v1/leader/transfer: { id: transferLeadership, summary: Transfer leadership, rpc: Admin.TransferLeadership, errors: [409] }
+  POST /v1/leases/release: { id: releaseLeases, summary: End a delayed mass expiry, rpc: Admin.ReleaseLeases, errors: [409] }
+  POST /v1/snapshot: { id: snapshot, summary: Take a Raft snapshot, rpc: Admin.Snapshot, errors: [409] }
+  GET /v1/snapshot:
+    id: backup
+    summary: Download a backup
+    rpc: Admin.Backup
+    content:
+      application/octet-stream: {}
+  POST /v1/snapshot/restore:
+    { id: restore, summary: Restore instances from a backup, rpc: Admin.Restore, required: [instances], errors: [409] }
+
+  POST /v1/tokens:
+    id: createToken
+    summary: Create a token
+    rpc: Auth.CreateToken
+    required: [name, grants]
+    strict: true
+    status: 201
+    errors: [409]
+  GET /v1/tokens: { id: listTokens, summary: List the tokens, rpc: Auth.ListTokens }
+  DELETE /v1/tokens/{name}: { id: revokeToken, summary: Revoke a token, rpc: Auth.RevokeToken, errors: [409] }
+  POST /v1/admin/restore-tokens:
+    { id: restoreTokens, summary: Restore tokens from a backup, rpc: Auth.RestoreTokens, required: [tokens], errors: [409] }
+  GET /v1/whoami: { id: whoAmI, summary: Get the caller's identity, rpc: Auth.WhoAmI }
+
+  GET /livez: { id: livez, summary: Check that the process runs, tag: Node, open: true, content: &text { text/plain: { type: string } } }
+  GET /healthz: { id: healthz, summary: The same as /livez, tag: Node, open: true, content: *text }
+  GET /readyz:
+    id: readyz
+    summary: Check that the node can serve linearizable reads
+    tag: Node
+    open: true
+    add:
+      verbose: { type: string, description: "With any value, lists each check." }
+    content: *text
+    errors: [400]
+    responses:
+      "503": { description: The reason that the node is not ready., content: { text/plain: { schema: { type: string } } } }
+  GET /metrics: { id: metrics, summary: Get the Prometheus metrics, tag: Node, content: *text }
+  GET /openapi.json: { id: openapi, summary: Get this document, tag: Node, open: true, content: { application/json: { type: object } } }
+
+  POST /api/v1/services/register:
+    id: legacyRegister
+    summary: Register an instance
+    tag: Legacy
+    add:
+      id: &required { type: string, minLength: 1, maxLength: 256 }
+      serviceName: *required
+      host: { type: string, maxLength: 256 }
+      port: { type: integer, minimum: 0, maximum: 65535 }
+      url: { type: string, pattern: "^[Hh][Tt][Tt][Pp][Ss]?://.", examples: ["http://127.0.0.1:9000"] }
+      healthPath: { type: string, minLength: 1, examples: [/health] }
+    required: [id, serviceName, url, healthPath]
+    status: 201
+    content:
+      application/json: { $ref: "#/components/schemas/LegacyInstance" }
+  POST /api/v1/services/heartbeat/{id}: { id: legacyHeartbeat, summary: Renew a lease, tag: Legacy, add: { id: { type: string } } }
+  DELETE /api/v1/services/deregister/{id}:
+    { id: legacyDeregister, summary: Deregister an instance, tag: Legacy, add: { id: { type: string } }, status: 204 }
+  GET /api/v1/services:
+    id: legacyList
+    summary: List the instances that are up
+    tag: Legacy
+    content: &instances
+      application/json: { type: array, items: { $ref: "#/components/schemas/LegacyInstance" } }
+  GET /api/v1/services/{service}/healthy:
+    id: legacyListService
+    summary: List the instances of a service that are up
+    tag: Legacy
+    add: { service: { type: string } }
+    content: *instances
+  GET /actuator/health:
+    id: legacyHealth
+    summary: Check that the process runs
+    tag: Legacy
+    open: true
+    content:
+      application/json: { type: object, properties: { status: { const: UP } } }
+  GET /actuator/info:
+    id: legacyInfo
+    summary: Get the program's name and version
+    tag: Legacy
+    open: true
+    content:
+      application/json:
+        type: object
+        properties:
+          app: { type: object, properties: { name: { type: string }, version: { type: string } } }
+  GET /actuator/prometheus: { id: legacyMetrics, summary: The same as /metrics, tag: Legacy, content: *text }
