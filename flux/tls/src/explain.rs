@@ -38,7 +38,7 @@ pub fn explain(error: &(dyn StdError + 'static)) -> Option<String> {
 }
 
 /// Replaces the message of a failed handshake with its explanation.
-pub(crate) fn explained(error: io::Error) -> io::Error {
+pub fn explained(error: io::Error) -> io::Error {
     match find_tls_error(&error) {
         Some(tls) => io::Error::new(error.kind(), Explained(tls.clone())),
         None if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {

@@ -21,7 +21,7 @@ pub use tokio_rustls::{self, rustls};
 
 pub use self::client::{Client, ClientSettings, server_name};
 pub use self::error::Error;
-pub use self::explain::{explain, find_tls_error};
+pub use self::explain::{explain, explained, find_tls_error};
 pub use self::identity::{CertificateInfo, Identity, KeyFiles};
 pub use self::node_id::{node_id, node_name};
 pub use self::reloading::{Expiry, Reloading, Settings};

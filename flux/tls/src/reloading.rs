@@ -31,6 +31,13 @@ pub struct Expiry {
     pub not_after: SystemTime,
 }
 
+impl Expiry {
+    /// Returns the expiry in seconds since the Unix epoch, for a metric.
+    pub fn timestamp(&self) -> u64 {
+        self.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
+}
+
 /// Describes how to build a configuration from files.
 pub trait Settings {
     /// The configuration.
