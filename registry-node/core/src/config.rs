@@ -1,9 +1,13 @@
-//! A node's validated configuration. `registry-node` builds it from flags and environment variables.
+//! A node's validated configuration. `registry-node` builds it from its file, environment variables and flags.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+mod tls;
+
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use registry_catalog::{FEATURE_LEVEL, SpecLimits};
 use registry_storage::StoreKind;
+
+pub use self::tls::{Tls, TlsConfigs, TlsFiles, TlsMode};
 
 /// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because
 /// concurrent calls may each pass the check. The limit applies only to additions: a larger cluster keeps its members.
@@ -49,6 +53,8 @@ pub struct Config {
     /// The size in bytes of the ballast file, whose space is released when a node starts on a full disk. Opening sled
     /// needs a few segments of 512 KiB. 0 disables the file.
     pub ballast: u64,
+    /// The certificates and TLS modes, if the node has a certificate.
+    pub tls: Option<Arc<Tls>>,
 }
 
 /// The configuration of a node started without flags. A test in `registry-node` keeps the two equal.
@@ -78,6 +84,7 @@ impl Default for Config {
             limits: Limits::default(),
             disk_free_min: 64 << 20,
             ballast: 16 << 20,
+            tls: None,
         }
     }
 }

@@ -8,6 +8,7 @@ mod append_stream;
 mod bootstrap;
 mod codec;
 mod corruption_check;
+mod dialer;
 mod disk_monitor;
 mod disk_space;
 mod error;
@@ -24,6 +25,7 @@ mod message;
 mod metadata;
 mod network;
 mod offline;
+mod peer_auth;
 mod peer_monitor;
 mod peer_port;
 mod peer_server;
@@ -34,6 +36,7 @@ mod readiness;
 mod reads;
 mod repair;
 mod runtime;
+mod snapshot_receiver;
 mod snapshot_trigger;
 mod stale_stream;
 mod state_machine;
@@ -67,6 +70,7 @@ use tokio_util::task::TaskTracker;
 pub use self::{
     bootstrap::{Error as BootstrapError, identity_in},
     codec::Identity,
+    dialer::over_tcp,
     error::Error,
     leader_calls::{PeerService, ServeDeploy},
     offline::{
@@ -74,7 +78,7 @@ pub use self::{
         force_new_cluster,
     },
     peer_server::{PeerServer, Renew},
-    peers::{Dial, NoConnection, Wire, WireError, over_tcp},
+    peers::{Dial, NoConnection, Wire, WireError},
     proposer::{Outcome, Reply},
     status::{Header, Member, NodeStatus, Role},
     types::{Address, EncodedProposal, LeaderState},
@@ -89,6 +93,7 @@ use self::{
     log_store::LogStore,
     membership::MEMBERSHIP_TIMEOUT,
     network::{Network, quorum_silence},
+    peer_auth::KnownNodes,
     peer_monitor::Probes,
     peers::Peers,
     proposer::Proposer,
@@ -136,6 +141,7 @@ struct Inner {
     forwarder: Forwarder,
     peers: Peers,
     probes: Probes,
+    known: KnownNodes,
     disk_wait: DiskWait,
     reads: Reads,
     /// This node's catalog hashes, for the corruption check.
@@ -163,7 +169,7 @@ pub struct Parts<'a> {
     pub recovered: Recovered,
     /// The catalog that entries are applied to.
     pub watchable: WatchableStore,
-    /// Opens connections to peers.
+    /// Opens plain connections to peers.
     pub dial: Dial,
     /// The peer server, already listening.
     pub server: &'a PeerServer,
@@ -241,6 +247,7 @@ impl Consensus {
             applied,
             peers,
             probes: Probes::default(),
+            known: KnownNodes::new(config),
             disk_wait: DiskWait::default(),
             reads,
             checkpoints,
@@ -267,6 +274,9 @@ impl Consensus {
         }
         tracker.spawn(scoped(CorruptionCheck::new(consensus.clone()).run()));
         tracker.spawn(scoped(DiskMonitor::new(consensus.clone()).run()));
+        if config.tls.as_ref().is_some_and(|tls| tls.peer_mode.is_some()) {
+            tracker.spawn(scoped(consensus.clone().learn_members()));
+        }
         server.open(consensus.clone());
         tracker.spawn(scoped(consensus.clone().monitor_peers()));
         Ok(consensus)
@@ -514,7 +524,7 @@ async fn changed_or<T>(until: Instant, value: &mut ordered_watch::Receiver<T>) {
 /// Builds a proposal's provenance: its author, reason and this node's wall-clock time. It is informational only.
 pub fn provenance(by: String, why: String) -> Arc<Provenance> {
     let at_ms = crate::sim_context::wall_ms();
-    Arc::new(Provenance { by: by.into(), why: why.into(), at_ms })
+    Arc::new(Provenance { by: by.into(), why: why.into(), at_ms, identity: "".into() })
 }
 
 /// Waits for a proposal's outcome, which is unknown if the sender was dropped.

@@ -21,7 +21,7 @@ async fn alter(dir: &std::path::Path) {
     let mut catalog = Catalog::from_chunks(&snapshot.chunks).expect("the snapshot should decode");
     let id = InstanceId::new("i0").expect("valid");
     let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
-    catalog.apply(1, &Proposal { command, cause: Arc::default(), origin: None });
+    catalog.apply(1, &Proposal { command, cause: Arc::default(), origin: None, guard: None });
     let chunks = catalog.to_chunks().into_iter().map(Bytes::from).collect();
     store.save_snapshot(Snapshot { chunks, ..snapshot }).await.expect("the snapshot should be saved");
     drop(store);

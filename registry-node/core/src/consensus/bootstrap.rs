@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::{
     codec,
     codec::Identity,
+    dialer::tls_failure,
     error::removed_id_message,
     metadata,
     peer_server::PeerServer,
@@ -173,13 +174,13 @@ pub async fn bootstrap(
 async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> Result<Bootstrapped, Error> {
     let refused = |why: String| Error::Join { peer: peer.into(), why };
     server.set_startup_phase(format!("joining the cluster through {peer}"));
-    let mut client = client_at(dial, peer);
+    let mut client = client_at(config, dial, None, peer);
     let mut question = tonic::Request::new(pb::IdentifyRequest { from: config.id, joining: true });
     metadata::set_feature_level(question.metadata_mut(), config.feature_level);
     let answer = tokio::time::timeout(JOIN_TIMEOUT, client.identify(question))
         .await
         .map_err(|_| refused("the request timed out".into()))?
-        .map_err(|e| refused(e.message().into()))?
+        .map_err(|e| refused(tls_failure(&e).unwrap_or_else(|| e.message().into())))?
         .into_inner();
     if answer.cluster_id.is_empty() {
         return Err(refused("the peer is not a member of a cluster yet".into()));
@@ -272,7 +273,7 @@ async fn await_founding(
 async fn ask(config: &Config, members: &BTreeMap<u64, String>, dial: &Dial) -> Vec<pb::IdentifyResponse> {
     let others = members.iter().filter(|(id, _)| **id != config.id);
     let asked = others.map(|(id, address)| async move {
-        let mut client = client_at(dial, config.peer_override.get(id).unwrap_or(address));
+        let mut client = client_at(config, dial, Some(*id), config.peer_override.get(id).unwrap_or(address));
         let answer = tokio::time::timeout(
             ASK_TIMEOUT,
             client.identify(pb::IdentifyRequest { from: config.id, joining: false }),
@@ -319,7 +320,7 @@ async fn adopted_by_all(
 ) -> bool {
     let others = members.iter().filter(|(id, _)| **id != config.id);
     let asked = others.map(|(id, address)| async move {
-        let mut client = client_at(dial, config.peer_override.get(id).unwrap_or(address));
+        let mut client = client_at(config, dial, Some(*id), config.peer_override.get(id).unwrap_or(address));
         let request = pb::AdoptRequest { from: config.id, to: *id, cluster_id: cluster_id.into() };
         match tokio::time::timeout(ASK_TIMEOUT, client.adopt(request)).await {
             Ok(Ok(_)) => true,

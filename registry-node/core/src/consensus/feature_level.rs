@@ -103,7 +103,10 @@ impl Consensus {
         }
         let cause = provenance("registry".into(), "all members support this feature level".into());
         let command = Command::SetFeatureLevel { level: understood };
-        match self.propose(EncodedProposal::new(Proposal { command, cause, origin: None }), deadline).await {
+        match self
+            .propose(EncodedProposal::new(Proposal { command, cause, origin: None, guard: None }), deadline)
+            .await
+        {
             Ok(_) => info!(feature_level = understood, "raised the cluster's feature level"),
             Err(error) => {
                 warn!(%error, feature_level = understood, "failed to raise the cluster's feature level, will retry")

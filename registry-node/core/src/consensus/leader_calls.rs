@@ -15,14 +15,16 @@ use proto::raft::v1::{
     raft_server::RaftServer,
 };
 use tokio::time::Instant;
-use tonic::{Request, Response, Status, body::Body};
+use tonic::{Code, Request, Response, Status, body::Body};
 use tower::Service;
 
 use super::{
     Consensus,
     error::Error,
+    peer_auth::Sender,
     peer_server::PeerServer,
     peers::{MESSAGE_BYTES_MAX, Purpose, by, from_peer, to_peer},
+    status::Member,
     types::LeaderState,
 };
 
@@ -70,8 +72,8 @@ impl leader_server::Leader for PeerServer {
         &self,
         request: Request<pb::DeployRequest>,
     ) -> Result<Response<pb::DeployResponse>, Status> {
-        let request = request.into_inner();
-        self.member(request.header.as_ref())?;
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        self.member(sender, request.header.as_ref())?;
         let serve =
             self.deploys().ok_or_else(|| Status::failed_precondition("this node is still starting"))?;
         let result = match serve(request.call).await {
@@ -83,6 +85,24 @@ impl leader_server::Leader for PeerServer {
 }
 
 impl Consensus {
+    /// Sends an encoded call to `member`, whatever its role. The caller sets the deadline.
+    pub async fn call_member(&self, member: &Member, call: Bytes) -> Result<Bytes, Error> {
+        let (peers, Member { id, peer, .. }) = (&self.0.peers, member);
+        let mut client = LeaderClient::new(peers.channel(*id, peer, Purpose::Deploys));
+        let request = pb::DeployRequest { header: peers.header(*id), call };
+        match client.deploy(request).await.map(|response| response.into_inner().result) {
+            Ok(Some(Answer::Reply(reply))) => Ok(reply),
+            Ok(Some(Answer::Error(error))) => Err(from_peer(error)),
+            Err(status) if status.code() == Code::Unimplemented => {
+                Err(Error::Refused { why: format!("node {id} runs an older version, so call it directly") })
+            }
+            Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::PermissionDenied) => {
+                Err(Error::NotReady { why: format!("node {id} rejected the call: {}", status.message()) })
+            }
+            _ => Err(Error::Unknown { why: format!("node {id} does not respond at {peer}") }),
+        }
+    }
+
     /// Sends an encoded deploy call to the leader, if that is another node. Returns [`Error::NoLeader`] as soon as the
     /// leader changes, even though the call may have had an effect.
     pub async fn forward_deploy(&self, call: Bytes, deadline: Instant) -> Result<Bytes, Error> {

@@ -6,6 +6,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 const FEATURE_LEVEL: &str = "feature-level";
 /// Present if the sender has enough free disk space to be the leader.
 const HAS_SPACE: &str = "has-room";
+/// The ids of the members that the sender knows, separated by commas.
+const MEMBERS: &str = "members";
 
 pub fn set_feature_level(metadata: &mut MetadataMap, level: u32) {
     metadata.insert(FEATURE_LEVEL, level.into());
@@ -26,4 +28,15 @@ pub fn set_has_space(metadata: &mut MetadataMap, has_space: bool) {
 /// Returns whether the sender has enough free disk space to be the leader.
 pub fn has_space(metadata: &MetadataMap) -> bool {
     metadata.contains_key(HAS_SPACE)
+}
+
+pub fn set_members(metadata: &mut MetadataMap, ids: impl Iterator<Item = u64>) {
+    let list = ids.map(|id| id.to_string()).collect::<Vec<_>>().join(",");
+    metadata.insert(MEMBERS, list.parse().expect("digits and commas are valid metadata"));
+}
+
+/// Returns the members that the sender knows.
+pub fn members(metadata: &MetadataMap) -> Vec<u64> {
+    let list = metadata.get(MEMBERS).and_then(|list| list.to_str().ok()).unwrap_or_default();
+    list.split(',').filter_map(|id| id.parse().ok()).collect()
 }

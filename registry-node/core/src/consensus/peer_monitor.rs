@@ -19,6 +19,7 @@ use tracing::{error, info, warn};
 
 use super::{
     Consensus, changed_or,
+    dialer::tls_failure,
     flag_check::SETTLE_TIME,
     membership::MEMBERSHIP_TIMEOUT,
     peers::{Purpose, Wire},
@@ -179,7 +180,7 @@ impl Consensus {
         let is_due = self.0.started.elapsed() < JOIN_PROBE_TIME || self.members().len() <= 1;
         if is_due
             && self.0.probes.join_cluster().is_none()
-            && let Some(response) = self.identify(self.0.peers.client_at(&format!("http://{peer}"))).await
+            && let Ok(response) = self.identify(self.0.peers.client_at(None, &format!("http://{peer}"))).await
             && !response.cluster_id.is_empty()
         {
             self.0.probes.join_cluster.get_or_init(|| response.cluster_id);
@@ -187,13 +188,15 @@ impl Consensus {
     }
 
     async fn identify_at(&self, id: u64, url: &str) -> Result<Address, String> {
-        self.identify_member(id, url, self.0.peers.client_at(url)).await
+        self.identify_member(id, url, self.0.peers.client_at(Some(id), url)).await
     }
 
     /// Returns the advertised addresses of the node behind `client`, if it is member `id` of this cluster.
     async fn identify_member(&self, id: u64, url: &str, client: RaftClient<Wire>) -> Result<Address, String> {
-        let response =
-            self.identify(client).await.ok_or_else(|| format!("node {id} does not respond at {url}"))?;
+        let response = self.identify(client).await.map_err(|tls| match tls {
+            Some(why) => format!("TLS with node {id} at {url} fails: {why}"),
+            None => format!("node {id} does not respond at {url}"),
+        })?;
         let pb::IdentifyResponse { node_id, cluster_id, name, peer, grpc, rest, .. } = response;
         if cluster_id.is_empty() {
             Err(format!("node {id} is expected at {url}, but the node there has an empty data directory"))
@@ -206,9 +209,11 @@ impl Consensus {
         }
     }
 
-    async fn identify(&self, mut client: RaftClient<Wire>) -> Option<pb::IdentifyResponse> {
+    /// On failure, returns the cause if that is TLS.
+    async fn identify(&self, mut client: RaftClient<Wire>) -> Result<pb::IdentifyResponse, Option<String>> {
         let request = pb::IdentifyRequest { from: self.0.id, joining: false };
-        timeout(PROBE_TIMEOUT, client.identify(request)).await.ok()?.ok().map(tonic::Response::into_inner)
+        let response = timeout(PROBE_TIMEOUT, client.identify(request)).await.map_err(|_| None)?;
+        response.map(tonic::Response::into_inner).map_err(|status| tls_failure(&status))
     }
 }
 

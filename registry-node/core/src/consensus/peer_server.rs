@@ -1,6 +1,6 @@
 //! The gRPC server for requests from other nodes. It starts before bootstrap, and serves only bootstrap requests until
 //! that completes. All other requests carry the ids of the cluster, sender and recipient. A request for another cluster
-//! or node is rejected before it is processed.
+//! or node is rejected before it is processed. `peer_auth` checks the sender's certificate.
 
 use std::{
     io,
@@ -10,16 +10,12 @@ use std::{
 };
 
 use futures_util::{
-    Stream, TryStreamExt,
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use openraft::{
-    async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-};
+use openraft::{async_runtime::watch::WatchReceiver, raft::AppendEntriesResponse};
 use proto::raft::v1::{self as pb, raft_server};
-use registry_catalog::{HASH_VERSION, InstanceId, Restoring, encode_outcome};
+use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
 use registry_storage::{Slot, Store};
 use tokio::{net::TcpListener, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -31,9 +27,12 @@ use super::{
     error::removed_id_message,
     leader_calls::{PeerService, ServeDeploy},
     message::{self, malformed_message, missing, to_log_id, to_vote},
-    metadata, peer_port,
+    metadata,
+    peer_auth::Sender,
+    peer_port,
     peers::to_peer,
-    types::{Chunks, EncodedProposal, LogId, Payload, Snapshot, Vote},
+    snapshot_receiver::receive,
+    types::{EncodedProposal, LogId, Snapshot, Vote},
 };
 use crate::config::{Config, Origin};
 
@@ -50,8 +49,6 @@ const FORWARDED_TIMEOUT: Duration = Duration::from_secs(4);
 const KNOWS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum proposals or heartbeats in one forwarded call.
 const FORWARDED_MAX: usize = 4_096;
-/// Maximum size of a received snapshot. No catalog within the limits is this large.
-const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 /// HTTP/2 keepalive settings, the same as on the client ports.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -105,7 +102,7 @@ impl PeerServer {
             .initial_connection_window_size(16 << 20)
             .add_service(service.raft)
             .add_service(service.leader);
-        let incoming = peer_port::accept(listener, &self.0.config.limits, tracker, stop.clone());
+        let incoming = peer_port::accept(listener, &self.0.config, tracker, stop.clone());
         tracker.spawn(async move {
             // Peer streams never end on their own, so this task may run until the process exits.
             if let Err(error) = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned()).await {
@@ -174,9 +171,10 @@ impl PeerServer {
         Ok((known, consensus.retired_at(asker.from)))
     }
 
-    /// Returns the consensus handle if `header` addresses this cluster and this node.
-    fn checked(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
+    /// Returns the consensus handle if `header` names `sender` and addresses this cluster and this node.
+    fn addressed(&self, sender: Sender, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
         let header = header.ok_or_else(|| Status::invalid_argument("the call has no peer header"))?;
+        sender.must_be(header.from)?;
         let consensus = self
             .0
             .consensus
@@ -198,28 +196,39 @@ impl PeerServer {
         Ok(consensus)
     }
 
+    /// Like `addressed`, but also rejects the certificate of a node that is not a member.
+    fn checked(&self, sender: Sender, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
+        let consensus = self.addressed(sender, header)?;
+        consensus.check_is_member(sender).map(|()| consensus)
+    }
+
     /// Like `checked`, but also rejects a removed node, which may be unaware of its removal and must not disrupt the
     /// cluster. Replication requests skip this check, because Raft rejects a stale leader by its term.
-    pub(super) fn member(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
-        let consensus = self.checked(header)?;
+    pub(super) fn member(
+        &self,
+        sender: Sender,
+        header: Option<&pb::PeerHeader>,
+    ) -> Result<&Consensus, Status> {
+        let consensus = self.addressed(sender, header)?;
         let from = header.map_or(0, |header| header.from);
         match consensus.retired_at(from) {
             Some(revision) => Err(Status::permission_denied(removed_id_message(from, revision))),
-            None => Ok(consensus),
+            None => consensus.check_is_member(sender).map(|()| consensus),
         }
     }
 
     /// Like `member`, but also fails in quarantine. A node that may have lost entries must not take part in elections.
-    fn voting(&self, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
-        let consensus = self.member(header)?;
+    fn voting(&self, sender: Sender, header: Option<&pb::PeerHeader>) -> Result<&Consensus, Status> {
+        let consensus = self.member(sender, header)?;
         consensus.0.quarantine.check().map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(consensus)
     }
 
     /// Handles an append request, which carries entries or is a heartbeat.
-    async fn take(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
-        let consensus = self.checked(request.header.as_ref())?;
+    async fn take(&self, sender: Sender, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
+        let consensus = self.checked(sender, request.header.as_ref())?;
         let append = message::append(&request)?;
+        sender.must_own(&append.vote)?;
         let ends = [append.entries.first(), append.entries.last()].into_iter().flatten();
         let told = ends.map(|entry| entry.log_id).chain(append.prev_log_id).chain(append.leader_commit);
         consensus.shares_history(&append.vote, told)?;
@@ -256,22 +265,9 @@ impl Consensus {
             if deposed { Ok(()) } else { Err(refusal) }
         })
     }
-
-    /// Returns this node's vote if it does not need a snapshot up to `last`. Either its log already contains `last`,
-    /// which is then marked as committed, or the sender is deposed. Installing the snapshot would move openraft's log
-    /// position back to `last`. A debug build would panic, and a release build would wait for entries that it already
-    /// has.
-    async fn holds(&self, vote: Vote, last: Option<LogId>) -> Result<Option<Vote>, Status> {
-        let told = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
-        Ok(match self.0.raft.append_entries(told).await.map_err(stopped)? {
-            AppendEntriesResponse::Success => Some(vote),
-            AppendEntriesResponse::HigherVote(higher) => Some(higher),
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => None,
-        })
-    }
 }
 
-fn stopped(error: impl std::fmt::Display) -> Status {
+pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("consensus has stopped: {error}"))
 }
 
@@ -295,42 +291,47 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let mut requests = request.into_inner();
+        let (sender, mut requests) = (Sender::of(&request), request.into_inner());
         let first = requests.message().await?.ok_or_else(|| missing("append"))?;
-        let begin = (self.clone(), requests, Some(first));
-        let answers = stream::try_unfold(begin, async |(server, mut requests, first)| {
+        let begin = (self.clone(), sender, requests, Some(first));
+        let answers = stream::try_unfold(begin, async |(server, sender, mut requests, first)| {
             let next = match first {
                 Some(first) => Some(first),
                 None => requests.message().await?,
             };
             let Some(next) = next else { return Ok(None) };
-            Ok(Some((server.take(next).await?, (server, requests, None))))
+            Ok(Some((server.take(sender, next).await?, (server, sender, requests, None))))
         });
         Ok(Response::new(Box::pin(answers)))
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = request.into_inner();
-        let consensus = self.voting(request.header.as_ref())?;
-        consensus.0.raft.vote(message::vote(&request)?).await.map(vote_response).map_err(stopped)
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        let consensus = self.voting(sender, request.header.as_ref())?;
+        let vote = message::vote(&request)?;
+        sender.must_own(&vote.vote)?;
+        consensus.0.raft.vote(vote).await.map(vote_response).map_err(stopped)
     }
 
     async fn pre_vote(
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
-        let request = request.into_inner();
-        let consensus = self.voting(request.header.as_ref())?;
-        consensus.0.raft.pre_vote(message::vote(&request)?).await.map(vote_response).map_err(stopped)
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        let consensus = self.voting(sender, request.header.as_ref())?;
+        let vote = message::vote(&request)?;
+        sender.must_own(&vote.vote)?;
+        consensus.0.raft.pre_vote(vote).await.map(vote_response).map_err(stopped)
     }
 
     async fn transfer_leader(
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let request = request.into_inner();
-        let consensus = self.voting(request.header.as_ref())?;
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        let consensus = self.voting(sender, request.header.as_ref())?;
         let transfer = message::transfer(&request)?;
+        sender.must_own(transfer.from_leader())?;
         match consensus.0.raft.handle_transfer_leader(transfer).await.map_err(stopped)? {
             Ok(()) => Ok(Response::new(pb::TransferLeaderResponse {})),
             Err(refused) => Err(Status::failed_precondition(refused.to_string())),
@@ -341,14 +342,15 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotAck>, Status> {
-        let mut stream = request.into_inner();
+        let (sender, mut stream) = (Sender::of(&request), request.into_inner());
         let meta = stream
             .message()
             .await?
             .and_then(|chunk| chunk.meta)
             .ok_or_else(|| missing("snapshot description"))?;
-        let consensus = self.checked(meta.header.as_ref())?;
+        let consensus = self.checked(sender, meta.header.as_ref())?;
         let (vote, described) = message::snapshot(&meta)?;
+        sender.must_own(&vote)?;
         consensus.shares_history(&vote, described.last_log_id)?;
         if let Some(vote) = consensus.holds(vote, described.last_log_id).await? {
             return Ok(Response::new(pb::SnapshotAck { vote: Some(to_vote(&vote)) }));
@@ -363,8 +365,8 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<pb::ProposeRequest>,
     ) -> Result<Response<pb::ProposeResponse>, Status> {
-        let request = request.into_inner();
-        let consensus = self.member(request.header.as_ref())?;
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        let consensus = self.member(sender, request.header.as_ref())?;
         if request.commands.len() > FORWARDED_MAX {
             return Err(Status::resource_exhausted(format!(
                 "too many proposals: the limit per call is {FORWARDED_MAX}"
@@ -389,8 +391,8 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        let request = request.into_inner();
-        let consensus = self.member(request.header.as_ref())?;
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        let consensus = self.member(sender, request.header.as_ref())?;
         let index = consensus.read_index_here(Instant::now() + FORWARDED_TIMEOUT).await;
         let index = index.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(pb::ReadIndexResponse { index }))
@@ -400,8 +402,8 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<pb::PeerHeartbeatRequest>,
     ) -> Result<Response<pb::PeerHeartbeatResponse>, Status> {
-        let request = request.into_inner();
-        self.member(request.header.as_ref())?;
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        self.member(sender, request.header.as_ref())?;
         let renew =
             self.0.renew.get().ok_or_else(|| Status::failed_precondition("this node is still starting"))?;
         if request.beats.len() > FORWARDED_MAX {
@@ -422,8 +424,8 @@ impl raft_server::Raft for PeerServer {
         request: Request<pb::CatalogMarksRequest>,
     ) -> Result<Response<pb::CatalogMarksResponse>, Status> {
         let understood = metadata::feature_level(request.metadata());
-        let header = request.into_inner().header;
-        let consensus = self.member(header.as_ref())?;
+        let (sender, header) = (Sender::of(&request), request.into_inner().header);
+        let consensus = self.member(sender, header.as_ref())?;
         consensus.admit(header.map_or(0, |header| header.from), understood)?;
         let marks = consensus.checkpoints().into_iter();
         let marks = marks.map(|mark| pb::CatalogMark { index: mark.index, hash: mark.hash }).collect();
@@ -439,12 +441,14 @@ impl raft_server::Raft for PeerServer {
     ) -> Result<Response<pb::IdentifyResponse>, Status> {
         let config = &self.0.config;
         let understood = metadata::feature_level(request.metadata());
-        let asker = request.into_inner();
+        let (sender, asker) = (Sender::of(&request), request.into_inner());
+        // A node that is about to join is no member yet, so its certificate is enough.
+        sender.must_be(asker.from)?;
         let (knows_you, removed_at_revision) = self.knows(&asker).await?;
         if let Some(consensus) = self.0.consensus.get().filter(|_| asker.joining) {
             consensus.admit(asker.from, understood)?;
         }
-        Ok(Response::new(pb::IdentifyResponse {
+        let mut response = Response::new(pb::IdentifyResponse {
             node_id: config.id,
             cluster_id: self.identity().map(|identity| identity.cluster_id).unwrap_or_default(),
             knows_you,
@@ -454,11 +458,19 @@ impl raft_server::Raft for PeerServer {
             peer: config.advertise.peer.clone(),
             grpc: config.advertise.grpc.clone(),
             rest: config.advertise.rest.clone(),
-        }))
+        });
+        if let Some(consensus) = self.0.consensus.get().filter(|_| config.tls.is_some()) {
+            metadata::set_members(
+                response.metadata_mut(),
+                consensus.members().iter().map(|member| member.id),
+            );
+        }
+        Ok(response)
     }
 
     async fn adopt(&self, request: Request<pb::AdoptRequest>) -> Result<Response<pb::AdoptResponse>, Status> {
-        let request = request.into_inner();
+        let (sender, request) = (Sender::of(&request), request.into_inner());
+        sender.must_be(request.from)?;
         let founder = match &self.0.config.origin {
             Origin::Bootstrap(members) => members.keys().next() == Some(&request.from),
             Origin::Join(_) => false,
@@ -483,37 +495,4 @@ impl raft_server::Raft for PeerServer {
         }
         Ok(Response::new(pb::AdoptResponse {}))
     }
-}
-
-/// Receives a snapshot up to the chunk marked as last. An undecodable snapshot must be rejected here, because it would
-/// make openraft stop the node. Each chunk is decoded on arrival, and then the task yields: decoding takes seconds in
-/// total, and a small machine has only one runtime thread.
-pub(super) async fn receive(
-    stream: &mut (impl Stream<Item = Result<pb::SnapshotChunk, Status>> + Unpin),
-    total_bytes: u64,
-) -> Result<Payload, Status> {
-    if total_bytes > SNAPSHOT_BYTES_MAX {
-        return Err(Status::resource_exhausted(format!("a snapshot of {total_bytes} bytes is too large")));
-    }
-    let unreadable = |error| malformed_message("the snapshot", error);
-    let (mut chunks, mut catalog) = (Chunks::new(), Restoring::default());
-    let mut bytes = 0;
-    while let Some(chunk) = stream.try_next().await? {
-        if chunk.last {
-            return match bytes == total_bytes {
-                true => Ok(Payload::Received(catalog.finish().map_err(unreadable)?, chunks)),
-                false => Err(Status::data_loss(format!(
-                    "incomplete snapshot: received {bytes} of {total_bytes} bytes"
-                ))),
-            };
-        }
-        bytes += chunk.data.len() as u64;
-        if bytes > total_bytes {
-            return Err(Status::invalid_argument("the snapshot exceeds its declared size"));
-        }
-        catalog.add(&chunk.data).map_err(unreadable)?;
-        chunks.push(chunk.data);
-        tokio::task::yield_now().await;
-    }
-    Err(Status::data_loss("the snapshot ended early"))
 }

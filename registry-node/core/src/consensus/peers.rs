@@ -6,17 +6,17 @@ use std::{
     collections::BTreeMap,
     error::Error as _,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use bytes::Bytes;
 use proto::raft::v1::{self as pb, raft_client::RaftClient};
 use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome};
 use tokio::time::Instant;
-use tonic::{Code, Status, body::Body, transport::Endpoint};
-use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
+use tonic::{Code, Status, body::Body};
+use tower::{BoxError, util::BoxCloneSyncService};
 
 use super::{
+    dialer::Dialer,
     error::Error,
     hash_checkpoints::{CHECKPOINTS_MAX, HashCheckpoint, HashResponse},
     metadata,
@@ -24,11 +24,6 @@ use super::{
 };
 use crate::config::Config;
 
-/// Timeout for connecting to a peer. It is short because peers are expected to be on a nearby network.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// HTTP/2 pings notice a connection that has silently died.
-const PING_EVERY: Duration = Duration::from_secs(4);
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of a peer message: a snapshot chunk, or an append of several log frames.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
@@ -47,11 +42,6 @@ pub struct WireError(#[source] pub BoxError);
 #[derive(Debug, thiserror::Error)]
 #[error("no connection")]
 pub struct NoConnection;
-
-/// Returns the TCP dialer that servers use.
-pub fn over_tcp() -> Dial {
-    Arc::new(connect_lazily)
-}
 
 /// The purpose of a channel. Each purpose has its own channel, so that a snapshot never delays a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,15 +63,15 @@ struct Inner {
     overrides: BTreeMap<u64, String>,
     /// URLs of members that respond at their `--members` address instead of the recorded one.
     redirects: Mutex<BTreeMap<u64, String>>,
-    dial: Dial,
+    dialer: Dialer,
     channels: Mutex<BTreeMap<(u64, Purpose), (String, Wire)>>,
 }
 
 impl Peers {
     pub fn new(config: &Config, cluster_id: Arc<str>, dial: Dial) -> Self {
-        let overrides = config.peer_override.clone();
+        let (overrides, dialer) = (config.peer_override.clone(), Dialer::new(config, &dial));
         let (redirects, channels) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, redirects, dial, channels }))
+        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, redirects, dialer, channels }))
     }
 
     /// Returns the URL for calls to node `id`: its override, its redirect or else the `recorded` one.
@@ -105,9 +95,9 @@ impl Peers {
         };
     }
 
-    /// Returns a client for `url` on a connection of its own.
-    pub fn client_at(&self, url: &str) -> RaftClient<Wire> {
-        client_on((self.0.dial)(url))
+    /// Returns a client for node `id`, or for any node, at `url` on a connection of its own.
+    pub fn client_at(&self, id: Option<u64>, url: &str) -> RaftClient<Wire> {
+        client_on(self.0.dialer.open(id, url))
     }
 
     /// Returns a client for node `id`, whose recorded URL is `peer`.
@@ -122,7 +112,7 @@ impl Peers {
         let known =
             channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());
         known.unwrap_or_else(|| {
-            let channel = (self.0.dial)(&url);
+            let channel = self.0.dialer.open(Some(id), &url);
             channels.insert((id, purpose), (url, channel.clone()));
             channel
         })
@@ -203,27 +193,14 @@ impl Peers {
 }
 
 /// A client for a peer that is not yet a member, for bootstrap.
-pub fn client_at(dial: &Dial, address: &str) -> RaftClient<Wire> {
-    client_on(dial(&format!("http://{address}")))
+pub fn client_at(config: &Config, dial: &Dial, id: Option<u64>, address: &str) -> RaftClient<Wire> {
+    client_on(Dialer::new(config, dial).open(id, &format!("http://{address}")))
 }
 
 fn client_on(channel: Wire) -> RaftClient<Wire> {
     RaftClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-fn connect_lazily(url: &str) -> Wire {
-    let endpoint = Endpoint::from_shared(url.to_owned())
-        .unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid"));
-    let channel = endpoint
-        .tcp_nodelay(true)
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(PING_EVERY)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .connect_lazy();
-    BoxCloneSyncService::new(channel.map_err(|error| WireError(error.into())))
 }
 
 /// Runs a forwarded call with a deadline and maps its failure to an [`Error`].
@@ -236,7 +213,7 @@ pub async fn by<T>(
         Ok(Err(status)) if never_sent(&status) || status.code() == Code::FailedPrecondition => {
             Err(Error::NoLeader)
         }
-        Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+        Ok(Err(status)) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
             Err(Error::NotReady { why: status.message().to_owned() })
         }
         Ok(Err(status)) => {

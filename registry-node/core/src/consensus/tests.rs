@@ -73,9 +73,10 @@ fn id(term: u64, node: u64, index: u64) -> LogId {
 }
 
 fn deregister(name: &str) -> EncodedProposal {
-    let cause = Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: 5 });
+    let cause =
+        Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: 5, identity: "".into() });
     let command = Command::Deregister { id: InstanceId::new(name).expect("valid"), reg_rev: Some(7) };
-    EncodedProposal::new(Proposal { command, cause, origin: None })
+    EncodedProposal::new(Proposal { command, cause, origin: None, guard: None })
 }
 
 fn membership() -> Membership {

@@ -121,7 +121,12 @@ fn register(id: &str, seq: Option<u64>) -> Proposal {
 }
 
 fn proposal(command: Command, seq: Option<u64>) -> Proposal {
-    let cause = Arc::new(Provenance { by: "test".into(), why: "it must be there".into(), at_ms: 5 });
+    let cause = Arc::new(Provenance {
+        by: "test".into(),
+        why: "it must be there".into(),
+        at_ms: 5,
+        identity: "".into(),
+    });
     let origin = seq.map(|seq| Origin { client: "client".into(), seq });
-    Proposal { command, cause, origin }
+    Proposal { command, cause, origin, guard: None }
 }

@@ -140,9 +140,10 @@ fn register(term: u64, index: u64) -> EncodedProposal {
     let name = format!("i{}", index % 5);
     let instance = InstanceId::new(name).expect("valid");
     let spec = Spec::new(instance, ServiceName::new("web").expect("valid"), format!("http://{term}.{index}"));
-    let cause = Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: index });
+    let cause =
+        Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: index, identity: "".into() });
     let command = Command::Register { spec: Arc::new(spec), expected: None };
-    EncodedProposal::new(Proposal { command, cause, origin: None })
+    EncodedProposal::new(Proposal { command, cause, origin: None, guard: None })
 }
 
 fn apply(catalog: &mut Catalog, entry: &Entry) {

@@ -24,8 +24,12 @@ fn levels(trio: &Trio) -> Vec<u32> {
 /// Raises the cluster's level to 1, regardless of what its members support.
 async fn raise(leader: &Node) {
     let command = Command::SetFeatureLevel { level: 1 };
-    let encoded =
-        EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None });
+    let encoded = EncodedProposal::new(Proposal {
+        command,
+        cause: Provenance::default().into(),
+        origin: None,
+        guard: None,
+    });
     leader.consensus.propose(encoded, Instant::now() + TEST_TIMEOUT).await.expect("a quorum");
 }
 

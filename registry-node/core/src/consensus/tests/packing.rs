@@ -119,8 +119,12 @@ async fn forwarded_batch_response_fits_in_one_message() {
     follower.consensus.propose(largest, Instant::now() + TEST_TIMEOUT).await.expect("a quorum");
     let id = InstanceId::new("largest").expect("valid");
     let command = Command::SetStatus { id, status: Status::Draining, reg_rev: None };
-    let change =
-        EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None });
+    let change = EncodedProposal::new(Proposal {
+        command,
+        cause: Provenance::default().into(),
+        origin: None,
+        guard: None,
+    });
     let outcomes = submit_all(follower, std::iter::repeat_n(change, 1_024)).await;
     let failed: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).collect();
     assert!(outcomes.len() == 1_024 && failed.is_empty(), "{failed:?}");

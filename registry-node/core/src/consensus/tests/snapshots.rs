@@ -20,7 +20,7 @@ use super::{
     super::{
         Address, Error, WireError,
         message::to_vote,
-        peer_server::receive,
+        snapshot_receiver::receive,
         types::{Payload, Snapshot, SnapshotMeta, Types, Vote},
     },
     SingleNode,

@@ -287,7 +287,7 @@ pub fn registration_at(name: &str, url: &str) -> EncodedProposal {
     let id = InstanceId::new(name).expect("valid");
     let spec = Spec::new(id, ServiceName::new("web").expect("valid"), url);
     let command = Command::Register { spec: spec.into(), expected: None };
-    EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None })
+    EncodedProposal::new(Proposal { command, cause: Provenance::default().into(), origin: None, guard: None })
 }
 
 /// Waits until `done` returns true. Panics with `what` on timeout.
