@@ -1,15 +1,22 @@
 //! Parses and validates flags and environment variables, and converts them to a `Config`.
 
+mod security;
+mod sources;
 mod values;
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Arg, CommandFactory, Parser, Subcommand, ValueEnum, builder::TypedValueParser};
+use flux_runtime::LogFormat;
 use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
-use registry_core::config::{Advertise, Config, Limits, Origin, Timers};
+use registry_core::config::{Advertise, Config, Limits, Origin, Timers, TlsMode};
 use registry_storage::StoreKind;
 
-use self::values::{NO_MEMBER, Value, number};
+use self::{
+    security::SecurityArgs,
+    sources::Sources,
+    values::{NO_MEMBER, Value, number},
+};
 
 /// Upper bound for the Raft timers. A longer failover time is of no practical use, and the bound keeps the timeouts
 /// that are multiples of these timers from overflowing.
@@ -17,20 +24,26 @@ const TIMER_MS_MAX: u64 = 600_000;
 
 /// A registry node. Replicates service records with its peers and serves gRPC and REST on both client ports.
 ///
-/// Without a command, the node runs until SIGTERM. The commands operate on the data directory of a stopped node.
+/// Without a command, the node runs until SIGTERM. SIGHUP reloads the certificates and the access settings.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "registry-node",
-    version,
+    version = flux_runtime::VERSION,
     args_conflicts_with_subcommands = true,
     mut_args = values::ignore_unset_variable,
     after_help = "Exit codes of a node: 0 clean shutdown; 2 or 64 invalid arguments; 78 operator action required, see the log; \
                   74 disk I/O error; 1 other error. Restart automatically only after 1 or 74."
 )]
 pub struct Args {
+    // First, because converting the other fields consumes the parser's result.
+    #[command(flatten)]
+    pub(crate) sources: Sources,
     /// Offline command to run instead of the node
     #[command(subcommand)]
     pub command: Option<Command>,
+    /// YAML file whose keys are these flags in camel case. Environment variables and flags override it
+    #[arg(long, env = "REGISTRY_CONFIG", value_name = "FILE")]
+    pub config: Option<PathBuf>,
     /// Node id. Ids cannot be reused: a node that lost its data directory must rejoin with a new id
     #[arg(long, env = "REGISTRY_ID", default_value_t = 1, value_parser = Value(values::node_id))]
     pub id: u64,
@@ -93,6 +106,12 @@ pub struct Args {
     /// Threads that serve clients and peers. Storage uses separate threads [default: half of the CPU cores, at least 1]
     #[arg(long, env = "REGISTRY_WORKER_THREADS", value_parser = number::<u16>(1..=1_024))]
     pub worker_threads: Option<u16>,
+    /// Format of the log on standard error
+    #[arg(long, env = "REGISTRY_LOG_FORMAT", value_name = "text|json", default_value = "text", value_parser = Value(str::parse::<LogFormat>))]
+    pub log_format: LogFormat,
+    /// Security
+    #[command(flatten)]
+    pub security: SecurityArgs,
     /// Limits
     #[command(flatten)]
     pub limits: LimitArgs,
@@ -169,13 +188,26 @@ impl Args {
     }
 }
 
-/// Commands that operate on the data directory of a stopped node.
+/// Commands that run instead of a node.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
+    /// Validate a configuration file, its certificates and its root token, and print the effective configuration
+    Check(CheckArgs),
     /// Show and verify the contents of a stopped node's data directory, without modifying it
     Inspect(InspectArgs),
     /// Create a new cluster from one node's data after a permanent loss of quorum
     Recover(RecoverArgs),
+}
+
+/// Arguments of `check`.
+#[derive(Debug, Clone, clap::Args)]
+#[command(after_help = "Exit codes: 0 valid; 78 invalid; 2 invalid arguments.")]
+pub struct CheckArgs {
+    /// The configuration file
+    pub file: PathBuf,
+    /// The other flags that the node is started with
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub flags: Vec<OsString>,
 }
 
 /// Flags of `inspect`.
@@ -267,18 +299,31 @@ pub enum Error {
     /// A listen address is a wildcard and `--advertise` is not set.
     #[error("cannot advertise the wildcard address {0}: set --advertise HOST")]
     Advertise(SocketAddr),
+    /// A flag has no effect without another.
+    #[error("{flag} needs {other}: set both, or neither")]
+    Needs {
+        /// The flag that is set.
+        flag: &'static str,
+        /// The flag that is missing.
+        other: &'static str,
+    },
 }
 
 impl Args {
-    /// Validates the flags and builds the configuration.
+    /// Validates the flags and builds the configuration. It reads no file, so `tls` is unset.
     pub fn check(self) -> Result<Config, Error> {
         if self.id == 0 {
             return Err(Error::Id);
         }
         let name = self.name.clone().unwrap_or_else(|| format!("node-{}", self.id));
         check_label("--name", &name)?;
-        let advertise =
-            Advertise { rest: self.url(self.rest)?, grpc: self.url(self.grpc)?, peer: self.url(self.peer)? };
+        self.security.check()?;
+        let (clients, peers) = (self.security.client_mode(), self.security.peer_mode());
+        let advertise = Advertise {
+            rest: self.url(self.rest, clients)?,
+            grpc: self.url(self.grpc, clients)?,
+            peer: self.url(self.peer, peers)?,
+        };
         Ok(Config {
             id: self.id,
             name,
@@ -297,6 +342,7 @@ impl Args {
             grpc: self.grpc,
             peer: self.peer,
             advertise,
+            tls: None,
         })
     }
 
@@ -322,19 +368,19 @@ impl Args {
         }
     }
 
-    fn url(&self, listen: SocketAddr) -> Result<String, Error> {
-        let port = listen.port();
+    fn url(&self, listen: SocketAddr, mode: Option<TlsMode>) -> Result<String, Error> {
+        let (port, scheme) = (listen.port(), if mode >= Some(TlsMode::Prefer) { "https" } else { "http" });
         let url = match self.advertise.as_deref().map(|host| host.trim().trim_end_matches('/')) {
             Some(host) => match host.trim_matches(['[', ']']).parse() {
-                Ok(ip) => format!("http://{}", SocketAddr::new(ip, port)),
+                Ok(ip) => format!("{scheme}://{}", SocketAddr::new(ip, port)),
                 Err(_) if host.contains([':', '/']) => {
                     let why = "must be a host without a scheme or port";
                     return Err(Invalid::new("--advertise", why).into());
                 }
-                Err(_) => format!("http://{host}:{port}"),
+                Err(_) => format!("{scheme}://{host}:{port}"),
             },
             None if listen.ip().is_unspecified() => return Err(Error::Advertise(listen)),
-            None => format!("http://{listen}"),
+            None => format!("{scheme}://{listen}"),
         };
         check_address("--advertise", &url)?;
         Ok(url)

@@ -5,6 +5,7 @@
 
 mod api;
 mod cli;
+mod config;
 mod offline;
 mod run;
 #[cfg(test)]

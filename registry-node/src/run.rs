@@ -1,38 +1,48 @@
 //! Node startup and shutdown: opens the store, joins the cluster, serves clients and stops in order.
 
+mod reload;
+
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{self, Write},
     process::ExitCode,
-    sync::{Arc, Mutex},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use anyhow::Context;
-use flux_runtime::Lines;
+use flux_config::input_file::Streams;
+use flux_runtime::{Lines, LogFormat, log_to_stderr, systemd};
 use registry_core::{
-    config::{Config, Limits},
+    access::{Access, ConfigError},
+    config::{Config, Limits, Origin},
     consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, verify},
     lease::LeaseKeeper,
     metrics::Metrics,
-    registry::Registry,
+    registry::{Gate, Registry},
     watch::WatchableStore,
 };
 use registry_storage::{self as storage, Recovered, Space, Store};
-use tokio::{net::TcpListener, runtime, task::block_in_place};
+use tokio::{
+    net::TcpListener,
+    runtime,
+    signal::unix::{Signal, SignalKind, signal},
+    task::block_in_place,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tracing::{error, info, level_filters::LevelFilter, warn};
-use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
+use tracing::{error, info, warn};
 
+use self::reload::{Reloader, watch_certificates};
 use crate::{
     api,
     cli::{self, Args, Command},
+    config::{self, Setup},
     offline,
 };
 
 /// Exit codes from `sysexits.h`. They let a supervisor decide between a restart and operator action.
-const EX_USAGE: u8 = 64;
+pub const EX_USAGE: u8 = 64;
 const EX_IOERR: i32 = 74;
-const EX_CONFIG: u8 = 78;
+pub const EX_CONFIG: u8 = 78;
 
 /// File descriptors reserved for the store, peer connections and the process itself.
 const FILES_RESERVED: usize = 256;
@@ -43,10 +53,14 @@ const FREE_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for in-flight calls to finish at shutdown.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// The longest shutdown: the leadership transfer, client calls, Raft and the runtime may each take [`GRACE`].
+const STOP_TIME_MAX: Duration = Duration::from_secs(25);
+
 /// Runs a node or an offline command. A node runs until SIGTERM or SIGINT, and a second signal terminates it
 /// immediately.
 pub fn main(args: Args) -> ExitCode {
     match &args.command {
+        Some(Command::Check(check)) => return config::check(check),
         Some(Command::Inspect(inspect)) => return offline::inspect(inspect),
         Some(Command::Recover(recover)) => return offline::recover(recover),
         None => {}
@@ -58,16 +72,18 @@ pub fn main(args: Args) -> ExitCode {
             return ExitCode::from(EX_USAGE);
         }
     };
-    let threads = args.worker_threads();
-    let config = match args.check() {
-        Ok(config) => config,
+    let setup = match Setup::load(&args, Streams::Allow) {
+        Ok(setup) => setup,
         Err(error) => {
-            eprintln!("registry-node: {error}");
-            return ExitCode::from(EX_USAGE);
+            report(args.log_format, &error.to_string());
+            return ExitCode::from(error.exit_code);
         }
     };
-    log_to_stderr();
-    flux_runtime::log_panics();
+    let (threads, log_format) = (setup.args.worker_threads(), setup.args.log_format);
+    log_to_stderr(log_format);
+    for warning in setup.warnings() {
+        warn!("{warning}");
+    }
     for variable in cli::ignored_variables() {
         warn!(
             variable,
@@ -86,26 +102,29 @@ pub fn main(args: Args) -> ExitCode {
         }
     };
     // Run on a worker thread, so that waking this task does not have to wake another thread.
-    let outcome = runtime.block_on(runtime.spawn(run(config))).unwrap_or_else(|panic| Err(panic.into()));
+    let outcome = runtime.block_on(runtime.spawn(run(args, setup))).unwrap_or_else(|panic| Err(panic.into()));
     runtime.shutdown_timeout(GRACE);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Print a plain line for interactive users, without blocking on stderr.
-            let line = format!("registry-node: {error:#}\n");
-            let _ = Lines::new(io::stderr()).write_all(line.as_bytes());
+            report(log_format, &format!("{error:#}"));
             ExitCode::from(exit_code(&error))
         }
     }
 }
 
-/// Sets up logging, unless an embedding program has already done so. openraft is limited to `error`, because it logs
-/// every step at `info` and every heartbeat that a stopped peer misses at `warn`.
-fn log_to_stderr() {
-    let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::ERROR);
-    let stderr = Mutex::new(Lines::new(io::stderr()));
-    let lines = tracing_subscriber::fmt::layer().with_writer(stderr).with_ansi(io::stderr().is_terminal());
-    let _ = tracing_subscriber::registry().with(lines.with_filter(levels)).try_init();
+/// Reports the error that ends the process, without blocking on stderr.
+fn report(format: LogFormat, error: &str) {
+    match format {
+        // A plain line, for interactive users.
+        LogFormat::Text => {
+            drop(Lines::new(io::stderr()).write_all(format!("registry-node: {error}\n").as_bytes()))
+        }
+        LogFormat::Json => {
+            log_to_stderr(format);
+            error!("{error}");
+        }
+    }
 }
 
 /// Maps an error to an exit code: 78 if a restart would fail again, 74 for a disk error, and 1 otherwise.
@@ -118,24 +137,45 @@ fn exit_code(error: &anyhow::Error) -> u8 {
         // The `--join` peer may be temporarily unreachable or have no leader.
         (_, Some(StartError::Bootstrap(BootstrapError::Join { .. }))) => 1,
         (Some(_), _) | (_, Some(StartError::Bootstrap(_) | StartError::Damaged { .. })) => EX_CONFIG,
+        _ if error.is::<ConfigError>() => EX_CONFIG,
         _ => 1,
     }
 }
 
-async fn run(config: Config) -> anyhow::Result<()> {
+async fn run(given: Args, setup: Setup) -> anyhow::Result<()> {
+    let hangups = signal(SignalKind::hangup()).context("cannot handle SIGHUP")?;
+    let (config, metrics) = (setup.config.clone(), Arc::new(Metrics::new()));
+    let access = block_in_place(|| Access::open(&setup.args.security.access(), metrics.clone()))?;
+    let reloader = Reloader { given, started: setup, access: access.clone() };
+    let outcome = Box::pin(serve(config, metrics, reloader, hangups)).await;
+    block_in_place(|| access.flush());
+    outcome
+}
+
+async fn serve(
+    config: Config,
+    metrics: Arc<Metrics>,
+    reloader: Reloader,
+    hangups: Signal,
+) -> anyhow::Result<()> {
     let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
     tokio::spawn(stop_on_signal(stop.clone()));
+    let running = Arc::new(OnceLock::new());
+    tokio::spawn(run_watchdog(running.clone()));
+    if let Some(tls) = &config.tls {
+        tracker.spawn(watch_certificates(tls.clone(), metrics.clone(), stop.clone()));
+    }
     let listen = async |what, at| {
         TcpListener::bind(at).await.with_context(|| format!("cannot listen on {at} for {what}"))
     };
     let peer = listen("peers", config.peer).await?;
 
-    let metrics = Arc::new(Metrics::new());
     let limits = Arc::new(apply_file_limit(config.limits.clone()));
     let (startup, clients) = (api::Startup::default(), TaskTracker::new());
     for listener in [listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?] {
-        let (router, limits, metrics) = (startup.router(), limits.clone(), metrics.clone());
-        clients.spawn(api::serve(listener, router, limits, metrics, stop.clone(), clients.clone()));
+        let (router, metrics) = (startup.router(), metrics.clone());
+        let settings = (limits.clone(), config.tls.clone());
+        clients.spawn(api::serve(listener, router, settings, metrics, stop.clone(), clients.clone()));
     }
 
     // Opening the store and loading the snapshot can take many seconds. Both leave the worker threads to the probes.
@@ -153,6 +193,14 @@ async fn run(config: Config) -> anyhow::Result<()> {
     startup.store_opened(server.clone());
     let peers_stop = CancellationToken::new();
     server.serve(peer, &tracker, peers_stop.clone())?;
+    let access = reloader.access.clone();
+    tracker.spawn(reloader.run(hangups, stop.clone()));
+    // A new cluster waits for all of its members, which an operator may start one after the other.
+    if !is_initialised(&recovered)
+        && matches!(&config.origin, Origin::Bootstrap(members) if members.len() > 1)
+    {
+        systemd::ready();
+    }
 
     let watchable = WatchableStore::new(config.limits.watchers_max);
     let parts = Parts {
@@ -169,6 +217,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
         return Ok(());
     };
     let consensus = started?;
+    running.get_or_init(|| consensus.clone());
     let (keeper, queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     tracker.spawn(keeper.clone().run(queue, peers_stop.clone(), tracker.clone()));
     let forwarded = keeper.clone();
@@ -179,8 +228,9 @@ async fn run(config: Config) -> anyhow::Result<()> {
 
     let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
     registry.start_deploys(&server, &tracker, peers_stop.clone());
-    startup.finish(api::router(registry, metrics.clone(), limits.clone()));
-    info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), "started");
+    startup.finish(api::router(Gate::start(registry, access), metrics.clone(), limits.clone()));
+    systemd::ready();
+    info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), version = flux_runtime::VERSION, "started");
 
     tokio::select! {
         () = stop.cancelled() => {}
@@ -224,8 +274,21 @@ async fn check_free_space(space: Space, stop: CancellationToken) {
 fn peer_server(config: &Config, store: &Store, recovered: &Recovered) -> Result<PeerServer, StartError> {
     let identity =
         identity_in(recovered).map_err(|what| StartError::Damaged { dir: config.dir.clone(), what })?;
-    let initialised = recovered.vote.is_some() || !recovered.log.is_empty() || recovered.quarantine.is_some();
-    Ok(PeerServer::new(config, store.clone(), identity, initialised))
+    Ok(PeerServer::new(config, store.clone(), identity, is_initialised(recovered)))
+}
+
+fn is_initialised(recovered: &Recovered) -> bool {
+    recovered.vote.is_some() || !recovered.log.is_empty() || recovered.quarantine.is_some()
+}
+
+/// Feeds systemd's watchdog while the runtime runs tasks and the locks of Raft and the catalog can be taken. A lost
+/// quorum does not count, because a restart would not help.
+async fn run_watchdog(running: Arc<OnceLock<Consensus>>) {
+    systemd::run_watchdog(|| {
+        drop(running.get().map(Consensus::status));
+        std::future::ready(())
+    })
+    .await;
 }
 
 /// Exits after a storage error. A failed fsync cannot be retried, because the kernel reports dropped writes only once.
@@ -240,6 +303,7 @@ async fn stop_on_signal(stop: CancellationToken) {
         return error!("failed to install signal handlers; graceful shutdown is unavailable");
     };
     signals.next().await;
+    systemd::stopping(STOP_TIME_MAX);
     stop.cancel();
     signals.next().await;
     std::process::exit(130);

@@ -1,8 +1,8 @@
 //! Accepts and serves client connections, and enforces their limits and timeouts.
 //!
-//! A connection that starts with the HTTP/2 preface is served as HTTP/2, and any other as HTTP/1.1. Timeouts apply to
-//! the first bytes, the first request's headers, the next request and ping acknowledgements. At shutdown, connections
-//! are closed gracefully and dropped after a grace period.
+//! A connection that starts with the HTTP/2 preface, after any TLS handshake, is served as HTTP/2, and any other as
+//! HTTP/1.1. Timeouts apply to the handshake and first bytes, the first request's headers, the next request and ping
+//! acknowledgements. At shutdown, connections are closed gracefully and dropped after a grace period.
 
 use std::{
     convert::Infallible,
@@ -18,13 +18,23 @@ use std::{
     time::Duration,
 };
 
-use axum::{Router, body::Body, response::Response};
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    http::{HeaderValue, Version, header},
+    response::Response,
+};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::conn::auto,
 };
-use registry_core::{config::Limits, metrics::Metrics, protocol_detect::DetectedConnection};
+use registry_core::{
+    config::{Limits, Tls, TlsMode},
+    metrics::Metrics,
+    protocol_detect::DetectedConnection,
+};
 use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -36,8 +46,10 @@ use tower::ServiceExt;
 use tracing::{debug, warn};
 
 use super::{
+    observe,
     overload::{self, Limit, REJECTION_TIMEOUT, REJECTIONS_MAX, Refusals},
-    request::Connection,
+    reply::Problem,
+    request::{Connection, discard, is_grpc},
     slow_consumer::{StreamExecutor, run_until_stalled},
 };
 
@@ -61,23 +73,26 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Delay after closing an excess connection without a response.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(5);
 
+/// The limits of a port, and its TLS configuration if it has one.
+type Settings = (Arc<Limits>, Option<Arc<Tls>>);
+
 /// Serves `router` on `listener` until `stop` is cancelled. Each connection runs as a task of `tracker` and ends within
 /// the grace period. Connections over the limit receive an error and are counted in `metrics`.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
-    limits: Arc<Limits>,
+    settings: Settings,
     metrics: Arc<Metrics>,
     stop: CancellationToken,
     tracker: TaskTracker,
 ) {
-    let max = limits.connections_max;
+    let max = settings.0.connections_max;
     let (permits, rejection_permits) =
         (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
     let (full, refusals) = (overload::too_many_connections(max, router.clone()), Refusals::new(metrics));
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
         if let Ok(permit) = permits.clone().try_acquire_owned() {
-            let serve_client = serve_client(stream, peer, router.clone(), limits.clone(), stop.clone());
+            let serve_client = serve_client(stream, peer, router.clone(), settings.clone(), stop.clone());
             tracker.spawn(async move {
                 serve_client.await;
                 drop(permit);
@@ -91,7 +106,7 @@ pub async fn serve(
             stop.run_until_cancelled(sleep(REFUSAL_PAUSE)).await;
             continue;
         };
-        let serve_client = serve_client(stream, peer, full.clone(), limits.clone(), stop.child_token());
+        let serve_client = serve_client(stream, peer, full.clone(), settings.clone(), stop.child_token());
         tracker.spawn(async move {
             let _ = timeout(REJECTION_TIMEOUT, serve_client).await; // closes a connection that sends no request
             drop(permit);
@@ -124,23 +139,36 @@ async fn serve_client(
     stream: TcpStream,
     peer: SocketAddr,
     router: Router,
-    limits: Arc<Limits>,
+    (limits, tls): Settings,
     stop: CancellationToken,
 ) {
     let _ = stream.set_nodelay(true); // A failure only increases latency.
     // HTTP/1.1 has no pings, so close the connection when sent data stays unacknowledged. A failure only delays that.
     let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout));
-    let begun = stop.run_until_cancelled(timeout(limits.head_timeout, DetectedConnection::new(stream))).await;
+    let requires_tls = tls.as_ref().is_some_and(|tls| tls.client_mode == TlsMode::Require);
+    let acceptor = tls.map(|tls| move || Some(tls.certificates.config().clients.clone()));
+    let begun = stop
+        .run_until_cancelled(timeout(limits.head_timeout, DetectedConnection::new(stream, acceptor)))
+        .await;
     let Some(Ok(Ok(stream))) = begun else {
         debug!(%peer, "a connection ended before its first request");
         return;
     };
+    let tls = stream.is_tls();
+    if requires_tls && !tls {
+        return Box::pin(refuse_plain_text(stream, &limits)).await;
+    }
     // Pings detect a dead HTTP/2 client. An HTTP/1.1 client must send a request within the timeout.
     let has_request = AtomicBool::new(stream.is_http2());
     let streams = Arc::new(Semaphore::new(limits.streams_per_connection_max as usize));
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         has_request.store(true, Ordering::Relaxed);
-        request.extensions_mut().insert(Connection { peer, stop: stop.clone(), streams: streams.clone() });
+        request.extensions_mut().insert(Connection {
+            peer,
+            stop: stop.clone(),
+            streams: streams.clone(),
+            tls,
+        });
         // Boxed so that its memory is freed once the response headers are ready, not when a long stream ends.
         let answer = Box::pin(router.clone().oneshot(request.map(Body::new)));
         async move { Ok::<Response, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
@@ -163,6 +191,23 @@ async fn serve_client(
     if let Err(error) = ended {
         debug!(%peer, error, "a connection ended with an error");
     }
+}
+
+/// Tells a client that sends plain text to a TLS port what to do, and closes the connection.
+async fn refuse_plain_text(stream: DetectedConnection, limits: &Limits) {
+    let service = service_fn(|request: Request<Incoming>| async move {
+        let why = "this port requires TLS: use https:// and the CA file of the cluster".to_owned();
+        let grpc = is_grpc(request.headers());
+        let mut response = observe::refuse(grpc, tonic::Code::FailedPrecondition, Problem::tls_required(why));
+        if request.version() < Version::HTTP_2 {
+            // Closing a connection with an unread body resets it, and the client would lose the response.
+            discard(Body::new(request.into_body())).await;
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok::<Response, Infallible>(response)
+    });
+    let http = builder(limits);
+    let _ = timeout(REJECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
 }
 
 /// Yields once before each poll of `connection`. Responses that become ready together, such as those of one log entry,

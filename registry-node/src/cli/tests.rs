@@ -2,7 +2,7 @@ use expect_test::expect;
 
 use super::*;
 
-/// The defaults are documented in docs/configuration.md and must not change by accident.
+/// The defaults are documented in docs/node-configuration.md and must not change by accident.
 #[test]
 fn default_flags_are_stable() {
     let config = Args::parse_from(["registry-node"]).check().expect("no flag is required");
@@ -33,7 +33,7 @@ fn default_flags_are_stable() {
             },
             snapshot_every: 10000,
             log_keep: 1000,
-            feature_level: 1,
+            feature_level: 2,
             limits: Limits {
                 ttl_min: 3s,
                 ttl_max: 3600s,
@@ -58,6 +58,7 @@ fn default_flags_are_stable() {
             },
             disk_free_min: 67108864,
             ballast: 16777216,
+            tls: None,
         }"#]]
     .assert_eq(&format!("{config:#?}"));
 }

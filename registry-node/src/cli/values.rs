@@ -127,7 +127,7 @@ fn authority(text: &str) -> Result<&str, String> {
     let text = strip_scheme(text, "http://").unwrap_or(text);
     match text.split_once("://") {
         Some((scheme, _)) => {
-            Err(format!("a node does not use {scheme}://: give the address without a scheme"))
+            Err(format!("{scheme}:// is not expected here: give the address without a scheme"))
         }
         None => Ok(text.trim_end_matches('/')),
     }

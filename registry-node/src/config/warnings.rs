@@ -1,0 +1,62 @@
+//! Finds settings that are valid, but leave the node open or make clients fail.
+
+use std::net::SocketAddr;
+
+use flux_tls::rustls::{client::verify_server_name, server::ParsedCertificate};
+use registry_core::config::{Config, TlsMode};
+
+use crate::cli::Args;
+
+/// Returns the warnings for a node that runs with `config` and the access settings of `args`.
+pub fn of(args: &Args, config: &Config) -> Vec<String> {
+    let (security, tls) = (&args.security, config.tls.as_deref());
+    let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let open_client_port = [config.rest, config.grpc].into_iter().find(is_open);
+    let has_tokens = security.root_token_file.is_some();
+    let clients_need_tls = tls.is_some_and(|tls| tls.client_mode == TlsMode::Require);
+    let peers_need_tls = tls.is_some_and(|tls| tls.peer_mode == Some(TlsMode::Require));
+    let has_client_ca = security.tls_client_ca.is_some();
+    let peer_remedy = match security.tls_ca {
+        Some(_) => "finish the migration with --peer-tls-mode require",
+        None => "set --tls-cert, --tls-key and --tls-ca",
+    };
+    let mut warnings = Vec::new();
+    match open_client_port {
+        Some(address) if has_tokens && !clients_need_tls => warnings.push(format!(
+            "{address} accepts tokens in plain text, which others on the network can read: use TLS with --tls-mode require"
+        )),
+        Some(address) if !(has_tokens || (clients_need_tls && has_client_ca)) => warnings.push(format!(
+            "listening on {address} without authentication, so any client that reaches it can read and change \
+             everything: set --root-token-file"
+        )),
+        _ => {}
+    }
+    if !peers_need_tls && (has_tokens || is_open(&config.peer)) {
+        let effect = if has_tokens { "bypasses tokens" } else { "can change everything" };
+        warnings.push(format!(
+            "the peer port {} accepts plain text without authentication, so any client that reaches it {effect}: \
+             {peer_remedy}",
+            config.peer
+        ));
+    }
+    if has_client_ca && !clients_need_tls {
+        warnings.push(
+            "--tls-client-ca does not restrict clients that use plain text: set --tls-mode require".into(),
+        );
+    }
+    warnings.extend(unnamed_host(config));
+    warnings
+}
+
+/// Warns if clients that follow the advertised URL would refuse the certificate.
+fn unnamed_host(config: &Config) -> Option<String> {
+    let configs = config.tls.as_ref()?.certificates.config();
+    let url: http::Uri = config.advertise.grpc.parse().ok()?;
+    let name = flux_tls::server_name(url.host()?).ok()?;
+    let certificate = ParsedCertificate::try_from(&configs.identity.key.cert[0]).ok()?;
+    verify_server_name(&certificate, &name).err()?;
+    let (path, host) = (configs.identity.path.display(), name.to_str());
+    Some(format!(
+        "{path} is not valid for the advertised host {host}, so clients will refuse it: issue it with --host {host}"
+    ))
+}

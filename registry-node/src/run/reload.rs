@@ -1,0 +1,91 @@
+//! Applies a changed configuration on SIGHUP, and keeps the certificates and their metric current.
+
+use std::{sync::Arc, time::Duration};
+
+use flux_config::input_file::Streams;
+use flux_runtime::systemd;
+use registry_core::{access::Access, config::Tls, metrics::Metrics};
+use tokio::{signal::unix::Signal, task::block_in_place};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+
+use crate::{
+    cli::Args,
+    config::{Setup, changed_keys},
+};
+
+/// Interval between checks of the certificate files. Every handshake checks them too.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+const TLS_KEYS: [&str; 4] = ["tlsCert", "tlsKey", "tlsCa", "tlsClientCa"];
+const ACCESS_KEYS: [&str; 3] = ["rootTokenFile", "anonymous", "auditLog"];
+
+/// The parts of a running node that a reload can change.
+pub struct Reloader {
+    /// The command line and the environment.
+    pub given: Args,
+    /// What the node was started with.
+    pub started: Setup,
+    pub access: Access,
+}
+
+impl Reloader {
+    /// Reloads on each signal until `stop` is cancelled.
+    pub async fn run(self, mut hangups: Signal, stop: CancellationToken) {
+        while let Some(Some(())) = stop.run_until_cancelled(hangups.recv()).await {
+            systemd::reloading();
+            if let Err(error) = block_in_place(|| self.reload()) {
+                error!(%error, "cannot reload the configuration; nothing was changed");
+            }
+            systemd::ready();
+        }
+    }
+
+    fn reload(&self) -> anyhow::Result<()> {
+        let Setup { args, config } = Setup::load(&self.given, Streams::Refuse)?;
+        let old = &self.started;
+        // A half-written file must not open the node.
+        if self.access.is_enabled() && args.security.root_token_file.is_none() {
+            anyhow::bail!(
+                "rootTokenFile is no longer set: set it again, or restart the node to turn authentication off"
+            );
+        }
+        // Turning TLS on or off changes the advertised URLs, and certificates are checked against the node id.
+        let shape = |args: &Args| (args.id, args.security.tls_cert.is_some(), args.security.tls_ca.is_some());
+        let can_replace_tls = shape(&old.args) == shape(&args);
+        self.access.reload(&args.security.access())?;
+        if let (Some(running), Some(new)) = (&old.config.tls, config.tls.and_then(Arc::into_inner))
+            && can_replace_tls
+        {
+            running.certificates.replace(new.certificates);
+        }
+        let mut pending = changed_keys(&old.args, &args);
+        pending.retain(|key| {
+            !(ACCESS_KEYS.contains(&&**key) || (can_replace_tls && TLS_KEYS.contains(&&**key)))
+        });
+        if !pending.is_empty() {
+            warn!(keys = pending.join(", "), "these changed keys take effect only after a restart");
+        }
+        for warning in (Setup { args, config: old.config.clone() }).warnings() {
+            warn!("{warning}");
+        }
+        info!("reloaded the configuration");
+        Ok(())
+    }
+}
+
+/// Follows the certificate files and reports their expiry, until `stop` is cancelled.
+pub async fn watch_certificates(tls: Arc<Tls>, metrics: Arc<Metrics>, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        let (tls, metrics) = (tls.clone(), metrics.clone());
+        let report = move || {
+            for (name, seconds) in
+                ["node", "ca", "client_ca"].into_iter().zip(tls.certificates.config().expiries)
+            {
+                metrics.certificate_expiry(name, seconds);
+            }
+        };
+        let _ = tokio::task::spawn_blocking(report).await; // a slow disk must not block a worker
+        let _ = tokio::time::timeout(CERTIFICATE_CHECK_INTERVAL, stop.cancelled()).await;
+    }
+}
