@@ -1,12 +1,12 @@
 //! Decides whether the ready, drained and settings barriers hold, and explains why they do not.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use failpoints::Bug;
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, ObstacleKind, State, Tracker};
-use crate::{Catalog, InstanceId, Refusal, ServiceName, Status};
+use super::{Entry, Failure, ObstacleKind, State, Tracker, selectors::Selection};
+use crate::{Catalog, InstanceId, Refusal, ServiceName, Spec, Status};
 
 /// A condition that a client waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,8 @@ pub struct Goal {
     reachable_only: bool,
     /// Set if the instance's status prevents the barrier from holding.
     blocked: Option<&'static str>,
+    /// The instance of a ready barrier.
+    spec: Option<Arc<Spec>>,
 }
 
 /// The state of a barrier.
@@ -119,6 +121,7 @@ impl Barrier {
             instance,
             reachable_only: false,
             blocked: None,
+            spec: None,
         };
         match self {
             Barrier::Ready { id, reg_rev, reachable_only } => {
@@ -132,6 +135,7 @@ impl Barrier {
                 Ok(Goal {
                     reachable_only: *reachable_only,
                     blocked,
+                    spec: Some(record.spec.clone()),
                     ..goal(BarrierKind::Ready, record.mod_rev, instance)
                 })
             }
@@ -235,10 +239,24 @@ impl Tracker {
     /// Returns a fact that limits what a barrier's state means. `unattended` means that no participant has confirmed
     /// and none is waited for.
     pub(super) fn warning(&self, goal: &Goal, unattended: bool, any_lost: bool) -> Option<&'static str> {
-        goal.blocked.or(unattended.then_some(match (any_lost, self.entries.is_empty()) {
-            (true, _) => "no balancer is reachable, so none has confirmed",
-            (false, true) => "the roster is empty, so no balancer has confirmed",
-            (false, false) => "no balancer on the roster uses this service, so none has confirmed",
-        }))
+        goal.blocked.or(match (unattended, any_lost) {
+            (true, true) => Some("no balancer is reachable, so none has confirmed"),
+            (true, false) if self.entries.is_empty() => {
+                Some("the roster is empty, so no balancer has confirmed")
+            }
+            (true, false) => Some("no balancer on the roster uses this service, so none has confirmed"),
+            (false, _) => self
+                .is_unrouted(goal)
+                .then_some("no balancer has a route to the instance, so it gets no requests"),
+        })
+    }
+
+    /// Returns whether every participant that a ready barrier waits for has reported routes that exclude the instance.
+    fn is_unrouted(&self, goal: &Goal) -> bool {
+        let Some(spec) = &goal.spec else { return false };
+        self.entries.values().filter(|entry| goal.concerns(entry) && goal.waits_for(entry)).all(|entry| {
+            let selectors = entry.report.as_ref().and_then(|report| report.selectors.as_ref());
+            selectors.is_some_and(|all| all.select(spec.service.as_str(), &spec.version) == Selection::None)
+        })
     }
 }

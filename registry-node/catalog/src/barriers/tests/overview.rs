@@ -144,3 +144,15 @@ fn the_list_is_bounded() {
     let filter = BarrierFilter { service: Some(web()), instance: Some(id("b")) };
     assert_eq!(log.list(&leader.tracker, &filter, leader.now).barriers.len(), 1);
 }
+
+#[test]
+fn a_ready_barrier_warns_if_no_route_selects_the_instance() {
+    let mut leader = Leader::new(0, &["p", "q"]);
+    let goal = ready("a").goal(&leader.catalog, &mut None).expect("a goal");
+    leader.select("p", "api", "");
+    assert!(leader.tracker.verdict(&goal, leader.now).warnings.is_empty());
+    leader.select("q", "web", "v2");
+    let verdict = leader.tracker.verdict(&goal, leader.now);
+    assert!(verdict.holds);
+    assert_eq!(verdict.warnings, ["no balancer has a route to the instance, so it gets no requests"]);
+}
