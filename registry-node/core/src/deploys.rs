@@ -4,8 +4,10 @@
 //! tracker. Before it returns, it confirms leadership with a quorum and looks once more, so a deposed leader never
 //! responds from a stale roster or catalog. `registry::deploys` sends the calls here from any node.
 
+mod drain;
 mod latency;
 mod message;
+mod nodes;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -15,19 +17,22 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use registry_catalog::{
-    Catalog, Command, InstanceId, Outcome, Proposal, Provenance, Record,
-    barriers::{Acknowledgement, Barrier, BarrierKind, DrainPlan, Failure, Goal, State, Tracker},
+    Catalog, Command, Proposal,
+    barriers::{
+        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Failure, Goal, State, Tracker,
+    },
 };
 use registry_envelope as envelope;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use self::latency::Observed;
-pub(crate) use self::message::{Call, Reply, Response};
+pub(crate) use self::message::{Call, Cause, Reply, Response};
+pub use self::nodes::NodeReport;
 use crate::{
     consensus::{self, Consensus, Error, LeaderState},
     metrics::Metrics,
-    ordered_watch,
+    ordered_watch, sim_context,
     watch::WatchableStore,
 };
 
@@ -59,6 +64,7 @@ struct Inner {
 struct Term {
     number: u64,
     tracker: Tracker,
+    log: BarrierLog,
     observed: Observed,
 }
 
@@ -84,22 +90,6 @@ impl Wakeups {
     }
 }
 
-/// Calls [`Tracker::end_proposal`] when a drain's proposal ends or its call is cancelled.
-struct Proposing<'a> {
-    inner: &'a Inner,
-    term: u64,
-    mod_rev: u64,
-}
-
-impl Drop for Proposing<'_> {
-    fn drop(&mut self) {
-        if let Some(term) = self.inner.memory().as_mut().filter(|term| term.number == self.term) {
-            term.tracker.end_proposal(self.mod_rev);
-        }
-        self.inner.changed.send_replace(());
-    }
-}
-
 impl Coordinator {
     /// Creates a coordinator. Barriers stop waiting for a participant after `lost_after` of silence.
     pub fn new(
@@ -118,10 +108,7 @@ impl Coordinator {
             let late = |_| Err(Error::Unknown { why: "timed out waiting for a quorum".into() });
             return timeout_at(deadline, self.serve(call)).await.unwrap_or_else(late);
         }
-        let reply = self.0.consensus.forward_deploy(envelope::encode(call).into(), deadline).await?;
-        envelope::decode(&reply).map_err(|error| Error::Unknown {
-            why: format!("failed to decode the leader's response: {error}"),
-        })
+        decode_reply(&self.0.consensus.forward_deploy(envelope::encode(call).into(), deadline).await?)
     }
 
     /// Serves a call that another node forwarded.
@@ -131,22 +118,45 @@ impl Coordinator {
         Ok(envelope::encode(&self.serve(&call).await?).into())
     }
 
-    /// Returns [`Error::NoLeader`] unless this node is the confirmed leader throughout the call.
+    /// A call for the leader returns [`Error::NoLeader`] unless this node is the confirmed leader throughout.
     async fn serve(&self, call: &Call) -> Result<Reply, Error> {
         let inner = &*self.0;
-        let term = inner.consensus.confirmed_term().ok_or(Error::NoLeader)?;
+        let term = || inner.consensus.confirmed_term().ok_or(Error::NoLeader);
         let until = |hold: &Duration| Instant::now() + HOLD_MAX.min(*hold);
         let result = match call {
-            Call::Acknowledge(ack) => inner.acknowledge(term, ack).await?,
-            Call::ListParticipants => {
-                inner.confirm(term).await?;
-                let now = Instant::now().into_std();
-                Ok(Response::Participants(inner.look(term, |term, _| term.tracker.participants(now))?))
+            Call::Acknowledge(ack) => inner.acknowledge(term()?, ack).await?,
+            Call::Wait { barrier, cause, hold } => {
+                // A call that does not wait only asks for the current state, and is not listed as a barrier.
+                let listed = Some(cause).filter(|_| !hold.is_zero());
+                inner.wait(term()?, barrier, listed, until(hold)).await?
             }
-            Call::Wait { barrier, hold } => inner.wait(term, barrier, until(hold)).await?,
-            Call::Drain { id, reg_rev, force, by, why, hold } => {
-                let cause = || consensus::provenance(by.clone(), why.clone());
-                inner.drain(term, (id, *reg_rev), *force, cause, until(hold)).await?
+            Call::Drain { id, reg_rev, force, cause, hold } => {
+                inner.drain(term()?, (id, *reg_rev), *force, cause, until(hold)).await?
+            }
+            Call::ListParticipants => {
+                Ok(Response::Participants(inner.read(|term, _, now| term.tracker.participants(now)).await?))
+            }
+            Call::Rotation(id) => {
+                let rotation = inner.read(|term, catalog, now| {
+                    let record = catalog.get(id).ok_or_else(|| Failure::NotFound(id.clone()))?;
+                    Ok(Response::Rotation(
+                        record.service().clone(),
+                        term.tracker.rotation(catalog, record, now),
+                    ))
+                });
+                rotation.await?
+            }
+            Call::ListRotation(service) => {
+                let list = inner
+                    .read(|term, catalog, now| term.tracker.list_rotation(catalog, service.as_ref(), now));
+                Ok(Response::Rotations(list.await?))
+            }
+            Call::ListBarriers(filter) => Ok(Response::Barriers(
+                inner.read(|term, _, now| term.log.list(&term.tracker, filter, now)).await?,
+            )),
+            Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
+            Call::MoveLeader { to } => {
+                Ok(Box::pin(inner.consensus.transfer(*to)).await.map(|()| Response::Moved)?)
             }
         };
         Ok(Reply { revision: inner.watchable.revision(), result })
@@ -197,6 +207,7 @@ impl Inner {
             let term = memory.get_or_insert_with(|| Term {
                 number,
                 tracker: Tracker::new(catalog, self.lost_after, now),
+                log: BarrierLog::new(sim_context::wall_ms()),
                 observed: Observed::default(),
             });
             let before = term.tracker.version();
@@ -220,13 +231,22 @@ impl Inner {
         }
     }
 
+    /// Confirms leadership, and then runs `read` on the leader's memory.
+    async fn read<T>(&self, read: impl FnOnce(&Term, &Catalog, std::time::Instant) -> T) -> Result<T, Error> {
+        let term = self.consensus.confirmed_term().ok_or(Error::NoLeader)?;
+        self.confirm(term).await?;
+        self.look(term, |term, catalog| read(term, catalog, Instant::now().into_std()))
+    }
+
     async fn acknowledge(
         &self,
         term: u64,
         ack: &Acknowledgement,
     ) -> Result<Result<Response, Failure>, Error> {
         let record = || {
-            self.look(term, |term, catalog| term.tracker.acknowledge(catalog, ack, Instant::now().into_std()))
+            self.look(term, |Term { tracker, log, .. }, catalog| {
+                log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
+            })
         };
         let mut recorded = record()?;
         // The participant may follow a node that applied an entry before this one did.
@@ -244,19 +264,28 @@ impl Inner {
         }))
     }
 
+    /// Waits for a barrier. With a `cause`, it adds the barrier to the log.
     async fn wait(
         &self,
         term: u64,
         barrier: &Barrier,
+        mut cause: Option<&Cause>,
         until: Instant,
     ) -> Result<Result<Response, Failure>, Error> {
         let (mut wakeups, mut removed_at) = (self.wakeups(), None);
         loop {
             let now = Instant::now();
             let pending = self.look(term, |term, catalog| {
-                let goal =
-                    barrier.goal(catalog, &mut removed_at).ok().filter(|goal| !term.tracker.holds(goal));
-                goal.inspect(|goal| term.observed.pending(goal, now)).is_some()
+                if let Some(cause) = cause.take() {
+                    term.log.begin(catalog, barrier, &cause.now(), now.into_std(), until.into_std());
+                }
+                let Ok(goal) = barrier.goal(catalog, &mut removed_at) else { return false };
+                term.log.set_goal(barrier, &goal, now.into_std());
+                let pending = !term.tracker.holds(&goal);
+                if pending {
+                    term.observed.pending(&goal, now);
+                }
+                pending
             })?;
             if pending && now < until {
                 wakeups.next(until).await;
@@ -264,9 +293,14 @@ impl Inner {
             }
             self.confirm(term).await?;
             let now = Instant::now();
-            let looked = self.look(term, |term, catalog| {
-                let goal = barrier.goal(catalog, &mut removed_at)?;
-                Ok((term.tracker.verdict(&goal, now.into_std()), goal))
+            let looked = self.look(term, |Term { tracker, log, .. }, catalog| {
+                let now = now.into_std();
+                let goal = barrier.goal(catalog, &mut removed_at);
+                let goal = goal.inspect_err(|failure| log.failed(tracker, barrier, failure, now))?;
+                let verdict = tracker.verdict(&goal, now);
+                log.set_goal(barrier, &goal, now);
+                log.responded(tracker, barrier, verdict.holds, now);
+                Ok((verdict, goal))
             })?;
             match looked {
                 Ok((verdict, _)) if !verdict.holds && now < until => {}
@@ -283,78 +317,29 @@ impl Inner {
 
     /// Records the duration of a barrier that holds, unless another call has done so.
     fn observe(&self, goal: &Goal, now: Instant) {
-        let (label, committed) = match goal.kind {
-            BarrierKind::Ready => ("ready", self.watchable.applied_at(goal.revision)),
-            BarrierKind::Drained => ("drained", self.watchable.applied_at(goal.revision)),
-            BarrierKind::Settings => ("settings", self.watchable.settings_applied_at(goal.revision)),
+        let committed = match goal.kind {
+            BarrierKind::Ready | BarrierKind::Drained => self.watchable.applied_at(goal.revision),
+            BarrierKind::Settings => self.watchable.settings_applied_at(goal.revision),
         };
         let Some(committed) = committed else { return };
         if self.memory().as_mut().is_some_and(|term| term.observed.confirmed(goal, committed, now)) {
-            self.metrics.barrier(label, now.saturating_duration_since(committed));
-        }
-    }
-
-    /// Waits for the budget and sets the instance to draining.
-    async fn drain(
-        &self,
-        term: u64,
-        (id, reg_rev): (&InstanceId, Option<u64>),
-        force: bool,
-        cause: impl Fn() -> Arc<Provenance>,
-        until: Instant,
-    ) -> Result<Result<Response, Failure>, Error> {
-        let draining = |record: &Record| Response::Draining {
-            reg_rev: record.reg_rev,
-            service: record.service().clone(),
-        };
-        let (mut wakeups, mut confirmed) = (self.wakeups(), false);
-        loop {
-            let now = Instant::now();
-            let (plan, budget) = self.look(term, |Term { tracker, .. }, catalog| {
-                let plan = tracker.plan_drain(catalog, id, reg_rev, force, now.into_std());
-                let mut budget = None;
-                match &plan {
-                    Ok(DrainPlan::Propose(record, _)) => tracker.begin_proposal(record.mod_rev),
-                    Ok(DrainPlan::Wait(record)) if confirmed => {
-                        budget = Some(tracker.budget(catalog, record, now.into_std()));
-                    }
-                    _ => {}
-                }
-                (plan, budget)
-            })?;
-            let was_confirmed = std::mem::take(&mut confirmed);
-            match (plan, budget) {
-                // The drained barrier follows and confirms leadership.
-                (Ok(DrainPlan::Done(record)), _) => return Ok(Ok(draining(&record))),
-                (Ok(DrainPlan::Propose(record, ready)), _) => {
-                    let _proposing = Proposing { inner: self, term, mod_rev: record.mod_rev };
-                    let command = Command::Drain { term, id: id.clone(), reg_rev: record.reg_rev, ready };
-                    let proposal = Proposal { command, cause: cause(), origin: None };
-                    // A refusal means that the catalog has changed since the plan was made.
-                    if let Outcome::StatusSet(record) = self.consensus.propose_here(proposal).await?.outcome {
-                        return Ok(Ok(draining(&record)));
-                    }
-                }
-                (Ok(DrainPlan::Wait(_)), _) if now < until => wakeups.next(until).await,
-                (_, Some(budget)) => return Ok(Ok(Response::Budget(budget))),
-                (Err(failure), _) if was_confirmed => return Ok(Err(failure)),
-                _ => {
-                    self.confirm(term).await?;
-                    confirmed = true;
-                }
-            }
+            self.metrics.barrier(kind_label(goal.kind), now.saturating_duration_since(committed));
         }
     }
 
     fn tick(&self) {
         const STATES: [State; 3] = [State::Connected, State::Unreachable, State::Lost];
         let ticked = self.consensus.confirmed_term().ok_or(Error::NoLeader).and_then(|term| {
-            self.look(term, |Term { tracker, .. }, _| {
-                tracker.tick(Instant::now().into_std());
-                STATES.map(|state| tracker.count(state))
+            self.look(term, |Term { tracker, log, .. }, _| {
+                let now = Instant::now().into_std();
+                tracker.tick(now);
+                (STATES.map(|state| tracker.count(state)), log.tick(tracker, now))
             })
         });
-        if let Ok(counts) = ticked {
+        if let Ok((counts, ended)) = ticked {
+            for (kind, state) in ended {
+                self.metrics.barrier_ended(kind_label(kind), result_label(state));
+            }
             return self.metrics.participants(counts);
         }
         let deposed = !matches!(self.consensus.leader_state(), LeaderState::Here { .. });
@@ -370,7 +355,7 @@ impl Inner {
         let overdue = self.look(term, |term, _| term.tracker.overdue(Instant::now().into_std()));
         let remove = async |id: String| {
             let cause = consensus::provenance("registry".into(), "the participant is lost".into());
-            let proposal = Proposal { command: Command::Leave { id: id.clone() }, cause, origin: None };
+            let proposal = Proposal::new(Command::Leave { id: id.clone() }, cause);
             match self.consensus.propose_here(proposal).await {
                 Ok(_) => info!(participant = id, "removed a lost participant from the roster"),
                 Err(error) => {
@@ -379,5 +364,27 @@ impl Inner {
             }
         };
         join_all(overdue.into_iter().flatten().take(REMOVALS_MAX).map(remove)).await;
+    }
+}
+
+fn decode_reply(reply: &[u8]) -> Result<Reply, Error> {
+    envelope::decode(reply)
+        .map_err(|error| Error::Unknown { why: format!("failed to decode another node's response: {error}") })
+}
+
+fn kind_label(kind: BarrierKind) -> &'static str {
+    match kind {
+        BarrierKind::Ready => "ready",
+        BarrierKind::Drained => "drained",
+        BarrierKind::Settings => "settings",
+    }
+}
+
+fn result_label(state: BarrierState) -> &'static str {
+    match state {
+        BarrierState::Confirmed => "confirmed",
+        BarrierState::TimedOut | BarrierState::Waiting => "timed_out",
+        BarrierState::BudgetNotMet | BarrierState::WaitingForBudget => "budget_not_met",
+        BarrierState::Failed => "failed",
     }
 }

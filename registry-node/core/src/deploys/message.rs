@@ -1,25 +1,58 @@
-//! The deploy calls that a node sends to the leader. Nodes of different versions exchange them, so a change to their
-//! encoding needs a new feature level.
+//! The deploy calls that a node sends to the leader or to another member. Nodes of different versions exchange them, so
+//! a change to their encoding needs a new feature level.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use registry_catalog::{
-    InstanceId, ServiceName,
-    barriers::{Acknowledgement, Barrier, Budget, Failure, ParticipantStatus, Receipt, Verdict},
+    InstanceId, Provenance, ServiceName,
+    barriers::{
+        Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Failure, ParticipantStatus, Receipt,
+        Rotation, RotationList, Verdict,
+    },
 };
 use serde::{Deserialize, Serialize};
 
-/// A call to the leader. Each is safe to repeat. `hold` is how long the leader may wait for a positive result.
-#[derive(Debug, Serialize, Deserialize)]
+use super::NodeReport;
+
+/// A call to the leader. Each is safe to repeat unless noted. `hold` is how long the leader may wait for a positive
+/// result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Call {
     /// Returns [`Response::Receipt`].
     Acknowledge(Acknowledgement),
     /// Returns [`Response::Participants`].
     ListParticipants,
     /// Returns [`Response::Verdict`].
-    Wait { barrier: Barrier, hold: Duration },
+    Wait { barrier: Barrier, cause: Cause, hold: Duration },
     /// Returns [`Response::Draining`] or [`Response::Budget`].
-    Drain { id: InstanceId, reg_rev: Option<u64>, force: bool, by: String, why: String, hold: Duration },
+    Drain { id: InstanceId, reg_rev: Option<u64>, force: bool, cause: Cause, hold: Duration },
+    /// Returns [`Response::Rotation`].
+    Rotation(InstanceId),
+    /// Returns [`Response::Rotations`].
+    ListRotation(Option<ServiceName>),
+    /// Returns [`Response::Barriers`].
+    ListBarriers(BarrierFilter),
+    /// Returns [`Response::Status`]. Every node serves it.
+    Status,
+    /// Returns [`Response::Moved`]. It must not be repeated.
+    MoveLeader { to: Option<u64> },
+}
+
+/// The actor of a call. The fields are those of [`Provenance`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Cause {
+    pub by: String,
+    pub why: String,
+    pub identity: String,
+}
+
+impl Cause {
+    /// Returns the provenance of an action that happens now.
+    pub(super) fn now(&self) -> Arc<Provenance> {
+        let (by, why, identity) =
+            (self.by.as_str().into(), self.why.as_str().into(), self.identity.as_str().into());
+        Arc::new(Provenance { by, why, at_ms: crate::sim_context::wall_ms(), identity })
+    }
 }
 
 /// The leader's reply.
@@ -43,4 +76,10 @@ pub enum Response {
     },
     /// The instance is still up.
     Budget(Budget),
+    /// The instance's service, and its state at each participant.
+    Rotation(ServiceName, Vec<Rotation>),
+    Rotations(RotationList),
+    Barriers(BarrierList),
+    Status(Box<NodeReport>),
+    Moved,
 }

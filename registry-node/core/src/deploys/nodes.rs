@@ -1,0 +1,108 @@
+//! Calls to particular members: each one's status, and the transfer of leadership through a follower.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use registry_envelope as envelope;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{Call, Coordinator, Reply, Response, decode_reply};
+use crate::consensus::{Error, Member, NodeStatus, Role};
+
+/// How long a member may take to report its status. The web interface asks once a second.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(750);
+/// How long the leader may take to hand over. It exceeds the leader's own timeout.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A member's report of its own state. The fields are those of [`NodeStatus`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "NodeStatus describes the fields")]
+pub struct NodeReport {
+    #[serde(with = "RoleEncoding")]
+    pub role: Role,
+    pub version: String,
+    pub term: u64,
+    pub revision: u64,
+    pub applied_index: u64,
+    pub instances: u64,
+    pub watchers: u64,
+    pub not_ready: Option<String>,
+    pub alarm: Option<String>,
+    pub disk_free: Option<u64>,
+    pub disk_full: Option<String>,
+    pub disk_slow: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Role")]
+enum RoleEncoding {
+    Leader,
+    Follower,
+    Learner,
+    Candidate,
+}
+
+impl From<NodeStatus> for NodeReport {
+    fn from(status: NodeStatus) -> Self {
+        Self {
+            role: status.role,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            term: status.term,
+            revision: status.revision,
+            applied_index: status.applied_index,
+            instances: status.instances as u64,
+            watchers: status.watchers as u64,
+            not_ready: status.not_ready,
+            alarm: status.alarm,
+            disk_free: status.disk_free,
+            disk_full: status.disk_full,
+            disk_slow: status.disk_slow,
+        }
+    }
+}
+
+impl Coordinator {
+    /// Returns each member with its report, or with the reason why there is none. A node that is not a member lists
+    /// itself too.
+    pub async fn nodes(&self) -> Vec<(Member, Result<NodeReport, String>)> {
+        let (own, mut members) = (self.0.consensus.status(), self.0.consensus.members());
+        if let Err(at) = members.binary_search_by_key(&own.node.id, |member| member.id) {
+            members.insert(at, own.node.clone());
+        }
+        let own = &own;
+        let reports = members.into_iter().map(|member| async move {
+            let report =
+                if member.id == own.node.id { Ok(own.clone().into()) } else { self.report_of(&member).await };
+            (member, report)
+        });
+        join_all(reports.collect::<Vec<_>>()).await
+    }
+
+    async fn report_of(&self, member: &Member) -> Result<NodeReport, String> {
+        match self.call(member, Call::Status, STATUS_TIMEOUT).await.map(|reply| reply.result) {
+            Ok(Ok(Response::Status(report))) => Ok(*report),
+            Ok(_) => Err(format!("the response of node {} does not match the call", member.id)),
+            Err(Error::Unknown { why } | Error::Refused { why } | Error::NotReady { why }) => Err(why),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Makes the leader hand over to `to`, or to the most up-to-date voter. The call is never repeated, because a second
+    /// one would move the leadership again.
+    pub async fn move_leader(&self, to: Option<u64>) -> Result<(), Error> {
+        let header = self.0.consensus.header(0, 0);
+        match header.leader.ok_or(Error::NoLeader)? {
+            leader if leader.id == header.node_id => self.0.consensus.transfer(to).await,
+            leader => self.call(&leader, Call::MoveLeader { to }, TRANSFER_TIMEOUT).await.map(drop),
+        }
+    }
+
+    async fn call(&self, member: &Member, call: Call, limit: Duration) -> Result<Reply, Error> {
+        let Member { id, peer, .. } = member;
+        let late =
+            |_| Error::Unknown { why: format!("node {id} did not respond within {limit:?} at {peer}") };
+        let reply = self.0.consensus.call_member(member, envelope::encode(&call).into());
+        decode_reply(&timeout(limit, reply).await.map_err(late)??)
+    }
+}
