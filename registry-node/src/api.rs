@@ -1,17 +1,22 @@
 //! The client API. Every client port serves gRPC, REST and the legacy API.
 //!
 //! `convert` translates between domain types and wire messages, and maps each error to its gRPC status, HTTP status and
-//! retry hints. `grpc`, `rest` and `legacy` parse a request, call one `Registry` method and write the response.
+//! retry hints. `grpc`, `rest` and `legacy` parse a request, call one method of the caller's `Registry` and write the response.
 //! `pipeline` does the same for a stream of calls, and `watch` streams changes. `health` and `scrape` serve probes and
 //! metrics. `observe` is the middleware around every request, `serve` runs connections, `overload` rejects excess
 //! connections and streams, and `slow_consumer` disconnects clients that stop reading.
 //!
 //! `input` reads the fields of a REST request, `url` and `suspicious` check a registration, and `paging` splits lists.
 //! `observe` applies `origin` to each request, and `warnings`, `event_source` and `compression` to its response.
-//! `deploys` serves the barriers and service settings over gRPC and REST.
+//! `deploys` serves the barriers and service settings over gRPC and REST, and `tokens` the tokens.
+//!
+//! `observe` also runs `auth`, which identifies the caller, and `deadline`. `ui` serves the web interface, and `openapi`
+//! and `reflection` describe the API.
 
+mod auth;
 mod compression;
 mod convert;
+mod deadline;
 mod deploys;
 mod event_source;
 mod grpc;
@@ -19,10 +24,12 @@ mod health;
 mod input;
 mod legacy;
 mod observe;
+mod openapi;
 mod origin;
 mod overload;
 mod paging;
 mod pipeline;
+mod reflection;
 mod reply;
 mod request;
 mod rest;
@@ -33,6 +40,8 @@ mod startup;
 mod suspicious;
 #[cfg(test)]
 mod tests;
+mod tokens;
+mod ui;
 mod url;
 mod warnings;
 mod watch;
@@ -50,7 +59,7 @@ use registry_catalog::Record;
 use registry_core::{
     config::Limits,
     metrics::Metrics,
-    registry::{Answer, Error, Registry},
+    registry::{Answer, Error, Gate, Registry},
 };
 use reply::Problem;
 pub use serve::serve;
@@ -65,7 +74,7 @@ const INLINE_ENCODE_MAX: usize = 4_096;
 struct Api(Arc<Parts>);
 
 struct Parts {
-    registry: Registry,
+    gate: Gate,
     limits: Arc<Limits>,
     metrics: Arc<Metrics>,
     heads: watch::Heads,
@@ -84,26 +93,31 @@ impl Api {
     /// Encodes a list response. A long list is encoded on a blocking thread so that it does not delay other tasks.
     async fn encoded<T: Send + 'static>(
         &self,
+        registry: &Registry,
         list: Answer<Vec<Arc<Record>>>,
         encode: impl FnOnce(Answer<Vec<Arc<Record>>>) -> T + Send + 'static,
     ) -> Result<T, Error> {
         match list.value.len() {
             0..=INLINE_ENCODE_MAX => Ok(encode(list)),
-            _ => self.registry.run_blocking(move || encode(list)).await,
+            _ => registry.run_blocking(move || encode(list)).await,
         }
     }
 }
 
 /// Builds the router for the client ports. The path distinguishes REST from gRPC.
-pub fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
+pub fn router(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
     let refusals = overload::Refusals::new(metrics.clone());
-    let api = Api(Arc::new(Parts { registry, limits, metrics, heads: watch::Heads::default(), refusals }));
+    let api = Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals }));
     Router::new()
         .merge(rest::routes())
         .merge(legacy::routes())
-        .merge(health::routes())
+        .merge(health::routes(&api))
         .merge(grpc::routes(&api))
         .merge(deploys::routes(&api))
+        .merge(tokens::routes(&api))
+        .merge(reflection::routes(&api))
+        .merge(openapi::routes())
+        .merge(ui::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn_with_state(api.clone(), observe::observe))

@@ -43,7 +43,7 @@ fn catalog_is_pure() {
     assert!(violations.is_empty(), "{violations:#?}");
 }
 
-/// The wall clock can jump, so it is used only for informational timestamps. File timestamps also come from it, but
+/// The wall clock can jump, so it is used only for informational timestamps and expiry dates. File timestamps also come from it, but
 /// only their differences are used.
 #[test]
 fn wall_clock_is_used_only_for_timestamps() {
@@ -57,6 +57,10 @@ fn wall_clock_is_used_only_for_timestamps() {
     let allowed = [
         // The timestamp in a change's provenance.
         "core/src/consensus.rs: let at_ms = crate::sim_context::wall_ms();",
+        // The creation and expiry dates of tokens.
+        "core/src/access.rs: crate::sim_context::wall_ms()",
+        // The timestamp of an audit line.
+        "core/src/audit.rs: fields[\"time\"] =",
         // The timestamp of a backup.
         "src/api/convert.rs: taken_at_ms: SystemTime::UNIX_EPOCH.elapsed()",
     ];

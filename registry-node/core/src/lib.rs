@@ -2,8 +2,10 @@
 //!
 //! [`registry`] has the use cases. It replicates writes through [`consensus`], which applies committed entries to the
 //! catalog held by [`watch`]. [`lease`] expires the instances that stop sending heartbeats, and `deploys`
-//! serves the barriers.
+//! serves the barriers. [`access`] decides what a caller may do, and `audit` records what it did.
 
+pub mod access;
+mod audit;
 pub mod config;
 pub mod consensus;
 mod deploys;

@@ -82,6 +82,20 @@ pub struct Metrics {
     barrier_duration: HistogramVec,
     /// Participants on the roster, by state. 0 unless this node is the leader.
     participants: IntGaugeVec,
+    /// Barriers that ended on this node as the leader, by barrier and result.
+    barriers: IntCounterVec,
+    /// Calls refused by access control, by one of [`DENIAL_REASONS`].
+    denied: IntCounterVec,
+    /// Calls and watch updates that anonymous grants allowed.
+    anonymous_requests: IntCounter,
+    /// Audit lines that did not fit in the buffer or could not be written.
+    audit_dropped: IntCounter,
+    /// Tokens in the catalog.
+    tokens: IntGauge,
+    /// 1 if this node checks tokens.
+    authentication_enabled: IntGauge,
+    /// When each certificate in use expires, by certificate: `node`, `ca`, `client_ca`.
+    certificate_expiry: IntGaugeVec,
 }
 
 impl Metrics {
@@ -136,11 +150,42 @@ impl Metrics {
             "Participants in deploy barriers, by state; 0 unless this node is the leader",
             &["state"],
         );
-        for (barrier, state) in ["ready", "drained", "settings"].into_iter().zip(PARTICIPANT_STATES) {
+        for (barrier, state) in BARRIERS.into_iter().zip(PARTICIPANT_STATES) {
             barrier_duration.with_label_values(&[barrier]);
             participants.with_label_values(&[state]);
         }
+        let barriers = counters(
+            "registry_barriers_total",
+            "Deploy barriers that ended on this node as the leader",
+            &["barrier", "result"],
+        );
+        for barrier in BARRIERS {
+            for result in ["confirmed", "timed_out", "budget_not_met", "failed"] {
+                barriers.with_label_values(&[barrier, result]);
+            }
+        }
+        let denied =
+            counters("registry_denied_requests_total", "Calls refused by access control", &["reason"]);
+        for reason in DENIAL_REASONS {
+            denied.with_label_values(&[reason]);
+        }
+        let counter =
+            |name: &str, help: &str| add(&exposition, IntCounter::new(name, help).expect("a valid name"));
         Self {
+            barriers,
+            denied,
+            certificate_expiry: gauges(
+                "registry_certificate_expiry_timestamp_seconds",
+                "When the certificate in use expires, in Unix seconds",
+                &["certificate"],
+            ),
+            anonymous_requests: counter(
+                "registry_anonymous_requests_total",
+                "Calls and watch updates that anonymous grants allowed",
+            ),
+            audit_dropped: counter("registry_audit_dropped_lines_total", "Audit lines that were not written"),
+            tokens: gauge("registry_tokens", "Tokens in the catalog, including expired ones"),
+            authentication_enabled: gauge("registry_authentication_enabled", "1 if this node checks tokens"),
             acknowledgement_duration: add(
                 &exposition,
                 Histogram::with_opts(acknowledgements).expect("a valid name"),
@@ -264,6 +309,34 @@ impl Metrics {
         self.barrier_duration.with_label_values(&[barrier]).observe(took.as_secs_f64());
     }
 
+    /// Records the end of a barrier.
+    pub fn barrier_ended(&self, barrier: &'static str, result: &'static str) {
+        self.barriers.with_label_values(&[barrier, result]).inc();
+    }
+
+    /// Sets when a certificate expires, as Unix time in seconds. `None` removes its series.
+    pub fn certificate_expiry(&self, certificate: &str, seconds: Option<u64>) {
+        match seconds {
+            Some(seconds) => self.certificate_expiry.with_label_values(&[certificate]).set(seconds as i64),
+            None => drop(self.certificate_expiry.remove_label_values(&[certificate])), // it may not exist
+        }
+    }
+
+    /// Records a call that access control refused.
+    pub(crate) fn denied(&self, reason: &'static str) {
+        self.denied.with_label_values(&[reason]).inc();
+    }
+
+    /// Records a call or watch update that an anonymous grant allowed.
+    pub(crate) fn anonymous_request(&self) {
+        self.anonymous_requests.inc();
+    }
+
+    /// Records audit lines that were not written.
+    pub(crate) fn audit_dropped(&self, lines: u64) {
+        self.audit_dropped.inc_by(lines);
+    }
+
     /// Sets the numbers of connected, unreachable and lost participants.
     pub fn participants(&self, counts: [usize; 3]) {
         for (state, count) in PARTICIPANT_STATES.into_iter().zip(counts) {
@@ -275,6 +348,8 @@ impl Metrics {
     pub fn note(&self, facts: &NodeGauges) {
         self.revision.set(facts.revision as i64);
         self.instances.set(facts.instances as i64);
+        self.tokens.set(facts.tokens as i64);
+        self.authentication_enabled.set(facts.authentication_enabled.into());
         self.term.set(facts.term as i64);
         self.ready.set(facts.ready.into());
         self.quarantined.set(facts.quarantined.into());
@@ -308,6 +383,13 @@ impl FsyncObserver for Metrics {
         self.fsync_duration.observe(took.as_secs_f64());
     }
 }
+
+/// Every value of the label `barrier`.
+const BARRIERS: [&str; 3] = ["ready", "drained", "settings"];
+
+/// Every value of the label `reason`.
+const DENIAL_REASONS: [&str; 5] =
+    ["missing_token", "invalid_token", "expired_token", "missing_grant", "not_owner"];
 
 /// Every value of the label `state`.
 const PARTICIPANT_STATES: [&str; 3] = ["connected", "unreachable", "lost"];
@@ -350,6 +432,10 @@ pub struct NodeGauges {
     pub disk_full: bool,
     /// Whether the disk is too slow for the election timeouts.
     pub disk_slow: bool,
+    /// Tokens in the catalog.
+    pub tokens: usize,
+    /// Whether the node checks tokens.
+    pub authentication_enabled: bool,
 }
 
 impl Default for Metrics {
@@ -369,55 +455,4 @@ fn add<C: prometheus::core::Collector + Clone + 'static>(exposition: &Exposition
 }
 
 #[cfg(test)]
-mod tests {
-    use std::thread;
-
-    use super::*;
-
-    fn facts(watch_wake_ups: u64) -> NodeGauges {
-        NodeGauges {
-            revision: 0,
-            instances: 0,
-            term: 0,
-            role: ROLES[0],
-            log: ["last", "committed", "applied", "snapshot", "purged"].map(|mark| (mark, 0)),
-            ready: true,
-            quarantined: false,
-            alarm: false,
-            read_rounds: [("quorum", 0), ("leader", 0)],
-            watchers: 0,
-            watch_ring_bytes: 0,
-            watch_wake_ups,
-            leader_age: Duration::ZERO,
-            disk_free: None,
-            disk_full: false,
-            disk_slow: false,
-        }
-    }
-
-    /// Several scrapers may scrape a node at the same time.
-    #[test]
-    fn concurrent_scrapes_count_once() {
-        let (metrics, arrived) = (Metrics::new(), AtomicU64::new(0));
-        let meet = |times: u64| {
-            arrived.fetch_add(1, Ordering::SeqCst);
-            while arrived.load(Ordering::SeqCst) < 2 * times {
-                std::hint::spin_loop();
-            }
-        };
-        let scrape = || {
-            let is_wrong = |&found: &u64| {
-                meet(2 * found - 1);
-                metrics.note(&facts(found));
-                meet(2 * found);
-                metrics.watch_wake_ups.get() != found
-            };
-            (1..=20_000_u64).filter(is_wrong).count()
-        };
-        let wrong = thread::scope(|scope| {
-            let other = scope.spawn(scrape);
-            scrape() + other.join().expect("no panic")
-        });
-        assert_eq!(wrong, 0);
-    }
-}
+mod tests;

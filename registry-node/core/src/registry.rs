@@ -3,16 +3,25 @@
 //! Writes are proposed on the leader. A linearizable read waits until this node has applied everything that the leader
 //! had committed when the read began. Heartbeats go to the leader's lease keeper. Calls wait for a leader for up to
 //! [`Limits::call_timeout`], so a client without failover sees an election as a slow response instead of an error.
+//!
+//! A protocol adapter holds a [`Gate`], which returns a [`Registry`] for each authenticated caller. Each operation starts
+//! by stating what it needs from that caller, and gets the node's state only in return.
 
 mod admin;
 mod backup;
 mod blocking;
 mod deploys;
 mod error;
+mod gate;
+mod handle;
+mod overview;
 mod pages;
+mod participants;
 mod pipeline;
+mod proposals;
 mod quota;
 mod reads;
+mod tokens;
 mod watches;
 mod writes;
 
@@ -23,11 +32,15 @@ pub use registry_catalog::ServiceSummary;
 use tokio::{sync::Semaphore, time::Instant};
 
 pub use self::{
+    admin::Statistics,
     backup::{Backup, RestoreMode, Restored},
     deploys::{Drained, Revised, WAIT_MAX},
     error::Error,
+    gate::Gate,
+    handle::{Client, Registry},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
+    tokens::{NewToken, RestoredTokens},
     watches::Watcher,
     writes::Caller,
 };
@@ -41,6 +54,7 @@ use crate::{
 };
 pub use crate::{
     consensus::{Address, Header, Member, NodeStatus, Role},
+    deploys::NodeReport,
     watch::{Batch, InstanceHistory, Shared, Snapshot, Update},
 };
 
@@ -63,9 +77,8 @@ pub enum Consistency {
     Stale,
 }
 
-/// A node's registry. Cheap to clone.
-#[derive(Clone)]
-pub struct Registry {
+/// The state of a node that all callers share.
+struct Core {
     consensus: Consensus,
     watchable: WatchableStore,
     keeper: LeaseKeeper,
@@ -76,9 +89,8 @@ pub struct Registry {
     blocking_slot: Arc<Semaphore>,
 }
 
-impl Registry {
-    /// Creates a registry from its components.
-    pub fn new(
+impl Core {
+    fn new(
         consensus: Consensus,
         watchable: WatchableStore,
         keeper: LeaseKeeper,
@@ -92,13 +104,8 @@ impl Registry {
         Self { consensus, watchable, keeper, deploys, limits, watcher_quota, blocking_slot }
     }
 
-    /// Creates a pipeline for one client's concurrent calls.
-    pub fn pipeline(&self) -> Pipeline {
-        Pipeline::new(self.clone())
-    }
-
     /// Returns a response header for this node's current state.
-    pub fn header(&self) -> Header {
+    fn header(&self) -> Header {
         self.answer(()).header
     }
 

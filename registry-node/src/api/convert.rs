@@ -1,12 +1,17 @@
 //! Conversions between domain types and wire messages, and the mapping of errors to status codes.
 
+mod history;
+
 use std::time::{Duration, SystemTime};
 use std::{collections::HashMap, sync::Arc};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
-use proto::{backup::Encoder, registry::v1 as pb};
+use proto::{
+    backup::{Encoder, Extras},
+    registry::v1 as pb,
+};
 use registry_catalog::{
     Event, EventKind, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Spec, Status,
     WEIGHT_DEFAULT,
@@ -16,19 +21,16 @@ use registry_core::{
     consensus,
     lease::Beat,
     registry::{
-        Address, Answer, Backup, Caller, Consistency, Error, Header, InstanceHistory, Member, NodeStatus,
-        RestoreMode, Restored, Role, ServiceSummary,
+        Address, Answer, Backup, Caller, Consistency, Error, Header, Member, NodeStatus, RestoreMode,
+        Restored, Role, ServiceSummary,
     },
     watch::Update,
 };
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
+pub use self::history::{history, history_limit, instance_history};
 use super::url;
-
-/// Default and maximum number of changes in a history response. The maximum normally fits the message size limit.
-const HISTORY_DEFAULT: usize = 100;
-const HISTORY_MAX: usize = 1_000;
 
 /// Retry delay suggested to clients, about the duration of an election.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -72,7 +74,15 @@ pub fn wire(error: &Error) -> Wire {
             (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
         }
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
-        Error::UpgradeIncomplete => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
+        Error::UpgradeIncomplete | Error::TokensUnsupported => {
+            (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported")
+        }
+        Error::Unauthenticated { .. } => {
+            (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "not authenticated")
+        }
+        Error::PermissionDenied { .. } => {
+            (Code::PermissionDenied, StatusCode::FORBIDDEN, "permission denied")
+        }
     };
     Wire { grpc, http, title }
 }
@@ -227,7 +237,7 @@ pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Sp
             Error::Invalid { field, why } => invalid(&format!("{field} of {id:?}"), why),
             other => other,
         })?;
-        Ok((spec, Provenance { by: by.into(), why: why.into(), at_ms }))
+        Ok((spec, Provenance { by: by.into(), why: why.into(), at_ms, ..Provenance::default() }))
     };
     instances.into_iter().map(record).collect()
 }
@@ -261,9 +271,11 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         node_id: header.node_id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let settings =
-        backup.catalog.settings().iter().map(|(service, of)| super::deploys::settings(service, of));
-    let (encoder, first) = Encoder::begin_with_settings(&head, &settings.collect::<Vec<_>>());
+    let mut extras = Extras::default();
+    extras.settings =
+        backup.catalog.settings().iter().map(|(service, of)| super::deploys::settings(service, of)).collect();
+    extras.tokens = backup.catalog.tokens().iter().map(|token| super::tokens::stored(token)).collect();
+    let (encoder, first) = Encoder::begin_with(&head, &extras);
     let records = backup.records().into_iter();
     let rest = stream::unfold(Some((encoder, records)), async |state| {
         let (mut encoder, mut records) = state?;
@@ -369,30 +381,6 @@ pub fn list(answer: Answer<Vec<Arc<Record>>>) -> pb::ListResponse {
     pb::ListResponse { header: Some(header(&answer.header)), instances: instances(&answer.value) }
 }
 
-/// Builds an instance history response.
-pub fn history(answer: Answer<InstanceHistory>) -> pb::HistoryResponse {
-    let InstanceHistory { record, events, more, .. } = &answer.value;
-    let change = |from: &Event| {
-        let previous = from.previous.as_ref().map(|record| instance(record));
-        pb::Change { event: Some(event(from)), previous }
-    };
-    pb::HistoryResponse {
-        header: Some(header(&answer.header)),
-        instance: record.as_ref().map(|record| instance(record)),
-        changes: events.iter().map(change).collect(),
-        more: *more,
-    }
-}
-
-/// Validates the `limit` of a history request. 0 selects the default of 100.
-pub fn history_limit(limit: u32) -> Result<usize, Error> {
-    match limit {
-        0 => Ok(HISTORY_DEFAULT),
-        limit if limit as usize <= HISTORY_MAX => Ok(limit as usize),
-        limit => Err(invalid("limit", format!("is {limit}; the maximum is {HISTORY_MAX}"))),
-    }
-}
-
 /// Builds a service list response with instance counts.
 pub fn services(answer: Answer<Vec<ServiceSummary>>) -> pb::ListServicesResponse {
     let summary = |service: ServiceSummary| pb::ServiceSummary {
@@ -490,7 +478,7 @@ pub fn event(event: &Event) -> pb::Event {
 }
 
 fn provenance(from: &Provenance) -> pb::Provenance {
-    let Provenance { by, why, at_ms } = from;
+    let Provenance { by, why, at_ms, .. } = from;
     pb::Provenance { by: by.as_str().to_owned(), why: why.as_str().to_owned(), at_ms: *at_ms }
 }
 

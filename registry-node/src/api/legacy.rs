@@ -21,13 +21,15 @@ use registry_catalog::{InstanceId, Record, ServiceName, Spec, Status};
 use registry_core::{
     config::Limits,
     consensus,
-    registry::{Answer, Caller, Consistency, Error},
+    registry::{Answer, Caller, Consistency, Error, Registry},
 };
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use tonic::{Request, Response, Status as GrpcStatus, codec::CompressionEncoding};
 
 use super::{
-    Api, convert,
+    Api,
+    auth::{self, Authenticated},
+    convert,
     reply::Problem,
     request::{Connection, LegacyMessage, Params, RestConnection, Segment, default_by},
     suspicious, url, warnings,
@@ -89,12 +91,13 @@ struct Listed {
 
 async fn register(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     via: RestConnection,
     LegacyMessage((registration, _)): LegacyMessage<(Registration, ReadOnly)>,
 ) -> Result<(StatusCode, Json<Listed>), Problem> {
     let spec = spec(registration, &api.limits).map_err(|error| api.problem(error))?;
     warnings::add(suspicious::values(&spec));
-    let answer = api.registry.register(spec, None, caller(via.by("legacy rest"))).await;
+    let answer = registry.register(spec, None, caller(via.by("legacy rest"))).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok((StatusCode::CREATED, Json(listed(&answer.value))))
 }
@@ -102,10 +105,11 @@ async fn register(
 /// Here and in `deregister`, `Params` rejects a fencing token, which the legacy API would not check.
 async fn heartbeat(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Segment(id): Segment,
     _: Params<()>,
 ) -> Result<StatusCode, Problem> {
-    match renew(&api, id.clone()).await.map_err(|error| api.problem(error))? {
+    match renew(&registry, id.clone()).await.map_err(|error| api.problem(error))? {
         true => Ok(StatusCode::OK),
         false => Err(Problem::lease_lost(&id)),
     }
@@ -113,20 +117,28 @@ async fn heartbeat(
 
 async fn deregister(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Segment(id): Segment,
     _: Params<()>,
     via: RestConnection,
 ) -> Result<StatusCode, Problem> {
-    let done = remove_instance(&api, id, via.by("legacy rest")).await;
+    let done = remove_instance(&registry, id, via.by("legacy rest")).await;
     done.map(|()| StatusCode::NO_CONTENT).map_err(|error| api.problem(error))
 }
 
-async fn list_all(State(api): State<Api>) -> Result<HttpResponse, Problem> {
-    healthy(&api, String::new(), json).await.map_err(|error| api.problem(error))
+async fn list_all(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+) -> Result<HttpResponse, Problem> {
+    healthy(&api, &registry, String::new(), json).await.map_err(|error| api.problem(error))
 }
 
-async fn list_service(State(api): State<Api>, Segment(service): Segment) -> Result<HttpResponse, Problem> {
-    healthy(&api, service, json).await.map_err(|error| api.problem(error))
+async fn list_service(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+    Segment(service): Segment,
+) -> Result<HttpResponse, Problem> {
+    healthy(&api, &registry, service, json).await.map_err(|error| api.problem(error))
 }
 
 fn json(records: &[Arc<Record>]) -> HttpResponse {
@@ -139,8 +151,9 @@ impl ServiceRegistry for Api {
         &self,
         request: Request<pb::GetHealthyServicesRequest>,
     ) -> Result<Response<pb::GetHealthyServicesResponse>, GrpcStatus> {
+        let registry = auth::registry(request.extensions())?;
         // Legacy clients send the service name in the `instanceName` field.
-        let message = healthy(self, request.into_inner().instance_name, |records| {
+        let message = healthy(self, &registry, request.into_inner().instance_name, |records| {
             let services = records.iter().map(|record| grpc_listed(record)).collect();
             pb::GetHealthyServicesResponse { services }
         });
@@ -151,10 +164,11 @@ impl ServiceRegistry for Api {
         &self,
         request: Request<pb::RegisterServiceRequest>,
     ) -> Result<Response<pb::ServiceRegistryResponse>, GrpcStatus> {
+        let registry = auth::registry(request.extensions())?;
         let by = caller_of(&request);
         let instance = request.into_inner().instance.unwrap_or_default();
         let spec = spec(instance.into(), &self.limits).map_err(|error| self.status(error))?;
-        let done = self.registry.register(spec, None, caller(by)).await;
+        let done = registry.register(spec, None, caller(by)).await;
         done.map_err(|error| self.status(error))?;
         Ok(answer(true, "Service registered successfully"))
     }
@@ -163,8 +177,9 @@ impl ServiceRegistry for Api {
         &self,
         request: Request<pb::DeregisterServiceRequest>,
     ) -> Result<Response<pb::ServiceRegistryResponse>, GrpcStatus> {
+        let registry = auth::registry(request.extensions())?;
         let by = caller_of(&request);
-        remove_instance(self, request.into_inner().instance_id, by)
+        remove_instance(&registry, request.into_inner().instance_id, by)
             .await
             .map_err(|error| self.status(error))?;
         Ok(answer(true, "Service deregistered successfully"))
@@ -174,7 +189,8 @@ impl ServiceRegistry for Api {
         &self,
         request: Request<pb::SendHeartbeatRequest>,
     ) -> Result<Response<pb::ServiceRegistryResponse>, GrpcStatus> {
-        match renew(self, request.into_inner().instance_id).await.map_err(|error| self.status(error))? {
+        let registry = auth::registry(request.extensions())?;
+        match renew(&registry, request.into_inner().instance_id).await.map_err(|error| self.status(error))? {
             true => Ok(answer(true, "Heartbeat received.")),
             false => Ok(answer(false, "Instance is not registered: register again.")),
         }
@@ -183,9 +199,9 @@ impl ServiceRegistry for Api {
 
 /// Renews a lease and returns whether it existed. An invalid id is treated as unknown, because legacy clients expect no
 /// other result.
-async fn renew(api: &Api, id: String) -> Result<bool, Error> {
+async fn renew(registry: &Registry, id: String) -> Result<bool, Error> {
     let Ok(id) = InstanceId::new(id) else { return Ok(false) };
-    match api.registry.heartbeat(vec![(id, None)]).await {
+    match registry.heartbeat(vec![(id, None)]).await {
         Ok(answer) => Ok(answer.value == [true]),
         // Legacy clients expect 503 without a quorum. An unconfirmed heartbeat changes no record.
         Err(Error::Consensus(consensus::Error::Unknown { why })) => {
@@ -197,24 +213,25 @@ async fn renew(api: &Api, id: String) -> Result<bool, Error> {
 }
 
 /// Deregisters an instance. An invalid id is treated as already deregistered.
-async fn remove_instance(api: &Api, id: String, by: String) -> Result<(), Error> {
+async fn remove_instance(registry: &Registry, id: String, by: String) -> Result<(), Error> {
     let Ok(id) = InstanceId::new(id) else { return Ok(()) };
-    api.registry.deregister(id, None, caller(by)).await.map(drop)
+    registry.deregister(id, None, caller(by)).await.map(drop)
 }
 
 /// Lists and encodes the instances that are up, omitting those that are draining or in maintenance.
 async fn healthy<T: Send + 'static>(
     api: &Api,
+    registry: &Registry,
     service: String,
     encode: fn(&[Arc<Record>]) -> T,
 ) -> Result<T, Error> {
     let service = convert::service_filter(service)?;
-    let list = api.registry.list(service, Consistency::Linearizable, 0).await?;
+    let list = registry.list(service, Consistency::Linearizable, 0).await?;
     let encode = move |mut list: Answer<Vec<Arc<Record>>>| {
         list.value.retain(|record| record.spec.status == Status::Up);
         encode(&list.value)
     };
-    api.encoded(list, encode).await
+    api.encoded(registry, list, encode).await
 }
 
 /// Builds the caller of a legacy write. Legacy clients retry only failed calls, and all their calls are safe to retry.

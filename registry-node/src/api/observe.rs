@@ -1,7 +1,7 @@
-//! Request middleware: checks the origin and the stream limit, finishes the response, records metrics per operation
-//! and catches panics.
+//! Request middleware: authenticates the caller, checks the origin, the stream limit and the deadline, finishes the
+//! response, records metrics per operation and catches panics.
 
-use std::{panic::AssertUnwindSafe, time::Instant};
+use std::{panic::AssertUnwindSafe, pin::pin, time::Instant};
 
 use axum::{
     body::Body,
@@ -18,27 +18,36 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    Api,
+    Api, auth,
     compression::Encoding,
-    deploys,
+    deadline, deploys,
     event_source::Reconnect,
     origin,
     overload::{self, Limit},
     reply::{self, Problem},
     request::{Connection, discard, is_grpc},
-    slow_consumer, warnings,
+    slow_consumer, tokens, warnings,
 };
 
 /// Runs a request. A panic fails only that request, even if others share its connection.
-pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub async fn observe(State(api): State<Api>, mut request: Request, next: Next) -> Response {
     let begun = Instant::now();
     let grpc = is_grpc(request.headers());
     let call = operation(&request);
-    let streams = call.is_some_and(|(name, _)| matches!(name, "pipeline" | "watch") || deploys::waits(name));
+    let streams = call.is_some_and(|(name, _)| {
+        matches!(name, "pipeline" | "watch" | "health_watch") || deploys::waits(name)
+    });
     let permit = streams.then(|| permit(&request)).flatten();
     let grpc_list = grpc && matches!(call, Some(("list" | "list_services" | "history", _)));
     let (encoding, reconnect) = (Encoding::of(&request, grpc_list), Reconnect::of(&request));
-    let served = async {
+    let deadline = if grpc { deadline::of(request.headers()) } else { Ok(None) };
+    let limit = deadline.as_ref().ok().copied().flatten();
+    let served = pin!(async {
+        let authenticated =
+            auth::authenticate(&api, &mut request, call.map(|(operation, _)| operation)).await;
+        if let Err(error) = authenticated.and(deadline) {
+            return auth::refuse(&api, request, &error);
+        }
         if let Err(problem) = origin::check(&request) {
             let _ = Box::pin(timeout(api.limits.body_timeout, discard(request.into_body()))).await; // refused either way
             return refuse(grpc, Code::PermissionDenied, problem);
@@ -51,8 +60,8 @@ pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Re
         let response = encoding.apply(warnings::report(next.run(request)).await).await;
         let response = if is_long(call) { response.map(slow_consumer::in_chunks) } else { response };
         if let Some(permit) = permit { overload::hold_permit(permit, response) } else { response }
-    };
-    let response = match AssertUnwindSafe(served).catch_unwind().await {
+    });
+    let response = match AssertUnwindSafe(deadline::enforce(limit, served)).catch_unwind().await {
         Ok(response) => reconnect.apply(response),
         Err(_) => {
             tracing::error!(operation = call.map(|(operation, _)| operation), "a request panicked");
@@ -88,7 +97,7 @@ pub fn refuse(grpc: bool, code: Code, problem: Problem) -> Response {
 fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
     let path = request.extensions().get::<MatchedPath>()?.as_str();
     let method = request.method();
-    if let Some(operation) = deploys::operation(method, path) {
+    if let Some(operation) = deploys::operation(method, path).or_else(|| tokens::operation(method, path)) {
         return Some((operation, "rest"));
     }
     let operation = match path {
@@ -118,6 +127,9 @@ fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
 }
 
 fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
+    if path == "/grpc.health.v1.Health/Watch" {
+        return Some(("health_watch", "grpc"));
+    }
     match path.strip_prefix("/serviceregistry.ServiceRegistry/") {
         Some("RegisterService") => return Some(("register", "legacy")),
         Some("SendHeartbeat") => return Some(("heartbeat", "legacy")),
@@ -129,7 +141,7 @@ fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
         "Registry/Register" => "register",
         "Registry/Heartbeat" => "heartbeat",
         "Registry/Deregister" => "deregister",
-        "Registry/History" => "history",
+        "Registry/History" | "Catalog/InstanceHistory" => "history",
         "Registry/SetStatus" => "set_status",
         "Registry/List" | "Catalog/ListInstances" => "list",
         "Registry/Get" => "get",
@@ -143,7 +155,7 @@ fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
         "Admin/Restore" => "restore",
         "Admin/ReleaseLeases" => "release_leases",
         call if call.starts_with("Admin/") => "change_members",
-        _ => deploys::operation(&Method::POST, path)?,
+        _ => deploys::operation(&Method::POST, path).or_else(|| tokens::operation(&Method::POST, path))?,
     };
     Some((operation, "grpc"))
 }
@@ -168,6 +180,8 @@ pub fn result(response: &Response) -> &'static str {
         Some(Code::Unimplemented) => "UNIMPLEMENTED",
         Some(Code::Internal) => "INTERNAL",
         Some(Code::Unavailable) => "UNAVAILABLE",
+        Some(Code::Unauthenticated) => "UNAUTHENTICATED",
+        Some(Code::PermissionDenied) => "PERMISSION_DENIED",
         Some(_) => "OTHER",
     }
 }

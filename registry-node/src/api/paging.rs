@@ -8,7 +8,7 @@ use std::sync::Arc;
 use flate2::Crc;
 use proto::registry::v1 as pb;
 use registry_catalog::{InstanceId, Record};
-use registry_core::registry::{Answer, Error, PageRequest};
+use registry_core::registry::{Answer, Error, PageRequest, Registry};
 
 use super::{Api, convert, input::quote};
 
@@ -25,12 +25,13 @@ const RECORD_OVERHEAD_BYTES: usize = 96;
 /// Returns one page, converted by `encode`.
 pub async fn list<T: Send + 'static>(
     api: &Api,
+    registry: &Registry,
     request: pb::ListInstancesRequest,
     encode: fn(pb::ListInstancesResponse) -> T,
 ) -> Result<T, Error> {
     let pb::ListInstancesRequest { service, consistency, min_revision, at_revision, page_size, page_token } =
         request;
-    let scope = format!("{}/{service}", api.registry.header().cluster_id);
+    let scope = format!("{}/{service}", registry.header().cluster_id);
     let mut page = PageRequest {
         service: convert::service_filter(service)?,
         consistency: convert::consistency(consistency)?,
@@ -54,7 +55,7 @@ pub async fn list<T: Send + 'static>(
     }
     let limit = page.limit;
     // The extra record shows whether another page follows.
-    let answer = api.registry.list_page(PageRequest { limit: limit + 1, ..page }).await?;
+    let answer = registry.list_page(PageRequest { limit: limit + 1, ..page }).await?;
     let build = move |answer: Answer<Vec<Arc<Record>>>| {
         let mut bytes = 0;
         let fitting = answer.value.iter().take(limit).take_while(|record| {
@@ -70,7 +71,7 @@ pub async fn list<T: Send + 'static>(
             next_page_token: token.unwrap_or_default(),
         })
     };
-    api.encoded(answer, build).await
+    api.encoded(registry, answer, build).await
 }
 
 fn encoded_bytes_max(record: &Record) -> usize {

@@ -4,16 +4,18 @@
 //! limit it stops reading, so that flow control blocks the client. Before the node ends a stream, it responds to every
 //! request that it has read. A request without a response was therefore not processed.
 
-use std::pin::Pin;
-
-use futures_util::{Stream, StreamExt, future::poll_immediate, stream};
+use futures_util::{
+    FutureExt, Stream, StreamExt,
+    future::{BoxFuture, poll_immediate},
+    stream,
+};
 use proto::registry::{
     v1 as pb,
     v1::{pipeline_request::Call, pipeline_response::Result as Answer},
 };
 use registry_catalog::{InstanceId, Record};
-use registry_core::registry::{CallResponse, Caller, Done, Error, Header, Pipeline};
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use registry_core::registry::{CallResponse, Caller, Done, Error, Header, Pipeline, Registry};
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{Api, convert};
@@ -21,14 +23,23 @@ use super::{Api, convert};
 /// Returns the response stream. `by` is the actor recorded for requests that name none.
 pub fn answers(
     api: Api,
+    registry: &Registry,
     inbound: Streaming<pb::PipelineRequest>,
     by: String,
     stop: CancellationToken,
-) -> impl Stream<Item = Result<pb::PipelineResponse, Status>> + Send {
-    let calls = api.registry.pipeline();
-    let stop = Box::pin(stop.cancelled_owned());
+) -> Result<impl Stream<Item = Result<pb::PipelineResponse, Status>> + Send + use<>, Error> {
+    let calls = registry.pipeline()?;
+    let ended = registry.ended();
+    let stop = async move {
+        match stop.run_until_cancelled(ended).await {
+            Some(error) => convert::status(&error, None),
+            None => Status::unavailable("this node is shutting down"),
+        }
+    };
+    let stop = stop.boxed();
     let state = PipelineState { api, inbound, calls, by, stop, end: None, leader: None };
-    stream::unfold(state, async |mut state| Some((state.next_batch().await?, state))).flat_map(stream::iter)
+    Ok(stream::unfold(state, async |mut state| Some((state.next_batch().await?, state)))
+        .flat_map(stream::iter))
 }
 
 /// The state of one pipeline stream.
@@ -37,7 +48,8 @@ struct PipelineState {
     inbound: Streaming<pb::PipelineRequest>,
     calls: Pipeline,
     by: String,
-    stop: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// Completes at shutdown or when the caller's access ends. It is not polled once `end` is set.
+    stop: BoxFuture<'static, Status>,
     /// Set once reading has stopped. Determines how the stream ends after the last response.
     end: Option<End>,
     /// The leader last reported to the client. `None` before the first header, and `Some(None)` if there was no leader.
@@ -47,7 +59,7 @@ struct PipelineState {
 enum End {
     /// The client has no more requests.
     Served,
-    /// The node is shutting down, or a request could not be read.
+    /// The node is shutting down, the caller's access has ended, or a request could not be read.
     Failed(Status),
     /// The final status has been sent.
     Sent,
@@ -68,9 +80,7 @@ impl PipelineState {
             let reads = self.end.is_none();
             tokio::select! {
                 biased;
-                () = self.stop.as_mut(), if reads => {
-                    self.end = Some(End::Failed(Status::unavailable("this node is shutting down")));
-                }
+                status = self.stop.as_mut(), if reads => self.end = Some(End::Failed(status)),
                 answered = self.calls.next(), if !self.calls.is_idle() => return Some(self.respond(answered)),
                 request = self.inbound.message(), if reads && self.calls.has_capacity() => {
                     self.take(request);

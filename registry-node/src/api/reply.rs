@@ -67,6 +67,11 @@ impl Problem {
         Problem::refused(StatusCode::FORBIDDEN, "CROSS_ORIGIN", "cross-origin request rejected", detail)
     }
 
+    /// A client sent plain text to a port that requires TLS.
+    pub fn tls_required(detail: String) -> Problem {
+        Problem::refused(StatusCode::BAD_REQUEST, "TLS_REQUIRED", "TLS required", detail)
+    }
+
     /// The request body exceeds the size limit.
     pub fn too_large(bytes_max: usize) -> Problem {
         let detail = format!("the request body exceeds the limit of {bytes_max} bytes");
@@ -133,6 +138,9 @@ impl IntoResponse for Problem {
         }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        if status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(r#"Bearer realm="registry""#));
+        }
         if let Some(seconds) = retry {
             headers.insert(header::RETRY_AFTER, seconds.into());
         }
@@ -143,11 +151,11 @@ impl IntoResponse for Problem {
 impl Api {
     /// Converts an error to a problem that includes the current leader, if known.
     pub fn problem(&self, error: impl Into<Error>) -> Problem {
-        Problem::of(&error.into(), self.registry.header().leader.as_ref())
+        Problem::of(&error.into(), self.gate.header().leader.as_ref())
     }
 
     /// Converts an error to a gRPC status that includes the current leader, if known.
     pub fn status(&self, error: impl Into<Error>) -> tonic::Status {
-        convert::status(&error.into(), self.registry.header().leader.as_ref())
+        convert::status(&error.into(), self.gate.header().leader.as_ref())
     }
 }

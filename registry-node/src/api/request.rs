@@ -48,6 +48,8 @@ pub struct Connection {
     pub stop: CancellationToken,
     /// Permits for watches and pipelines.
     pub streams: Arc<Semaphore>,
+    /// Whether the connection uses TLS.
+    pub tls: bool,
 }
 
 impl Connection {

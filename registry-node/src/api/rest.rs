@@ -1,42 +1,33 @@
 //! The v1 REST API. It uses the gRPC messages, encoded as proto3 JSON.
 
-use std::{convert::Infallible, io, time::Duration};
+mod watch;
 
 use axum::{
-    Extension, Json, Router,
+    Json, Router,
     body::Body,
     extract::State,
-    http::{HeaderMap, StatusCode, Uri, header},
-    response::{
-        IntoResponse, Response,
-        sse::{self, Sse},
-    },
+    http::{StatusCode, Uri, header},
+    response::{IntoResponse, Response},
     routing::{delete, get, post, put},
 };
-use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use proto::registry::v1 as pb;
 use registry_catalog::InstanceId;
-use registry_core::registry::{Caller, Consistency, Error, Update, Watcher};
+use registry_core::{
+    consensus,
+    registry::{Answer, Caller, Consistency, Error, InstanceHistory, Registry},
+};
 use serde::Deserialize;
-use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Api,
-    compression::LargeStream,
-    convert, event_source, input, paging,
+    auth::Authenticated,
+    convert, input, paging,
     reply::Problem,
     request::{Input, Message, Params, RestConnection},
-    slow_consumer, suspicious, warnings,
+    suspicious, warnings,
 };
-
-/// Default and maximum duration of a long poll. Proxies commonly time out after one minute.
-const WAIT_DEFAULT: Duration = Duration::from_secs(30);
-const WAIT_MAX: Duration = Duration::from_secs(55);
-
-/// Smallest snapshot whose long poll is compressed, in instances. This many take about 4 KiB.
-const COMPRESSED_RESET_MIN: usize = 20;
 
 type Reply<T> = Result<Json<T>, Problem>;
 
@@ -50,7 +41,7 @@ pub fn routes() -> Router<Api> {
         .route("/v1/instances/{id}/status", put(set_status))
         .route("/v1/services", get(services))
         .route("/v1/services/{service}", get(list))
-        .route("/v1/watch", get(watch))
+        .route("/v1/watch", get(watch::serve))
         .route("/v1/status", get(status))
         .route("/v1/members", get(members).post(add_learner))
         .route("/v1/members/{id}", delete(remove_member))
@@ -78,6 +69,7 @@ struct RegisterOptions {
 
 async fn register(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     uri: Uri,
     via: RestConnection,
     Message((instance, options)): Message<(pb::Instance, RegisterOptions)>,
@@ -102,7 +94,7 @@ async fn register(
     warnings::add(suspicious::values(&spec));
     let caller = caller(&api, &via, [by, why, client], seq)?;
     let answer =
-        api.registry.register(spec, expected_revision, caller).await.map_err(|error| api.problem(error))?;
+        registry.register(spec, expected_revision, caller).await.map_err(|error| api.problem(error))?;
     let instance = Some(convert::instance(&answer.value));
     let header = Some(convert::header(&answer.header));
     Ok((StatusCode::CREATED, Json(pb::RegisterResponse { header, instance })))
@@ -110,20 +102,25 @@ async fn register(
 
 async fn deregister(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     via: RestConnection,
     Input(request): Input<pb::DeregisterRequest>,
 ) -> Reply<pb::DeregisterResponse> {
     let pb::DeregisterRequest { id, reg_rev, by, why, client, seq } = request;
     let id = instance_id(&api, id)?;
     let caller = caller(&api, &via, [by, why, client], seq)?;
-    let answer = api.registry.deregister(id, convert::reg_rev(reg_rev), caller).await;
+    let answer = registry.deregister(id, convert::reg_rev(reg_rev), caller).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok(Json(pb::DeregisterResponse { header: Some(convert::header(&answer.header)), found: answer.value }))
 }
 
-async fn heartbeat(State(api): State<Api>, Input(request): Input<pb::Beat>) -> Reply<pb::HeartbeatResponse> {
+async fn heartbeat(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+    Input(request): Input<pb::Beat>,
+) -> Reply<pb::HeartbeatResponse> {
     let beat = (instance_id(&api, request.id.clone())?, convert::reg_rev(request.reg_rev));
-    let answer = api.registry.heartbeat(vec![beat]).await.map_err(|error| api.problem(error))?;
+    let answer = registry.heartbeat(vec![beat]).await.map_err(|error| api.problem(error))?;
     match answer.value[..] {
         [true] => Ok(Json(convert::heartbeat(answer))),
         _ => Err(Problem::lease_lost(&request.id)),
@@ -132,6 +129,7 @@ async fn heartbeat(State(api): State<Api>, Input(request): Input<pb::Beat>) -> R
 
 async fn set_status(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     via: RestConnection,
     Input(request): Input<pb::SetStatusRequest>,
 ) -> Reply<pb::SetStatusResponse> {
@@ -139,7 +137,7 @@ async fn set_status(
     let id = instance_id(&api, id)?;
     let status = convert::new_status(status).map_err(|error| api.problem(error))?;
     let caller = caller(&api, &via, [by, why, client], seq)?;
-    let answer = api.registry.set_status(id, status, convert::reg_rev(reg_rev), caller).await;
+    let answer = registry.set_status(id, status, convert::reg_rev(reg_rev), caller).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     let instance = Some(convert::instance(&answer.value));
     Ok(Json(pb::SetStatusResponse { header: Some(convert::header(&answer.header)), instance }))
@@ -177,6 +175,7 @@ struct ListQuery {
 
 async fn list(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     uri: Uri,
     Params(query): Params<ListQuery>,
 ) -> Result<Response, Problem> {
@@ -192,26 +191,27 @@ async fn list(
             page_size: page_size.unwrap_or_default(),
             page_token: page_token.unwrap_or_default(),
         };
-        let page = paging::list(&api, request, |page| Json(page).into_response()).await;
+        let page = paging::list(&api, &registry, request, |page| Json(page).into_response()).await;
         return page.map_err(|error| api.problem(error));
     }
     let service = convert::service_filter(service).map_err(|error| api.problem(error))?;
     let answer = match at {
-        0 => api.registry.list(service, consistency_of(&api, consistency.into())?, min_revision).await,
-        revision => api.registry.list_at(service, revision).await,
+        0 => registry.list(service, consistency_of(&api, consistency.into())?, min_revision).await,
+        revision => registry.list_at(service, revision).await,
     };
     let answer = answer.map_err(|error| api.problem(error))?;
-    let text = api.encoded(answer, |answer| Json(convert::list(answer)).into_response()).await;
+    let text = api.encoded(&registry, answer, |answer| Json(convert::list(answer)).into_response()).await;
     text.map_err(|error| api.problem(error))
 }
 
 async fn get_instance(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Params(request): Params<pb::GetRequest>,
 ) -> Reply<pb::GetResponse> {
     let pb::GetRequest { id, consistency, min_revision } = request;
     let id = instance_id(&api, id)?;
-    let answer = api.registry.get(id.clone(), consistency_of(&api, consistency)?, min_revision).await;
+    let answer = registry.get(id.clone(), consistency_of(&api, consistency)?, min_revision).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     let Some(record) = answer.value else {
         return Err(api.problem(Error::NotFound { id: id.to_string() }));
@@ -222,13 +222,21 @@ async fn get_instance(
 
 async fn history(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Params(request): Params<pb::HistoryRequest>,
-) -> Reply<pb::HistoryResponse> {
+) -> Reply<pb::InstanceHistoryResponse> {
+    let answer = read_history(&registry, request).await;
+    answer.map(|answer| Json(convert::instance_history(answer))).map_err(|error| api.problem(error))
+}
+
+/// Serves a history request of any protocol.
+pub async fn read_history(
+    registry: &Registry,
+    request: pb::HistoryRequest,
+) -> Result<Answer<InstanceHistory>, Error> {
     let pb::HistoryRequest { id, limit, consistency, min_revision } = request;
-    let id = instance_id(&api, id)?;
-    let limit = convert::history_limit(limit).map_err(|error| api.problem(error))?;
-    let answer = api.registry.history(id, limit, consistency_of(&api, consistency)?, min_revision).await;
-    answer.map(|answer| Json(convert::history(answer))).map_err(|error| api.problem(error))
+    let (id, limit) = (InstanceId::new(id)?, convert::history_limit(limit)?);
+    registry.history(id, limit, convert::consistency(consistency)?, min_revision).await
 }
 
 #[derive(Deserialize)]
@@ -238,6 +246,7 @@ struct ServiceFilter {
 
 async fn services(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     uri: Uri,
     Params((request, filter)): Params<(pb::ListServicesRequest, ServiceFilter)>,
 ) -> Reply<pb::ListServicesResponse> {
@@ -246,8 +255,7 @@ async fn services(
     input::reject_parameters(uri.query().unwrap_or_default(), &["page_size", "page_token"], fix)?;
     let only =
         convert::service_filter(service_parameter(filter.service)).map_err(|error| api.problem(error))?;
-    let answer =
-        api.registry.services(consistency_of(&api, request.consistency)?, request.min_revision).await;
+    let answer = registry.services(consistency_of(&api, request.consistency)?, request.min_revision).await;
     let mut answer = answer.map_err(|error| api.problem(error))?;
     answer.value.retain(|service| only.as_ref().is_none_or(|only| service.name == *only));
     Ok(Json(convert::services(answer)))
@@ -276,160 +284,28 @@ fn consistency_of(api: &Api, consistency: i32) -> Result<Consistency, Problem> {
     convert::consistency(consistency).map_err(|error| api.problem(error))
 }
 
-// ---- watch ----
-
-/// Query parameters of a watch.
-#[derive(Deserialize)]
-struct WatchQuery {
-    #[serde(default)]
-    service: String,
-    #[serde(default)]
-    cluster_id: String,
-    #[serde(alias = "after_revision")]
-    since: Option<u64>,
-    #[serde(default)]
-    min_revision: u64,
-    wait: Option<String>,
-}
-
-async fn watch(
-    State(api): State<Api>,
-    uri: Uri,
-    Params(query): Params<WatchQuery>,
-    headers: HeaderMap,
-    via: RestConnection,
-) -> Result<Response, Problem> {
-    reject_filters(&uri)?;
-    let wait = wait(query.wait.as_deref()).map_err(|error| api.problem(error))?;
-    let service = convert::service_filter(query.service).map_err(|error| api.problem(error))?;
-    let WatchQuery { cluster_id, since, min_revision, .. } = query;
-    // A reconnecting browser reuses the URL, so `Last-Event-ID` takes precedence over the query.
-    let (cluster_id, since) = match last_event_id(&headers) {
-        Some((cluster_id, revision)) => (cluster_id.to_owned(), Some(revision).filter(|held| *held > 0)),
-        // Without `cluster_id`, `since` is a revision of this cluster. 0 means that the client has no state.
-        None if cluster_id.is_empty() && since.is_some_and(|revision| revision > 0) => {
-            (api.registry.header().cluster_id.to_string(), since)
-        }
-        None => (cluster_id, since),
-    };
-    let watcher = api.registry.watch(service, &cluster_id, since, min_revision, via.peer()).await;
-    let watcher = watcher.map_err(|error| api.problem(error))?;
-    if event_source::accepts_events(&headers) {
-        let events = server_sent(api, watcher, via.stop()).await?;
-        return Ok(Sse::new(slow_consumer::track_reads(events)).into_response());
-    }
-    let update = long_poll(watcher, Instant::now() + wait, via.stop()).await;
-    let update = update.map_err(|error| api.problem(error))?;
-    let large =
-        matches!(&update, Update::Reset { snapshot, .. } if snapshot.part(0).len() >= COMPRESSED_RESET_MIN);
-    let body = Body::from_stream(slow_consumer::track_reads(polled(messages(&api, update))));
-    let large = large.then_some(Extension(LargeStream));
-    Ok(([(header::CONTENT_TYPE, "application/json")], large, body).into_response())
-}
-
-/// Waits for the next change or snapshot. At the deadline or at shutdown, returns a progress update instead.
-async fn long_poll(
-    mut watcher: Watcher,
-    deadline: Instant,
-    stop: CancellationToken,
-) -> Result<Update, Error> {
-    loop {
-        match stop.run_until_cancelled(timeout_at(deadline, watcher.next())).await {
-            Some(Ok(Ok(Update::Progress { .. }))) => {}
-            Some(Ok(done)) => return done,
-            Some(Err(_)) | None => return watcher.current_progress(),
-        }
-    }
-}
-
-/// Streams the body of a long poll: `{"updates": [...]}`, with one update in one or more messages.
-fn polled(
-    messages: impl Iterator<Item = pb::WatchResponse> + Send,
-) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
-    let messages = messages.zip(0_u64..).map(|(message, nth)| {
-        let mut text = if nth == 0 { br#"{"updates":["#.to_vec() } else { b",".to_vec() };
-        serde_json::to_writer(&mut text, &message).expect("messages serialize to JSON");
-        Bytes::from(text)
-    });
-    stream::iter(messages.chain([Bytes::from_static(b"]}")]).map(Ok))
-}
-
-/// Converts an update to messages on demand. A snapshot shortens the slow-consumer timeout, because other watchers may
-/// be waiting for its permit.
-fn messages(api: &Api, update: Update) -> impl Iterator<Item = pb::WatchResponse> + Send + use<> {
-    let shorten_timeout = matches!(update, Update::Reset { .. }).then(slow_consumer::shorten_timeout);
-    convert::watch_messages(&api.registry.header(), update).inspect(move |_| {
-        let _guard = &shorten_timeout;
-    })
-}
-
-/// Streams a watch as server-sent events until shutdown or until the client must resume. An initial snapshot is
-/// obtained before the response starts, so that a failure returns an error instead of an empty stream.
-async fn server_sent(
-    api: Api,
-    mut watcher: Watcher,
-    stop: CancellationToken,
-) -> Result<impl Stream<Item = Result<sse::Event, Infallible>>, Problem> {
-    let first = match watcher.current_progress() {
-        Ok(_) => None,
-        Err(error) => Some(stop.run_until_cancelled(watcher.next()).await.unwrap_or(Err(error))),
-    };
-    let first = first.transpose().map_err(|error| api.problem(error))?;
-    let first = first.map(|update| messages(&api, update)).into_iter().flatten();
-    let others = stream::unfold((api, watcher, stop), async |(api, mut watcher, stop)| {
-        let update = stop.run_until_cancelled(watcher.next()).await?.ok()?;
-        Some((messages(&api, update), (api, watcher, stop)))
-    });
-    let events = stream::iter(first).chain(others.flat_map(stream::iter)).map(|message| {
-        let event = sse::Event::default().id(event_id(&message));
-        Ok(event.json_data(&message).expect("messages serialize to JSON"))
-    });
-    Ok(events)
-}
-
-/// Returns the event id, `CLUSTER_ID:REVISION`, which a client sends back when it reconnects. An incomplete snapshot
-/// has revision 0. Without that id, a browser would resume from the state that the snapshot has begun to replace.
-fn event_id(message: &pb::WatchResponse) -> String {
-    let half = matches!(&message.kind, Some(pb::watch_response::Kind::Reset(reset)) if reset.more);
-    let header = message.header.as_ref().expect("every message has a header");
-    format!("{}:{}", header.cluster_id, if half { 0 } else { header.revision })
-}
-
-/// Parses `Last-Event-ID` into a cluster id and a revision. Revision 0 means that the client has no state.
-fn last_event_id(headers: &HeaderMap) -> Option<(&str, u64)> {
-    let (cluster_id, revision) = headers.get("last-event-id")?.to_str().ok()?.rsplit_once(':')?;
-    Some((cluster_id, revision.parse().ok()?))
-}
-
-fn wait(text: Option<&str>) -> Result<Duration, Error> {
-    let Some(text) = text else { return Ok(WAIT_DEFAULT) };
-    match humantime::parse_duration(text) {
-        Ok(wait) => Ok(wait.min(WAIT_MAX)),
-        Err(_) if text == "0" => Ok(Duration::ZERO),
-        Err(_) => Err(convert::invalid(
-            "wait",
-            format!("is {}; it must be a duration such as 30s", input::quote(text)),
-        )),
-    }
-}
-
 // ---- administration ----
 
-async fn status(State(api): State<Api>) -> Json<pb::StatusResponse> {
-    Json(convert::node_status(&api.registry.header(), api.registry.status()))
+async fn status(State(api): State<Api>, Authenticated(registry): Authenticated) -> Reply<pb::StatusResponse> {
+    let status = registry.status().map_err(|error| api.problem(error))?;
+    Ok(Json(convert::node_status(&registry.header(), status)))
 }
 
-async fn members(State(api): State<Api>) -> Reply<pb::MembersResponse> {
-    let answer = api.registry.members();
+async fn members(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+) -> Reply<pb::MembersResponse> {
+    let answer = registry.members();
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
 async fn add_learner(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Message(member): Message<pb::Member>,
 ) -> Reply<pb::MembersResponse> {
     let member = convert::new_member(Some(member)).map_err(|error| api.problem(error))?;
-    let answer = api.registry.add_learner(member).await;
+    let answer = registry.add_learner(member).await;
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
@@ -440,55 +316,69 @@ struct MemberId {
 
 async fn promote(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Input(MemberId { id }): Input<MemberId>,
 ) -> Reply<pb::MembersResponse> {
     let id = node_id(&api, &id)?;
-    let answer = api.registry.promote(id).await;
+    let answer = registry.promote(id).await;
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
 async fn remove_member(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Input(MemberId { id }): Input<MemberId>,
 ) -> Reply<pb::MembersResponse> {
     let id = node_id(&api, &id)?;
-    let answer = api.registry.remove_member(id).await;
+    let answer = registry.remove_member(id).await;
     answer.map(|answer| Json(convert::members(answer))).map_err(|error| api.problem(error))
 }
 
 async fn transfer(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Input(pb::TransferLeadershipRequest { to }): Input<pb::TransferLeadershipRequest>,
 ) -> Reply<pb::TransferLeadershipResponse> {
-    let answer = api.registry.transfer((to != 0).then_some(to)).await;
+    let answer = registry.transfer((to != 0).then_some(to)).await;
     let answer = answer.map_err(|error| api.problem(error))?;
     Ok(Json(pb::TransferLeadershipResponse { header: Some(convert::header(&answer.header)) }))
 }
 
-async fn snapshot(State(api): State<Api>, _: Input<()>) -> Reply<pb::SnapshotResponse> {
-    let answer = api.registry.snapshot().await.map_err(|error| api.problem(error))?;
+async fn snapshot(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+    _: Input<()>,
+) -> Reply<pb::SnapshotResponse> {
+    let answer = registry.snapshot().await.map_err(|error| api.problem(error))?;
     let header = Some(convert::header(&answer.header));
     Ok(Json(pb::SnapshotResponse { header, snapshot_index: answer.value }))
 }
 
 /// Streams a backup file.
-async fn backup(State(api): State<Api>, _: Params<()>, via: RestConnection) -> Result<Response, Problem> {
-    let answer = api.registry.backup().await.map_err(|error| api.problem(error))?;
+async fn backup(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+    _: Params<()>,
+    via: RestConnection,
+) -> Result<Response, Problem> {
+    let answer = registry.backup().await.map_err(|error| api.problem(error))?;
     let name = format!("attachment; filename=\"registry-{}.snapshot\"", answer.header.revision);
-    let body = Body::from_stream(until_stopped(convert::backup(answer), via.stop()));
+    let body = Body::from_stream(until_stopped(convert::backup(answer), &registry, via.stop()));
     let headers =
         [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::CONTENT_DISPOSITION, name)];
     Ok((headers, body).into_response())
 }
 
-/// Forwards `pieces`, and ends with an error if the node shuts down first.
-pub fn until_stopped<T: Send>(
-    pieces: impl Stream<Item = T> + Send,
+/// Forwards `pieces`, and ends with an error if the node shuts down or the caller's access ends first.
+pub fn until_stopped<S: Stream<Item: Send> + Send>(
+    pieces: S,
+    registry: &Registry,
     stop: CancellationToken,
-) -> impl Stream<Item = io::Result<T>> + Send {
+) -> impl Stream<Item = Result<S::Item, Error>> + Send + use<S> {
+    let ended = registry.ended();
     let stopped = stream::once(async move {
-        stop.cancelled_owned().await;
-        Err(io::Error::other("this node is shutting down"))
+        let shutdown = || consensus::Error::NotReady { why: "this node is shutting down".into() }.into();
+        Err(stop.run_until_cancelled(ended).await.unwrap_or_else(shutdown))
     });
     let pieces = pieces.map(Ok).map(Some).chain(stream::once(future::ready(None)));
     stream::select(stopped.map(Some), pieces).scan(false, |failed, piece| {
@@ -500,17 +390,22 @@ pub fn until_stopped<T: Send>(
 
 async fn restore(
     State(api): State<Api>,
+    Authenticated(registry): Authenticated,
     Message(request): Message<pb::RestoreRequest>,
 ) -> Reply<pb::RestoreResponse> {
     let records = convert::restored(request.instances, &api.limits);
     let records = records.map_err(|error| api.problem(error))?;
     let mode = convert::restore_mode(request.mode).map_err(|error| api.problem(error))?;
-    let answer = api.registry.restore(records, mode).await;
+    let answer = registry.restore(records, mode).await;
     answer.map(|answer| Json(convert::restore(&answer))).map_err(|error| api.problem(error))
 }
 
-async fn release_leases(State(api): State<Api>, _: Input<()>) -> Reply<pb::ReleaseLeasesResponse> {
-    let answer = api.registry.release_leases();
+async fn release_leases(
+    State(api): State<Api>,
+    Authenticated(registry): Authenticated,
+    _: Input<()>,
+) -> Reply<pb::ReleaseLeasesResponse> {
+    let answer = registry.release_leases();
     answer.map(|answer| Json(convert::released(answer))).map_err(|error| api.problem(error))
 }
 

@@ -6,20 +6,21 @@ use prometheus::TextEncoder;
 use registry_catalog::{Record, Status};
 use registry_core::{
     metrics::NodeGauges,
-    registry::{Registry, Role},
+    registry::{Error, Registry, Role, Statistics},
 };
 
 use super::Api;
 
-/// Returns all metrics in the Prometheus text format.
-pub async fn exposition(api: &Api) -> prometheus::Result<String> {
-    api.metrics.note(&node_gauges(&api.registry));
-    let own = TextEncoder::new().encode_to_string(&api.metrics.gather())?;
-    let (registry, mut text) = (api.registry.clone(), own.clone());
+/// Returns the metrics in the Prometheus text format. The legacy gauges cover only the services that the caller may read.
+pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error> {
+    api.metrics.note(&node_gauges(registry)?);
+    let own = TextEncoder::new().encode_to_string(&api.metrics.gather());
+    let own = own.expect("gathered families have a name and a metric");
+    let (reader, mut text) = (registry.clone(), own.clone());
     let per_instance = api.limits.instance_metrics;
     let with_instances = move || {
         // Omit the legacy gauges until the node has caught up, so that instances do not appear to vanish.
-        if let Ok(records) = registry.applied() {
+        if let Ok(records) = reader.applied() {
             if per_instance {
                 write_instance_gauges(&records, &mut text);
             }
@@ -28,12 +29,14 @@ pub async fn exposition(api: &Api) -> prometheus::Result<String> {
         text
     };
     // If the blocking queue stays busy for the whole call timeout, return the node's own metrics alone.
-    Ok(api.registry.run_blocking(with_instances).await.unwrap_or(own))
+    Ok(registry.run_blocking(with_instances).await.unwrap_or(own))
 }
 
-fn node_gauges(registry: &Registry) -> NodeGauges {
-    let (status, header) = (registry.status(), registry.header());
-    NodeGauges {
+fn node_gauges(registry: &Registry) -> Result<NodeGauges, Error> {
+    let Statistics { status, history_bytes, wake_ups, tokens } = registry.statistics()?;
+    Ok(NodeGauges {
+        tokens,
+        authentication_enabled: registry.identity().is_authenticated(),
         revision: status.revision,
         instances: status.instances,
         term: status.term,
@@ -55,13 +58,13 @@ fn node_gauges(registry: &Registry) -> NodeGauges {
         alarm: status.alarm.is_some(),
         read_rounds: [("quorum", status.quorum_rounds), ("leader", status.leader_rounds)],
         watchers: status.watchers,
-        watch_ring_bytes: registry.history_bytes(),
-        watch_wake_ups: registry.wake_ups(),
-        leader_age: header.age,
+        watch_ring_bytes: history_bytes,
+        watch_wake_ups: wake_ups,
+        leader_age: registry.header().age,
         disk_free: status.disk_free,
         disk_full: status.disk_full.is_some(),
         disk_slow: status.disk_slow.is_some(),
-    }
+    })
 }
 
 fn gauge(out: &mut String, name: &str, help: &str) {

@@ -13,14 +13,20 @@ use axum::{
 use futures_util::poll;
 use registry_catalog::{InstanceId, Provenance, ServiceName, Spec};
 use registry_core::{
+    access::Access,
     config::{Config, Limits},
     consensus::test_support::SingleNode,
     lease::LeaseKeeper,
-    registry::{Registry, RestoreMode},
+    metrics::Metrics,
+    registry::{Gate, Registry, RestoreMode},
 };
 use tower::ServiceExt as _;
 
-use super::{INLINE_ENCODE_MAX, router};
+use super::INLINE_ENCODE_MAX;
+
+fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) -> axum::Router {
+    super::router(Gate::start(registry, Access::disabled(metrics.clone())), metrics, limits)
+}
 
 fn record(number: usize) -> (Spec, Provenance) {
     let (id, service) = (InstanceId::new(format!("i-{number}")), ServiceName::new("web"));
@@ -77,7 +83,7 @@ async fn scrape_omits_instances_while_the_queue_is_busy() {
         |limits| Registry::new(consensus.clone(), watchable.clone(), keeper.clone(), Arc::new(limits));
     let patient = within(config.limits.clone());
     patient.restore(vec![record(1)], RestoreMode::Keep).await.expect("the node is the leader");
-    patient.ready().await.expect("the node has caught up");
+    Gate::start(patient, Access::disabled(metrics.clone())).ready().await.expect("the node has caught up");
     let limits = Limits { call_timeout: Duration::ZERO, ..config.limits };
     let registry = within(limits.clone());
     let router = router(registry.clone(), metrics, Arc::new(limits));

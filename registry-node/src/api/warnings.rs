@@ -26,6 +26,11 @@ pub fn add(warnings: impl IntoIterator<Item = String>) {
     let _ = WARNINGS.try_with(|all| all.borrow_mut().extend(warnings)); // outside a request there is no response
 }
 
+/// Removes and returns the warnings of the current request.
+pub fn take() -> Vec<String> {
+    WARNINGS.try_with(RefCell::take).unwrap_or_default()
+}
+
 /// Runs a handler, and adds its warnings to the response if that is a complete JSON object.
 pub async fn report(handler: impl Future<Output = Response>) -> Response {
     let served = async { (handler.await, WARNINGS.with(RefCell::take)) };

@@ -41,7 +41,7 @@ use tonic::{
     codec::{BufferSettings, CompressionEncoding, DecodeBuf, Decoder},
 };
 
-use super::{Api, convert, request::Connection, slow_consumer};
+use super::{Api, auth, convert, request::Connection, slow_consumer};
 
 /// Timeout for the first message, which opens the watch.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -75,6 +75,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
             return Err(Status::unimplemented(why));
         }
     };
+    let registry = auth::registry(&parts.extensions)?;
     let connection = Connection::of(&parts.extensions).cloned();
     drop(parts); // otherwise it would live as long as the watch
     let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));
@@ -86,7 +87,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let service = convert::service_filter(open.service).map_err(|error| api.status(error))?;
     let peer = connection.as_ref().map(|connection| connection.peer.ip());
     let after = Some(open.after_revision).filter(|revision| *revision > 0);
-    let watcher = api.registry.watch(service, &open.cluster_id, after, open.min_revision, peer).await;
+    let watcher = registry.watch(service, &open.cluster_id, after, open.min_revision, peer).await;
     let watcher = watcher.map_err(|error| api.status(error))?;
     let stop = connection.map(|connection| connection.stop).unwrap_or_default();
     let messages = Messages {
@@ -328,7 +329,7 @@ impl Heads {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*newest {
             Some(head) if head.made_at.elapsed() < HEAD_AGE => head.clone(),
-            _ => newest.insert(Arc::new(Head::new(&api.registry.header()))).clone(),
+            _ => newest.insert(Arc::new(Head::new(&api.gate.header()))).clone(),
         }
     }
 }

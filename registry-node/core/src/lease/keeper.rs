@@ -9,7 +9,7 @@
 //! expires, because clients cannot renew their leases.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 
 use crate::{
+    audit::AuditLog,
     consensus::{self, Consensus, Error, LeaderState},
     metrics::Metrics,
     sim_context::scoped,
@@ -74,6 +75,7 @@ struct Inner {
     metrics: Arc<Metrics>,
     table: Mutex<LeaseTable>,
     forward: mpsc::Sender<Forward>,
+    audit: OnceLock<AuditLog>,
 }
 
 #[derive(Default)]
@@ -100,13 +102,19 @@ impl LeaseKeeper {
         metrics: Arc<Metrics>,
     ) -> (Self, ForwardQueue) {
         let (forward, queue) = mpsc::channel(FORWARD_QUEUE);
-        let inner = Inner { consensus, watchable, metrics, table: Mutex::default(), forward };
+        let inner =
+            Inner { consensus, watchable, metrics, table: Mutex::default(), forward, audit: OnceLock::new() };
         (Self(Arc::new(inner)), ForwardQueue(queue))
     }
 
     /// Returns the node's metrics.
     pub(crate) fn metrics(&self) -> Arc<Metrics> {
         self.0.metrics.clone()
+    }
+
+    /// Records later expiries in `audit`.
+    pub(crate) fn set_audit_log(&self, audit: AuditLog) {
+        self.0.audit.get_or_init(|| audit);
     }
 
     /// Renews leases on the leader. A `false` result means that the instance must register again. Retries until
@@ -365,7 +373,7 @@ impl Inner {
     async fn expire(&self, term: u64, victims: Vec<(InstanceId, u64)>) {
         let cause = consensus::provenance("registry".into(), "no heartbeat within the lease".into());
         let command = Command::Expire { term, victims: victims.clone() };
-        let proposal = Proposal { command, cause, origin: None };
+        let proposal = Proposal::new(command, cause);
         let mut in_doubt = false;
         loop {
             let error = match self.consensus.propose_here(proposal.clone()).await {
@@ -389,6 +397,9 @@ impl Inner {
         if let Outcome::Expired { ids } = effect.outcome {
             ids.iter().for_each(|id| info!(instance = %id, revision = effect.revision, "expired"));
             self.metrics.expired(ids.len());
+            if let Some(audit) = self.audit.get() {
+                audit.expired(&ids, effect.revision);
+            }
         }
     }
 }

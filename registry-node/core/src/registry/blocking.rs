@@ -4,14 +4,14 @@ use std::panic::resume_unwind;
 
 use tokio::time::timeout;
 
-use super::{Registry, error::Error};
+use super::{Core, error::Error};
 use crate::consensus;
 
-impl Registry {
+impl Core {
     /// Runs an expensive query on a blocking thread. The runtime's threads also serve peers, so stalling them could
     /// trigger an election. Queries run one at a time and therefore use at most one CPU core. A started query runs to
     /// completion even if the caller goes away. A query that cannot start within the call timeout fails as overloaded.
-    pub async fn run_blocking<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {

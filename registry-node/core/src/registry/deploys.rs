@@ -1,26 +1,29 @@
-//! The roster, acknowledgements, barriers and service settings, on any node.
+//! Barriers and service settings, on any node.
 //!
 //! The node that receives a barrier call keeps its deadlines and sends short calls to the current leader, so a wait
 //! continues across a leader change.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, Outcome, PARTICIPANTS_MAX, Refusal,
-    SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange,
-    barriers::{Acknowledgement, Barrier, Budget, Failure, ParticipantStatus, Receipt, Verdict},
+    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
+    ServiceName, Settings, SettingsChange,
+    barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
 };
+use serde_json::json;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Answer, Caller, Consistency, Registry, error::Error};
+use super::{Answer, Caller, Consistency, Core, Registry, error::Error};
 use crate::{
+    access::{CHANGE_STATUS, Need},
     config::Limits,
     consensus::{self, LeaderState, PeerServer},
-    deploys::{Call, Coordinator, HOLD_MAX, Reply, Response},
+    deploys::{Call, Cause, Coordinator, HOLD_MAX, Reply, Response},
     sim_context::scoped,
 };
 
@@ -49,7 +52,7 @@ pub struct Revised<T> {
 
 /// A node's state for deploy calls.
 pub(super) struct Deploys {
-    coordinator: Coordinator,
+    pub(super) coordinator: Coordinator,
     /// Permits for barriers and for long polls of the settings. They are separate, so that a large deploy does not keep
     /// balancers from following the settings.
     barriers: Semaphore,
@@ -65,71 +68,45 @@ impl Deploys {
 
 impl Registry {
     /// Serves the deploy calls that other nodes forward, and tracks silent participants until `stop` is cancelled.
+    /// The handle must come from [`Registry::new`].
     pub fn start_deploys(&self, server: &PeerServer, tracker: &TaskTracker, stop: CancellationToken) {
-        let coordinator = self.deploys.coordinator.clone();
+        let core = self.authorize("start", Need::Admin).expect("the handle is unrestricted");
+        let coordinator = core.deploys.coordinator.clone();
         tracker.spawn(scoped(stop.run_until_cancelled_owned(coordinator.clone().run())));
         server.open_deploys(Box::new(move |call| Box::pin(coordinator.clone().serve_encoded(call))));
     }
 
-    /// Adds a participant to the roster. It must then use a catalog at the header's revision or later.
-    pub async fn join(
+    /// Waits up to `timeout` for a barrier and returns its state. `by` is the actor shown in the list of barriers.
+    pub async fn wait_for(
         &self,
-        id: String,
-        name: String,
-        service: Option<ServiceName>,
-        caller: Caller,
-    ) -> Result<Answer<()>, Error> {
-        self.require_deploys().await?;
-        match self.propose(Command::Join { id, name, service }, Caller { repeats: true, ..caller }).await? {
-            Effect { revision, outcome: Outcome::Joined } => Ok(self.answer_at(revision, ())),
-            _ => {
-                let what = format!(
-                    "participants: the roster holds at most {PARTICIPANTS_MAX}; remove unused ones with `registryctl \
-                     balancers remove`"
-                );
-                Err(consensus::Error::Overloaded { what }.into())
-            }
+        barrier: Barrier,
+        timeout: Duration,
+        by: String,
+    ) -> Result<Answer<Verdict>, Error> {
+        let (operation, service) = match &barrier {
+            Barrier::Ready { .. } => ("wait_ready", None),
+            Barrier::Drained { service, .. } => ("drain", Some(service)),
+            Barrier::Settings { .. } => ("wait_settings", None),
+        };
+        let core = self.authorize(operation, Need::read(service))?;
+        core.require_deploys().await?;
+        if let Barrier::Ready { id, .. } = &barrier {
+            self.check_instance(core, operation, &[Role::Read], id).await?;
         }
-    }
-
-    /// Removes a participant and returns whether it was on the roster.
-    pub async fn leave(&self, id: String, caller: Caller) -> Result<Answer<bool>, Error> {
-        self.require_deploys().await?;
-        let Effect { revision, outcome } = self.propose(Command::Leave { id }, caller).await?;
-        Ok(self.answer_at(revision, outcome == Outcome::Left { found: true }))
-    }
-
-    /// Passes a participant's state to the leader. The state of another cluster only shows that the participant is
-    /// alive.
-    pub async fn acknowledge(
-        &self,
-        cluster_id: &str,
-        mut ack: Acknowledgement,
-    ) -> Result<Answer<Receipt>, Error> {
-        self.require_deploys().await?;
-        if *cluster_id != *self.consensus.cluster_id() {
-            (ack.revision, ack.settings_revision) = (0, 0);
-        }
-        match self.ask_leader(Call::Acknowledge(ack), Instant::now(), &mut false).await? {
-            (revision, Response::Receipt(receipt)) => Ok(self.answer_at(revision, receipt)),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Lists the roster as the leader sees it. The header has the leader's revision.
-    pub async fn participants(&self) -> Result<Answer<Vec<ParticipantStatus>>, Error> {
-        self.require_deploys().await?;
-        match self.ask_leader(Call::ListParticipants, Instant::now(), &mut false).await? {
-            (revision, Response::Participants(participants)) => Ok(self.answer_at(revision, participants)),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Waits up to `timeout` for a barrier and returns its state.
-    pub async fn wait_for(&self, barrier: Barrier, timeout: Duration) -> Result<Answer<Verdict>, Error> {
-        self.require_deploys().await?;
-        let _permit = self.wait_permit(&self.deploys.barriers, "barriers waiting")?;
-        self.await_barrier(barrier, Instant::now() + timeout).await
+        let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
+        let cause = self.cause(by, String::new());
+        let wait = Box::pin(core.await_barrier(barrier, &cause, Instant::now() + timeout));
+        let mut answer = self.while_valid(wait).await?;
+        core.watchable.read(|catalog| {
+            let is_visible = |named: &Unconfirmed| {
+                self.may_see_participant(
+                    catalog.roster().get(&named.id).and_then(|entry| entry.service.as_ref()),
+                )
+            };
+            answer.value.unconfirmed.retain(is_visible);
+            answer.value.lost.retain(is_visible);
+        });
+        Ok(answer)
     }
 
     /// Sets an instance to draining once `min_ready` allows it, and waits for the drained barrier. Each of the two
@@ -137,36 +114,48 @@ impl Registry {
     pub async fn drain(
         &self,
         id: InstanceId,
-        reg_rev: Option<u64>,
+        mut reg_rev: Option<u64>,
         force: bool,
         timeout: Duration,
         caller: Caller,
     ) -> Result<Answer<Drained>, Error> {
-        self.require_deploys().await?;
-        let _permit = self.wait_permit(&self.deploys.barriers, "barriers waiting")?;
-        let began = Instant::now();
-        let (mut until, mut sent) = (began + timeout, false);
-        let (reg_rev, service) = loop {
-            let (by, why) = (caller.by.clone(), caller.why.clone());
-            let call = Call::Drain { id: id.clone(), reg_rev, force, by, why, hold: Duration::ZERO };
-            match self.ask_leader(call, until, &mut sent).await {
-                Ok((_, Response::Draining { reg_rev, service })) => break (reg_rev, service),
-                Ok((revision, Response::Budget(budget))) => {
-                    let now = Instant::now();
-                    if let Some(since) = budget.since_progress {
-                        until = until.max(now + timeout.saturating_sub(since)).min(began + WAIT_MAX);
-                    }
-                    if now >= until {
-                        return Ok(self.answer_at(revision, Drained::BudgetNotMet(budget)));
-                    }
-                }
-                Ok(_) => return Err(unexpected()),
-                Err(error) => return Err(if sent { in_doubt(error) } else { error }),
+        let core = self.authorize("drain", Need::OneOf(CHANGE_STATUS, None))?;
+        core.require_deploys().await?;
+        // An incarnation never changes its service, so naming it keeps the drain within the caller's grants.
+        if let Some(record) = self.check_instance(core, "drain", CHANGE_STATUS, &id).await?
+            && *reg_rev.get_or_insert(record.reg_rev) != record.reg_rev
+        {
+            return Err(Error::Superseded { id: id.to_string(), current: record.reg_rev });
+        }
+        let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
+        let mut entry = self.audit(
+            "drain",
+            || json!({ "instance": id.as_str(), "force": force, "by": caller.by, "why": caller.why }),
+        );
+        let cause = self.cause(caller.by, caller.why);
+        let call =
+            || Call::Drain { id: id.clone(), reg_rev, force, cause: cause.clone(), hold: Duration::ZERO };
+        let mut sent = false;
+        let begun = self.while_valid(Box::pin(core.await_budget(call, timeout, &mut sent))).await;
+        let (reg_rev, service) = match begun.map_err(|error| if sent { in_doubt(error) } else { error }) {
+            Ok((_, Response::Draining { reg_rev, service })) => (reg_rev, service),
+            Ok((revision, Response::Budget(budget))) => {
+                entry.finish_as("BUDGET_NOT_MET");
+                return Ok(core.answer_at(revision, Drained::BudgetNotMet(budget)));
+            }
+            Ok(_) => return Err(unexpected()),
+            // The leader may have received the call before the token ended, so the entry's outcome stays unknown.
+            Err(error @ Error::Unauthenticated { .. }) => return Err(error),
+            Err(error) => {
+                entry.finish_as(error.code());
+                return Err(error);
             }
         };
+        entry.set("service", service.as_str());
+        entry.finish_as("ok");
         let barrier = Barrier::Drained { id, reg_rev, service };
-        let Answer { header, value } =
-            self.await_barrier(barrier, Instant::now() + timeout).await.map_err(in_doubt)?;
+        let wait = Box::pin(core.await_barrier(barrier, &cause, Instant::now() + timeout));
+        let Answer { header, value } = self.while_valid(wait).await.map_err(in_doubt)?;
         Ok(Answer { header, value: Drained::Barrier(value) })
     }
 
@@ -177,12 +166,13 @@ impl Registry {
         change: SettingsChange,
         caller: Caller,
     ) -> Result<Answer<Revised<Settings>>, Error> {
-        self.require_deploys().await?;
+        let core = self.authorize("set_settings", Need::Service(Role::Operate, &service))?;
+        core.require_deploys().await?;
         let Effect { revision, outcome } =
-            self.propose(Command::SetSettings { service, change }, caller).await?;
+            self.propose(core, Command::SetSettings { service, change }, caller).await?;
         match outcome {
             Outcome::SettingsSet { settings, revision: settings_revision } => {
-                Ok(self.answer_at(revision, Revised { settings, revision: settings_revision }))
+                Ok(core.answer_at(revision, Revised { settings, revision: settings_revision }))
             }
             Outcome::Refused(Refusal::Full) => Err(refused(format!(
                 "the settings of all services would exceed {SETTINGS_BYTES_MAX} bytes: reset the settings of services \
@@ -194,39 +184,91 @@ impl Registry {
 
     /// Returns the settings of a service with a linearizable read.
     pub async fn settings(&self, service: &ServiceName) -> Result<Answer<Revised<Settings>>, Error> {
-        self.require_deploys().await?;
-        self.fresh(Consistency::Linearizable, 0).await?;
-        Ok(self.read(|catalog| Revised {
+        let core = self.authorize("get_settings", Need::Service(Role::Read, service))?;
+        core.require_deploys().await?;
+        core.fresh(Consistency::Linearizable, 0).await?;
+        Ok(core.read(|catalog| Revised {
             settings: catalog.settings().get(service).cloned().unwrap_or_default(),
             revision: catalog.settings().revision(),
         }))
     }
 
-    /// Returns the settings of all services that have any. With a zero `wait` the read is linearizable. Otherwise it
-    /// waits for a settings revision above `after_revision`, and then reads this node's state.
+    /// Returns the settings of all readable services that have any. With a zero `wait` the read is linearizable.
+    /// Otherwise it waits for a settings revision above `after_revision`, and then reads this node's state.
     pub async fn all_settings(
         &self,
         after_revision: u64,
         wait: Duration,
     ) -> Result<Answer<Revised<Vec<(ServiceName, Settings)>>>, Error> {
-        self.require_deploys().await?;
+        let core = self.authorize("list_settings", Need::read(None))?;
+        core.require_deploys().await?;
         if wait.is_zero() {
-            self.fresh(Consistency::Linearizable, 0).await?;
+            core.fresh(Consistency::Linearizable, 0).await?;
         } else {
-            self.consensus.caught_up()?;
-            let _permit = self.wait_permit(&self.deploys.polls, "long polls of the settings")?;
-            self.watchable.wait_for_settings_after(after_revision, Instant::now() + wait).await;
-            self.consensus.check_serving()?;
+            core.consensus.caught_up()?;
+            let _permit = core.wait_permit(&core.deploys.polls, "long polls of the settings")?;
+            let changed = core.watchable.wait_for_settings_after(after_revision, Instant::now() + wait);
+            self.while_valid(changed.map(Ok)).await?;
+            core.consensus.check_serving()?;
         }
-        Ok(self.read(|catalog| {
-            let all =
-                catalog.settings().iter().map(|(service, settings)| (service.clone(), settings.clone()));
-            Revised { settings: all.collect(), revision: catalog.settings().revision() }
+        Ok(core.read(|catalog| {
+            let readable =
+                catalog.settings().iter().filter(|(service, _)| self.identity().allows(Role::Read, service));
+            let settings = readable.map(|(service, settings)| (service.clone(), settings.clone())).collect();
+            Revised { settings, revision: catalog.settings().revision() }
         }))
     }
 
+    /// Fails unless the caller has one of `roles` for the service of instance `id`. Returns the record that it checked,
+    /// or `None` if the caller's grants cover all services.
+    pub(super) async fn check_instance(
+        &self,
+        core: &Core,
+        operation: &str,
+        roles: &'static [Role],
+        id: &InstanceId,
+    ) -> Result<Option<Arc<Record>>, Error> {
+        if roles.iter().any(|role| self.identity().allows_all(*role)) {
+            return Ok(None);
+        }
+        core.fresh(Consistency::Linearizable, 0).await?;
+        let record = core.watchable.read(|catalog| catalog.get(id).cloned());
+        let record = record.ok_or_else(|| Error::NotFound { id: id.to_string() })?;
+        self.require(operation, Need::OneOf(roles, Some(record.service())))?;
+        Ok(Some(record))
+    }
+
+    fn cause(&self, by: String, why: String) -> Cause {
+        Cause { by, why, identity: self.recorded_identity().to_owned() }
+    }
+}
+
+impl Core {
+    /// Sends a drain to the leader until the instance is draining or the wait for the budget ends, and returns the last
+    /// response. Sets `sent` once a leader may have received the call.
+    async fn await_budget(
+        &self,
+        call: impl Fn() -> Call,
+        timeout: Duration,
+        sent: &mut bool,
+    ) -> Result<(u64, Response), Error> {
+        let began = Instant::now();
+        let mut until = began + timeout;
+        loop {
+            let reply = self.ask_leader(call(), until, sent).await?;
+            let (_, Response::Budget(budget)) = &reply else { return Ok(reply) };
+            let now = Instant::now();
+            if let Some(since) = budget.since_progress {
+                until = until.max(now + timeout.saturating_sub(since)).min(began + WAIT_MAX);
+            }
+            if now >= until {
+                return Ok(reply);
+            }
+        }
+    }
+
     /// Fails unless every member of the cluster supports deploy calls.
-    async fn require_deploys(&self) -> Result<(), Error> {
+    pub(super) async fn require_deploys(&self) -> Result<(), Error> {
         let supported = || self.watchable.read(Catalog::feature_level) >= DEPLOYS_LEVEL;
         if supported() {
             return Ok(());
@@ -245,9 +287,14 @@ impl Registry {
         })
     }
 
-    async fn await_barrier(&self, barrier: Barrier, until: Instant) -> Result<Answer<Verdict>, Error> {
+    async fn await_barrier(
+        &self,
+        barrier: Barrier,
+        cause: &Cause,
+        until: Instant,
+    ) -> Result<Answer<Verdict>, Error> {
         loop {
-            let call = Call::Wait { barrier: barrier.clone(), hold: Duration::ZERO };
+            let call = Call::Wait { barrier: barrier.clone(), cause: cause.clone(), hold: Duration::ZERO };
             match self.ask_leader(call, until, &mut false).await? {
                 (_, Response::Verdict(verdict)) if !verdict.holds && Instant::now() < until => {}
                 (revision, Response::Verdict(verdict)) => return Ok(self.answer_at(revision, verdict)),
@@ -258,7 +305,7 @@ impl Registry {
 
     /// Sends a call to the leader, which may hold it until `until`. Retries until no leader has been available for the
     /// call timeout. Sets `sent` once a leader may have received the call.
-    async fn ask_leader(
+    pub(super) async fn ask_leader(
         &self,
         mut call: Call,
         until: Instant,
@@ -328,6 +375,6 @@ fn refused(why: String) -> Error {
     consensus::Error::Refused { why }.into()
 }
 
-fn unexpected() -> Error {
+pub(super) fn unexpected() -> Error {
     consensus::Error::Unknown { why: "the leader's response does not match the call".into() }.into()
 }

@@ -61,6 +61,24 @@ pub enum Error {
          nodes, and start or remove those that are stopped"
     )]
     UpgradeIncomplete,
+    /// A member of the cluster runs a version without tokens.
+    #[error(
+        "tokens are not available until every registry node supports them: upgrade all nodes, and start or remove \
+         those that are stopped"
+    )]
+    TokensUnsupported,
+    /// The caller has no valid token.
+    #[error("{why}")]
+    Unauthenticated {
+        /// The problem and its remedy.
+        why: String,
+    },
+    /// The caller's grants do not allow the call.
+    #[error("{why}")]
+    PermissionDenied {
+        /// Names the missing grant.
+        why: String,
+    },
 }
 
 impl Error {
@@ -79,7 +97,9 @@ impl Error {
             Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",
             Self::Consensus(consensus::Error::Overloaded { .. }) => "OVERLOADED",
             Self::Consensus(consensus::Error::DiskFull { .. }) => "DISK_FULL",
-            Self::Unsupported { .. } | Self::UpgradeIncomplete => "UNSUPPORTED",
+            Self::Unsupported { .. } | Self::UpgradeIncomplete | Self::TokensUnsupported => "UNSUPPORTED",
+            Self::Unauthenticated { .. } => "UNAUTHENTICATED",
+            Self::PermissionDenied { .. } => "PERMISSION_DENIED",
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use registry_catalog::{Catalog, InstanceId, Record, ServiceName};
+use registry_catalog::{Catalog, InstanceId, Record, Role, ServiceName};
 
 use super::{Answer, Consistency, Registry, error::Error};
 
@@ -27,17 +27,18 @@ impl Registry {
     /// Lists a page of instances, sorted by ID. The header has the revision that the page shows.
     pub async fn list_page(&self, request: PageRequest) -> Result<Answer<Vec<Arc<Record>>>, Error> {
         let PageRequest { service, consistency, min_revision, revision, after, limit } = request;
-        self.fresh(consistency, min_revision).await?;
-        let now = self.watchable.read(Catalog::revision);
+        let core = self.begin_read("list", service.as_ref(), consistency, min_revision).await?;
+        let now = core.watchable.read(Catalog::revision);
         let revision = revision.unwrap_or(now);
         if revision > now {
             let why = format!("is {revision}: the catalog is at revision {now}");
             return Err(Error::Invalid { field: "at_revision".into(), why });
         }
-        let watchable = self.watchable.clone();
-        let page = move || watchable.page_at(service.as_ref(), revision, after.as_ref(), limit);
-        match self.run_blocking(page).await? {
-            Ok(records) => Ok(self.answer_at(revision, records)),
+        let (watchable, grants) = (core.watchable.clone(), self.identity().grants().clone());
+        let visible = move |record: &Record| grants.allows(Role::Read, record.service());
+        let page = move || watchable.page_at(service.as_ref(), revision, after.as_ref(), limit, visible);
+        match core.run_blocking(page).await? {
+            Ok(records) => Ok(core.answer_at(revision, records)),
             Err(oldest) => Err(Error::Compacted { asked: revision, oldest }),
         }
     }

@@ -1,7 +1,9 @@
 //! Pipelines the calls of one client. Writes go to the proposer, and heartbeats go to the lease keeper in batches.
 //! Calls need no task or timer of their own, and responses are collected as they arrive.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+mod window;
+
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use registry_catalog::{Command, Effect, InstanceId, Outcome, Record, Spec, Status};
@@ -10,12 +12,15 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
+use self::window::Window;
 use super::{
-    Header, Registry,
+    Core, Header, Registry,
     error::Error,
-    writes::{BEATS_MAX, Caller, encode_command, refusal},
+    proposals::Attempt,
+    writes::{BEATS_MAX, Caller, refusal},
 };
 use crate::{
+    access::{Need, REGISTER},
     consensus::{self, EncodedProposal, Reply},
     lease::Beat,
 };
@@ -32,6 +37,7 @@ const OUTCOMES_AT_ONCE: usize = 1_024;
 /// The in-flight calls of one client.
 pub struct Pipeline {
     registry: Registry,
+    core: Arc<Core>,
     window: Window,
     replies: mpsc::UnboundedSender<(u64, consensus::Outcome)>,
     /// Bounded by the length of the window.
@@ -99,7 +105,7 @@ struct Part {
 /// A write that is waiting for its outcome.
 struct Pending {
     seq: u64,
-    operation: &'static str,
+    attempt: Attempt,
     id: InstanceId,
     /// The encoded proposal, kept for retries.
     bytes: bytes::Bytes,
@@ -112,11 +118,20 @@ struct Pending {
     last_error: Option<consensus::Error>,
 }
 
+impl Registry {
+    /// Creates a pipeline for the caller's concurrent calls. Each call is authorized separately.
+    pub fn pipeline(&self) -> Result<Pipeline, Error> {
+        let core = self.authorize("pipeline", Need::read(None))?;
+        Ok(Pipeline::new(self.clone(), core.clone()))
+    }
+}
+
 impl Pipeline {
-    pub(super) fn new(registry: Registry) -> Self {
+    fn new(registry: Registry, core: Arc<Core>) -> Self {
         let (replies, outcomes) = mpsc::unbounded_channel();
         Self {
             registry,
+            core,
             window: Window::default(),
             replies,
             outcomes,
@@ -134,7 +149,7 @@ impl Pipeline {
     /// Returns whether another call may start. Responses that have not been collected count toward the limit.
     pub fn has_capacity(&self) -> bool {
         let calls = self.window.calls.len() + self.parts.len() + self.answers.len();
-        calls < self.registry.limits.calls_in_flight_max
+        calls < self.core.limits.calls_in_flight_max
             && self.window.bytes < BYTES_IN_FLIGHT_MAX
             && self.slow.len() < BEATS_IN_FLIGHT_MAX
             && self.beats.len() < BEATS_MAX
@@ -177,6 +192,9 @@ impl Pipeline {
         if count > BEATS_MAX {
             return self.refuse(seq, "heartbeat", super::writes::too_many_beats(count));
         }
+        if let Err(error) = self.registry.authorize("heartbeat", Need::OneOf(REGISTER, None)) {
+            return self.refuse(seq, "heartbeat", error);
+        }
         let before = self.beats.len();
         for beat in beats {
             match beat {
@@ -187,7 +205,13 @@ impl Pipeline {
                 }
             }
         }
-        self.parts.push(Part { seq, beats: count, begun: Instant::now() });
+        let part = Part { seq, beats: count, begun: Instant::now() };
+        if self.registry.may_renew_all(&self.core, &self.beats[before..]) {
+            return self.parts.push(part);
+        }
+        let (registry, core, beats) =
+            (self.registry.clone(), self.core.clone(), self.beats.split_off(before));
+        self.slow.push(Box::pin(async move { (vec![part], registry.renew_own(&core, beats).await) }));
     }
 
     /// Queues an error response for a call that cannot start.
@@ -214,30 +238,33 @@ impl Pipeline {
 
     /// Returns a response header with this node's current revision.
     pub fn header(&self) -> Header {
-        self.registry.header()
+        self.core.header()
     }
 
     // ---- writes ----
 
     fn write(&mut self, seq: u64, operation: &'static str, id: InstanceId, command: Command, caller: Caller) {
-        let deadline = Instant::now() + self.registry.limits.call_timeout;
+        let deadline = Instant::now() + self.core.limits.call_timeout;
         let repeats = caller.repeats;
-        let encoded = encode_command(command, caller);
+        let (encoded, attempt) = match self.registry.begin_instance_write(command, caller) {
+            Ok((_, encoded, attempt)) => (encoded, attempt),
+            Err(error) => return self.refuse(seq, operation, error),
+        };
         let bytes = encoded.bytes.clone();
         let pending =
-            Pending { seq, operation, id, bytes, deadline, repeats, unknown_outcome: None, last_error: None };
+            Pending { seq, attempt, id, bytes, deadline, repeats, unknown_outcome: None, last_error: None };
         let number = self.window.push(pending);
         self.submit(number, encoded, deadline);
     }
 
     fn submit(&self, number: u64, encoded: EncodedProposal, deadline: Instant) {
-        self.registry.consensus.submit(encoded, deadline, Reply::Many(number, self.replies.clone()));
+        self.core.consensus.submit(encoded, deadline, Reply::Many(number, self.replies.clone()));
     }
 
     /// Processes the outcomes of writes. Each produces a response or schedules a retry.
     fn settle(&mut self) {
-        let (now, registry) = (Instant::now(), &self.registry);
-        let limit = registry.limits.call_timeout;
+        let (now, core) = (Instant::now(), &self.core);
+        let limit = core.limits.call_timeout;
         let mut taken = std::mem::take(&mut self.taken);
         for (number, outcome) in taken.drain(..) {
             // A write that timed out already has a response.
@@ -245,7 +272,7 @@ impl Pipeline {
             match outcome {
                 Err(error @ consensus::Error::NoLeader)
                     if now < pending.deadline
-                        && !registry.consensus.is_isolated_leader(pending.deadline - limit) =>
+                        && !core.consensus.is_isolated_leader(pending.deadline - limit) =>
                 {
                     pending.last_error = Some(error);
                     self.again.push(number);
@@ -258,14 +285,14 @@ impl Pipeline {
                 }
                 outcome => {
                     let pending = self.window.take(number).expect("the write is in the window");
-                    self.answers.push(pending.answer(outcome, now, limit));
+                    self.answers.push(pending.answer(outcome, now, &self.registry, core));
                 }
             }
         }
         self.taken = taken;
         if !self.again.is_empty() && self.change.is_none() {
-            let consensus = self.registry.consensus.clone();
-            let until = now + self.registry.limits.call_timeout;
+            let consensus = self.core.consensus.clone();
+            let until = now + self.core.limits.call_timeout;
             self.change = Some(Box::pin(async move { consensus.await_change(until).await }));
         }
     }
@@ -286,7 +313,7 @@ impl Pipeline {
             || consensus::Error::Unknown { why: "timed out waiting for a quorum to commit the write".into() };
         while let Some(mut pending) = self.window.pop_timed_out(now) {
             let last_error = pending.last_error.take().unwrap_or_else(late);
-            self.answers.push(pending.answer(Err(last_error), now, self.registry.limits.call_timeout));
+            self.answers.push(pending.answer(Err(last_error), now, &self.registry, &self.core));
         }
         if let Some(next) = self.window.deadline() {
             self.late.as_mut().reset(next);
@@ -300,7 +327,7 @@ impl Pipeline {
         if self.parts.is_empty() {
             return;
         }
-        match self.registry.keeper.renew_now(&self.beats) {
+        match self.core.keeper.renew_now(&self.beats) {
             Some(renewed) => {
                 let parts = std::mem::take(&mut self.parts);
                 self.beats.clear();
@@ -310,7 +337,7 @@ impl Pipeline {
             }
             None => {
                 let (parts, beats) = (std::mem::take(&mut self.parts), std::mem::take(&mut self.beats));
-                let (keeper, limit) = (self.registry.keeper.clone(), self.registry.limits.call_timeout);
+                let (keeper, limit) = (self.core.keeper.clone(), self.core.limits.call_timeout);
                 self.slow.push(Box::pin(async move {
                     let renewed = keeper.renew(&beats, Instant::now() + limit).await;
                     (parts, renewed.map_err(Error::from))
@@ -335,14 +362,20 @@ impl Pipeline {
 }
 
 impl Pending {
-    fn answer(self, outcome: consensus::Outcome, now: Instant, limit: Duration) -> CallResponse {
-        let result = match outcome {
-            Ok(effect) => done(&self.id, effect),
-            // An earlier attempt may have taken effect, regardless of how the retry failed.
-            Err(error) => Err(self.unknown_outcome.unwrap_or(error).into()),
-        };
-        let took = (now + limit).saturating_duration_since(self.deadline);
-        CallResponse { seq: self.seq, took, operation: self.operation, result }
+    fn answer(
+        self,
+        outcome: consensus::Outcome,
+        now: Instant,
+        caller: &Registry,
+        core: &Core,
+    ) -> CallResponse {
+        let operation = self.attempt.operation;
+        // An earlier attempt may have taken effect, regardless of how the retry failed.
+        let result = outcome.map_err(|error| self.unknown_outcome.unwrap_or(error).into());
+        let result =
+            caller.finish_write(core, self.attempt, result).and_then(|effect| done(&self.id, effect));
+        let took = (now + core.limits.call_timeout).saturating_duration_since(self.deadline);
+        CallResponse { seq: self.seq, took, operation, result }
     }
 }
 
@@ -360,53 +393,6 @@ fn done(id: &InstanceId, effect: Effect) -> Result<Done, Error> {
 async fn pending_or(future: &mut Option<BoxFuture<'static, ()>>) {
     if let Some(future) = future {
         future.await;
-    }
-}
-
-/// Writes by number, from the oldest pending write to the newest. Deadlines never decrease.
-#[derive(Default)]
-struct Window {
-    /// The number of the first entry in `calls`.
-    first: u64,
-    /// `None` marks a completed write.
-    calls: VecDeque<Option<Pending>>,
-    /// The total size of the pending writes.
-    bytes: usize,
-}
-
-impl Window {
-    fn push(&mut self, pending: Pending) -> u64 {
-        self.bytes += pending.bytes.len();
-        self.calls.push_back(Some(pending));
-        self.first + self.calls.len() as u64 - 1
-    }
-
-    fn get(&mut self, number: u64) -> Option<&mut Pending> {
-        let offset = number.checked_sub(self.first)?;
-        self.calls.get_mut(usize::try_from(offset).ok()?)?.as_mut()
-    }
-
-    fn take(&mut self, number: u64) -> Option<Pending> {
-        let offset = number.checked_sub(self.first)?;
-        let pending = self.calls.get_mut(usize::try_from(offset).ok()?)?.take()?;
-        self.bytes -= pending.bytes.len();
-        while matches!(self.calls.front(), Some(None)) {
-            self.calls.pop_front();
-            self.first += 1;
-        }
-        Some(pending)
-    }
-
-    /// Removes the oldest write if its deadline has passed.
-    fn pop_timed_out(&mut self, now: Instant) -> Option<Pending> {
-        if self.deadline()? > now {
-            return None;
-        }
-        self.take(self.first)
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.calls.front()?.as_ref().map(|pending| pending.deadline)
     }
 }
 
@@ -429,7 +415,8 @@ mod tests {
         .await;
         let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics);
         let limits = Arc::new(config.limits);
-        let mut calls = Registry::new(consensus, watchable, keeper, limits).pipeline();
+        let mut calls =
+            Registry::new(consensus, watchable, keeper, limits).pipeline().expect("no access control");
         let begin: [fn(&mut Pipeline, u64); 2] = [
             |calls, seq| calls.refuse(seq, "pipeline", Error::Unsupported { what: "this".into() }),
             |calls, seq| calls.heartbeat(seq, std::iter::empty()),

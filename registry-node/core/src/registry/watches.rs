@@ -1,18 +1,27 @@
-//! Starting a watch, within the limits per node and per client.
+//! Starting a watch, within the limits per node and per client, and limiting it to what the caller may read.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use registry_catalog::ServiceName;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, OptionFuture},
+};
+use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
 use super::{Registry, error::Error, quota};
 use crate::{
+    access::Need,
     consensus::{self, Consensus},
-    watch::{self, Update},
+    watch::{self, Batch, Shared, Snapshot, Update},
 };
 
 /// How long a watch waits for a revision that this node has not applied yet.
 const WATCH_CATCH_UP: Duration = Duration::from_secs(2);
+
+/// How long a watcher may receive nothing while only services that it cannot read change. With the next progress update,
+/// that stays below the 3 s of silence after which clients close a stream.
+const HIDDEN_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 impl Registry {
     /// Starts a watch on one or all services for the client at `peer`. A watch that cannot resume (different cluster,
@@ -26,21 +35,22 @@ impl Registry {
         min_revision: u64,
         peer: Option<IpAddr>,
     ) -> Result<Watcher, Error> {
-        self.consensus.caught_up()?;
-        let limits = &self.limits;
-        let permit = self.watcher_quota.acquire(peer, limits.watchers_per_client_max).ok_or_else(|| {
+        let core = self.authorize("watch", Need::read(service.as_ref()))?;
+        core.consensus.caught_up()?;
+        let limits = &core.limits;
+        let permit = core.watcher_quota.acquire(peer, limits.watchers_per_client_max).ok_or_else(|| {
             let what = format!(
                 "watchers of one client: the limit per address is {}",
                 limits.watchers_per_client_max
             );
             consensus::Error::Overloaded { what }
         })?;
-        let ours = cluster_id == &*self.consensus.cluster_id();
+        let ours = cluster_id == &*core.consensus.cluster_id();
         let resume = after_revision.filter(|_| ours);
         // Revisions of another cluster do not apply to this one.
         let known = if ours || cluster_id.is_empty() { min_revision } else { 0 };
         let needed = resume.unwrap_or(0).max(known);
-        self.watchable.reached(needed, Instant::now() + WATCH_CATCH_UP).await.map_err(|at| consensus::Error::NotReady {
+        core.watchable.reached(needed, Instant::now() + WATCH_CATCH_UP).await.map_err(|at| consensus::Error::NotReady {
             why: format!(
                 "the applied revision is {at}, but the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
             ),
@@ -48,18 +58,16 @@ impl Registry {
         let too_many = || consensus::Error::Overloaded {
             what: format!("watchers: the limit for this node is {}", limits.watchers_max),
         };
-        let cursor = self.watchable.watcher(service, resume).ok_or_else(too_many)?;
-        Ok(Watcher { cursor, consensus: self.consensus.clone(), _permit: permit })
-    }
-
-    /// Returns the estimated memory use of the event history.
-    pub fn history_bytes(&self) -> usize {
-        self.watchable.history_bytes()
-    }
-
-    /// Returns the number of times that a change woke a watcher.
-    pub fn wake_ups(&self) -> u64 {
-        self.watchable.wake_ups()
+        let identity = self.identity();
+        let is_filtered = service.is_none() && !identity.allows_all(Role::Read);
+        Ok(Watcher {
+            cursor: core.watchable.watcher(service, resume).ok_or_else(too_many)?,
+            consensus: core.consensus.clone(),
+            caller: self.clone(),
+            filter: is_filtered.then(|| identity.grants().clone()),
+            ended: identity.is_authenticated().then(|| self.ended().boxed()),
+            _permit: permit,
+        })
     }
 }
 
@@ -67,6 +75,11 @@ impl Registry {
 pub struct Watcher {
     cursor: watch::Watcher,
     consensus: Consensus,
+    caller: Registry,
+    /// Set if the cursor returns services that the caller may not read.
+    filter: Option<Grants>,
+    /// `None` while authentication is off, and once it has completed. The check after each update then suffices.
+    ended: Option<BoxFuture<'static, Error>>,
     _permit: quota::Permit,
 }
 
@@ -74,8 +87,30 @@ impl Watcher {
     /// Returns the next update within one second, or two if a snapshot is needed. Cancel-safe. After an error the
     /// client must start a new watch, on another node if this one has stopped serving.
     pub async fn next(&mut self) -> Result<Update, Error> {
-        let update = self.cursor.next().await.map_err(too_many_resets)?;
+        let silent_until = self.filter.as_ref().map(|_| Instant::now() + HIDDEN_SILENCE_MAX);
+        loop {
+            let update = self.next_unfiltered().await?;
+            let Some(grants) = &self.filter else { return Ok(update) };
+            match readable(update, grants) {
+                Update::Progress { .. } if silent_until.is_some_and(|until| Instant::now() < until) => {}
+                update => return Ok(update),
+            }
+        }
+    }
+
+    async fn next_unfiltered(&mut self) -> Result<Update, Error> {
+        let (next, ended) = (self.cursor.next(), &mut self.ended);
+        let update = tokio::select! {
+            biased;
+            Some(error) = OptionFuture::from(ended.as_mut()) => {
+                *ended = None;
+                return Err(error);
+            }
+            update = next => update.map_err(too_many_resets)?,
+        };
         self.consensus.caught_up()?;
+        self.caller.check_unchanged("watch")?;
+        self.caller.count_if_anonymous();
         Ok(update)
     }
 
@@ -83,6 +118,38 @@ impl Watcher {
     pub fn current_progress(&self) -> Result<Update, Error> {
         self.cursor.current_progress().map_err(too_many_resets)
     }
+}
+
+/// Removes the services that `grants` cannot read. An update with no event left becomes a progress update.
+fn readable(update: Update, grants: &Grants) -> Update {
+    match update {
+        Update::Reset { snapshot, turn } => {
+            let records = (0..snapshot.parts()).flat_map(|part| snapshot.part(part));
+            let records = records.filter(|record| grants.allows(Role::Read, record.service())).cloned();
+            Update::Reset { snapshot: Arc::new(Snapshot::new(snapshot.revision, records.collect())), turn }
+        }
+        Update::Events { revision, batches } => {
+            let batches: Vec<_> =
+                batches.into_iter().filter_map(|shared| readable_events(shared, grants)).collect();
+            if batches.is_empty() {
+                Update::Progress { revision }
+            } else {
+                Update::Events { revision, batches }
+            }
+        }
+        progress @ Update::Progress { .. } => progress,
+    }
+}
+
+/// A batch that is readable as a whole keeps the encoding that it shares with other watchers.
+fn readable_events(shared: Arc<Shared>, grants: &Grants) -> Option<Arc<Shared>> {
+    let is_readable = |event: &Event| grants.allows(Role::Read, event.service());
+    let batch = shared.batch();
+    if batch.events.iter().all(is_readable) {
+        return Some(shared);
+    }
+    let events: Vec<Event> = batch.events.iter().filter(|event| is_readable(event)).cloned().collect();
+    (!events.is_empty()).then(|| Arc::new(Shared::new(Arc::new(Batch { revision: batch.revision, events }))))
 }
 
 fn too_many_resets(_: watch::TooManyResets) -> Error {

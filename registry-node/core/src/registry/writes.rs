@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use registry_catalog::{
-    Command, Effect, InstanceId, Origin, Outcome, Proposal, Record, Refusal, Spec, Status,
+    Catalog, Command, Effect, InstanceId, Origin, Outcome, Record, Refusal, Role, ServiceName, Spec, Status,
 };
 use tokio::time::Instant;
 
-use super::{Answer, Registry, error::Error};
-use crate::consensus::{self, EncodedProposal};
+use super::{Answer, Consistency, Core, Registry, error::Error};
+use crate::{
+    access::{Need, REGISTER},
+    lease::Beat,
+};
 
 /// The maximum heartbeats in one call. A follower forwards a call as a unit, so this bounds how many a slow one delays.
 pub(super) const BEATS_MAX: usize = 1_024;
 
-/// The caller's identity and reason, recorded for operators, and the request's retry settings.
+/// The actor and reason that the caller states, recorded for operators, and the request's retry settings.
 #[derive(Debug, Clone, Default)]
 pub struct Caller {
     /// A name or an address.
@@ -36,8 +39,10 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
         let id = spec.id.clone();
-        match self.propose(Command::Register { spec: Arc::new(spec), expected }, caller).await? {
-            Effect { outcome: Outcome::Registered(record), .. } => Ok(self.answer_at(record.mod_rev, record)),
+        let (core, effect) =
+            self.write_instance(Command::Register { spec: Arc::new(spec), expected }, caller).await?;
+        match effect {
+            Effect { outcome: Outcome::Registered(record), .. } => Ok(core.answer_at(record.mod_rev, record)),
             other => Err(refusal(&id, other.outcome)),
         }
     }
@@ -49,9 +54,11 @@ impl Registry {
         reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<bool>, Error> {
-        match self.propose(Command::Deregister { id: id.clone(), reg_rev }, caller).await? {
+        let (core, effect) =
+            self.write_instance(Command::Deregister { id: id.clone(), reg_rev }, caller).await?;
+        match effect {
             Effect { revision, outcome: Outcome::Deregistered { found } } => {
-                Ok(self.answer_at(revision, found))
+                Ok(core.answer_at(revision, found))
             }
             other => Err(refusal(&id, other.outcome)),
         }
@@ -65,48 +72,56 @@ impl Registry {
         reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
-        match self.propose(Command::SetStatus { id: id.clone(), status, reg_rev }, caller).await? {
-            Effect { outcome: Outcome::StatusSet(record), revision } => Ok(self.answer_at(revision, record)),
+        let (core, effect) =
+            self.write_instance(Command::SetStatus { id: id.clone(), status, reg_rev }, caller).await?;
+        match effect {
+            Effect { outcome: Outcome::StatusSet(record), revision } => Ok(core.answer_at(revision, record)),
             other => Err(refusal(&id, other.outcome)),
         }
     }
 
     /// Renews leases and returns one result per heartbeat, in order. `false` means that the lease is gone and the
     /// instance must register again.
-    pub async fn heartbeat(&self, beats: Vec<(InstanceId, Option<u64>)>) -> Result<Answer<Vec<bool>>, Error> {
+    pub async fn heartbeat(&self, beats: Vec<Beat>) -> Result<Answer<Vec<bool>>, Error> {
+        let core = self.authorize("heartbeat", Need::OneOf(REGISTER, None))?;
         if beats.len() > BEATS_MAX {
             return Err(too_many_beats(beats.len()));
         }
-        let deadline = Instant::now() + self.limits.call_timeout;
-        let renewed = self.keeper.renew(&beats, deadline).await?;
-        Ok(self.answer(renewed))
+        let renewed = match self.may_renew_all(core, &beats) {
+            true => core.keeper.renew(&beats, Instant::now() + core.limits.call_timeout).await?,
+            false => Box::pin(self.renew_own(core, beats)).await?,
+        };
+        Ok(core.answer(renewed))
     }
 
-    pub(super) async fn propose(&self, command: Command, caller: Caller) -> Result<Effect, Error> {
-        let repeats = caller.repeats;
-        let encoded = encode_command(command, caller);
-        let bytes = encoded.bytes.clone();
-        let deadline = Instant::now() + self.limits.call_timeout;
-        let (mut next, mut doubt) = (encoded, None);
-        loop {
-            match self.consensus.propose(next, deadline).await {
-                Err(unknown @ consensus::Error::Unknown { .. }) if repeats && Instant::now() < deadline => {
-                    doubt = Some(unknown);
-                    self.consensus.await_change(deadline).await;
-                }
-                // An earlier attempt may have taken effect, regardless of how the retry failed.
-                Err(error) => return Err(doubt.unwrap_or(error).into()),
-                Ok(effect) => return Ok(effect),
-            }
-            next = EncodedProposal::for_retry(&bytes);
-        }
+    /// Returns whether this node's catalog shows that the caller may renew every lease in `beats`.
+    pub(super) fn may_renew_all(&self, core: &Core, beats: &[Beat]) -> bool {
+        let identity = self.identity();
+        let is_own = |record: &Arc<Record>| identity.allows(Role::Register, record.service());
+        identity.allows_all(Role::Register)
+            || core.watchable.read(|catalog| beats.iter().all(|(id, _)| catalog.get(id).is_some_and(is_own)))
     }
-}
 
-/// Encodes `command` as a proposal with the caller's identity and the current time.
-pub(super) fn encode_command(command: Command, caller: Caller) -> EncodedProposal {
-    let cause = consensus::provenance(caller.by, caller.why);
-    EncodedProposal::new(Proposal { command, cause, origin: caller.origin })
+    /// Catches up with the leader and renews the caller's leases. A heartbeat for an incarnation that is gone is a lost
+    /// lease, even if another service now has the id. One for another service's instance fails the call.
+    pub(super) async fn renew_own(&self, core: &Core, mut beats: Vec<Beat>) -> Result<Vec<bool>, Error> {
+        let deadline = Instant::now() + core.limits.call_timeout;
+        core.fresh(Consistency::Linearizable, 0).await?;
+        let is_own = |catalog: &Catalog, (id, reg_rev): &Beat| match catalog.get(id) {
+            None => Ok(false),
+            Some(record) if self.identity().allows(Role::Register, record.service()) => Ok(true),
+            Some(record) if reg_rev.is_some_and(|reg_rev| reg_rev != record.reg_rev) => Ok(false),
+            Some(record) => Err(record.service().clone()),
+        };
+        let own: Result<Vec<bool>, ServiceName> =
+            core.watchable.read(|catalog| beats.iter().map(|beat| is_own(catalog, beat)).collect());
+        let own = own.map_err(|service| self.lacks("heartbeat", Need::Service(Role::Register, &service)))?;
+        let mut kept = own.iter();
+        beats.retain(|_| kept.next() == Some(&true));
+        let renewed = if beats.is_empty() { Vec::new() } else { core.keeper.renew(&beats, deadline).await? };
+        let mut renewed = renewed.into_iter();
+        Ok(own.into_iter().map(|own| own && renewed.next() == Some(true)).collect())
+    }
 }
 
 pub(super) fn too_many_beats(count: usize) -> Error {

@@ -23,6 +23,9 @@ fn every_error() -> Vec<Error> {
         Error::Consensus(consensus::Error::DiskFull { why: text() }),
         Error::Unsupported { what: text() },
         Error::UpgradeIncomplete,
+        Error::TokensUnsupported,
+        Error::Unauthenticated { why: text() },
+        Error::PermissionDenied { why: text() },
     ]
 }
 
@@ -57,6 +60,9 @@ fn error_mapping_is_stable() {
         DISK_FULL        507 ResourceExhausted retryable=true  had_no_effect=true  disk full
         UNSUPPORTED      501 Unimplemented retryable=false had_no_effect=true  not supported
         UNSUPPORTED      409 FailedPrecondition retryable=false had_no_effect=true  not supported
+        UNSUPPORTED      409 FailedPrecondition retryable=false had_no_effect=true  not supported
+        UNAUTHENTICATED  401 Unauthenticated retryable=false had_no_effect=true  not authenticated
+        PERMISSION_DENIED 403 PermissionDenied retryable=false had_no_effect=true  permission denied
     "#]]
     .assert_eq(&table);
 }

@@ -5,7 +5,8 @@ use super::*;
 
 fn record(id: &str, mod_rev: u64, url_bytes: usize) -> Arc<Record> {
     let (id, service) = (InstanceId::new(id).expect("valid"), ServiceName::new("web").expect("valid"));
-    let changed = Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: 9 });
+    let changed =
+        Arc::new(Provenance { by: "me".into(), why: "because".into(), at_ms: 9, identity: "".into() });
     Arc::new(Record {
         spec: Spec::new(id, service, "u".repeat(url_bytes)).into(),
         reg_rev: 1,

@@ -35,7 +35,8 @@ impl TestLeader {
         let mut spec = Spec::new(instance(id), service, "http://127.0.0.1:1");
         spec.ttl_ms = TTL.as_millis() as u32;
         let command = Command::Register { spec: spec.into(), expected: None };
-        let encoded = EncodedProposal::new(Proposal { command, cause: Arc::default(), origin: None });
+        let encoded =
+            EncodedProposal::new(Proposal { command, cause: Arc::default(), origin: None, guard: None });
         let done = self.keeper.0.consensus.propose(encoded, Instant::now() + TIMEOUT).await;
         let Outcome::Registered(record) = done.expect("the node is the leader").outcome else {
             panic!("not registered")

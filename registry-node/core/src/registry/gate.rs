@@ -1,0 +1,131 @@
+//! The entry point of protocol adapters. It authenticates a request and returns its caller's [`Registry`].
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+
+use super::{Client, Consistency, Core, Header, NodeStatus, Registry, error::Error};
+use crate::{
+    access::{self, Access, Need, Rejection},
+    consensus,
+};
+
+/// The minimum interval between the read index rounds that unknown tokens cause, however many clients send one.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between checks for revoked and expired tokens.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The part of a node's registry that needs no credentials. Cheap to clone.
+#[derive(Clone)]
+pub struct Gate(Arc<Inner>);
+
+struct Inner {
+    core: Arc<Core>,
+    access: Access,
+    /// Held for the duration of a round, so that the waiting requests share the next one.
+    last_round: Mutex<Option<Round>>,
+}
+
+/// An attempt to catch up with the leader.
+struct Round {
+    began: Instant,
+    /// `None` if the round was cancelled.
+    result: Option<Result<(), Error>>,
+}
+
+impl Gate {
+    /// Puts `registry`, which must come from [`Registry::new`], under the control of `access`. Spawns the task that ends
+    /// the streams of revoked and expired tokens, which runs until the gate is dropped.
+    pub fn start(registry: Registry, access: Access) -> Gate {
+        let core = registry.authorize("start", Need::Admin).expect("the handle is unrestricted").clone();
+        core.keeper.set_audit_log(access.audit_log().clone());
+        let inner = Arc::new(Inner { core, access, last_round: Mutex::default() });
+        tokio::spawn(follow_tokens(Arc::downgrade(&inner)));
+        Gate(inner)
+    }
+
+    /// Returns the handle of `client`. A failure is recorded as a denial of `operation`.
+    ///
+    /// A token that this node does not know may have just been created, so the node first catches up with the leader.
+    /// If it cannot, the error is retryable instead of [`Error::Unauthenticated`].
+    pub async fn authenticate(&self, client: Client, operation: &str) -> Result<Registry, Error> {
+        let Inner { core, access, .. } = &*self.0;
+        let mut identified = Registry::identify(core, access, client);
+        if let Err(Rejection::Unknown) = identified {
+            Box::pin(self.catch_up()).await?;
+            identified = Registry::identify(core, access, client);
+        }
+        identified.map_err(|rejection| client.reject(access, operation, &rejection))
+    }
+
+    /// Returns whether authentication is on.
+    pub fn is_enabled(&self) -> bool {
+        self.0.access.is_enabled()
+    }
+
+    /// Returns a response header for this node's current state.
+    pub fn header(&self) -> Header {
+        self.0.core.header()
+    }
+
+    /// Checks readiness by performing a linearizable read. The error is the reason that the node is not ready.
+    pub async fn ready(&self) -> Result<(), String> {
+        self.0.core.ready().await
+    }
+
+    /// Returns this node's state, for health probes. Other calls must use [`Registry::status`].
+    pub fn status(&self) -> NodeStatus {
+        self.0.core.consensus.status()
+    }
+
+    /// Waits until this node has applied everything that was committed when the call began.
+    async fn catch_up(&self) -> Result<(), Error> {
+        let (core, arrived) = (&self.0.core, Instant::now());
+        let caught_up = async {
+            let mut last = self.0.last_round.lock().await;
+            match &*last {
+                Some(Round { began, result: Some(result) }) if *began > arrived => return result.clone(),
+                Some(Round { began, .. }) => sleep_until(*began + CATCH_UP_INTERVAL).await,
+                None => {}
+            }
+            let round = last.insert(Round { began: Instant::now(), result: None });
+            let result = core.fresh(Consistency::Linearizable, 0).await;
+            round.result.insert(result).clone()
+        };
+        let late = |_| Err(consensus::Error::NoLeader.into());
+        timeout(core.limits.call_timeout, caught_up).await.unwrap_or_else(late).map_err(|error| {
+            let cause = match error {
+                Error::Consensus(consensus::Error::NotReady { why }) => why,
+                other => other.to_string(),
+            };
+            let why = format!("the token is unknown to this node, which cannot ask the leader: {cause}");
+            consensus::Error::NotReady { why }.into()
+        })
+    }
+}
+
+/// Starts a new access epoch whenever a token is created, is revoked or expires.
+async fn follow_tokens(gate: Weak<Inner>) {
+    let mut last = None;
+    loop {
+        sleep(TOKEN_CHECK_INTERVAL).await;
+        let Some(gate) = gate.upgrade() else { return };
+        if !gate.access.is_enabled() {
+            continue;
+        }
+        let now_ms = access::now_ms();
+        let current = gate.core.watchable.read(|catalog| {
+            let tokens = catalog.tokens();
+            (tokens.version(), tokens.iter().filter(|token| token.is_expired(now_ms)).count())
+        });
+        if last.replace(current) != Some(current) {
+            gate.access.notify();
+        }
+    }
+}
