@@ -159,16 +159,17 @@ impl Barrier {
     async fn poll(&self, left: Duration) -> Result<BarrierReport, Error> {
         let deadline_ms = Some(left.min(POLL_WAIT).as_micros().div_ceil(1000) as u32);
         let Barrier { reg_rev, force, reachable_only, .. } = *self;
+        let by = self.dispatcher.name.clone();
         match self.subject.clone() {
             Subject::Ready { id } => {
-                self.call(wire::WaitReadyRequest { id, reg_rev, deadline_ms, reachable_only }, left).await
+                self.call(wire::WaitReadyRequest { id, reg_rev, deadline_ms, reachable_only, by }, left).await
             }
             Subject::Drained { id, why } => {
-                let by = self.dispatcher.name.clone();
                 self.call(wire::DrainRequest { id, reg_rev, deadline_ms, force, by, why }, left).await
             }
             Subject::Settings { revision } => {
-                self.call(wire::WaitSettingsRequest { settings_revision: revision, deadline_ms }, left).await
+                self.call(wire::WaitSettingsRequest { settings_revision: revision, deadline_ms, by }, left)
+                    .await
             }
         }
     }

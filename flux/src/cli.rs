@@ -7,6 +7,8 @@ mod balancers;
 mod barriers;
 mod cluster;
 mod console;
+mod credential_flags;
+mod doctor;
 mod error;
 mod instance_flags;
 mod leases;
@@ -14,8 +16,11 @@ mod output;
 mod process;
 mod read;
 mod run;
+mod secret_file;
 mod service;
 mod snapshot;
+mod tls;
+mod tokens;
 mod write;
 
 use std::ffi::OsString;
@@ -27,24 +32,26 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use tokio_util::sync::CancellationToken;
 
 use self::console::{Console, printable};
+use self::credential_flags::CredentialFlags;
 use self::error::CliError;
 use self::output::Output;
 #[doc(hidden)]
 pub use self::process::main;
+use crate::credentials::Sources;
+use crate::leader_hint::Node;
 use crate::{Client, Error};
+
+/// The endpoint without `--endpoints`, and its form for a client that has TLS files.
+const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:8081";
+const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 
 /// Inspect and manage a service registry: its services, instances and nodes.
 #[derive(Debug, Parser)]
-#[command(name = "registryctl", version, after_help = AFTER_HELP)]
+#[command(name = "registryctl", version = flux_runtime::VERSION, after_help = AFTER_HELP)]
 struct Args {
-    /// Registry node URLs, separated by commas. One is enough; more provide failover.
-    #[arg(
-        long,
-        global = true,
-        env = "REGISTRY_ENDPOINTS",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:8081"
-    )]
+    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: http://127.0.0.1:8081, or
+    /// https:// with a CA file].
+    #[arg(long, global = true, env = "REGISTRY_ENDPOINTS", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Output format.
     #[arg(short, long, global = true, value_enum, ignore_case = true, default_value = "table")]
@@ -52,6 +59,8 @@ struct Args {
     /// Timeout for each call, in seconds. Membership changes are allowed at least 35 seconds.
     #[arg(long, global = true, default_value = "5", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout_s: u64,
+    #[command(flatten)]
+    credentials: CredentialFlags,
     #[command(subcommand)]
     command: Command,
 }
@@ -71,13 +80,19 @@ enum Command {
     /// List all instances, or the instances of one service.
     #[command(visible_alias = "list")]
     Instances(read::Instances),
+    /// Show every field of one instance. Exits with 3 if it is not registered.
+    Get {
+        /// Instance id.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        id: String,
+    },
     /// Print the instances of a service, then print changes until interrupted.
     Watch {
         /// Service name.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         service: String,
     },
-    /// Show the recent changes to an instance, with their time, actor and reason.
+    /// Show the recent changes to an instance, with their time, identity, actor and reason.
     History(read::History),
     /// Register an instance. With --keep, renew its lease until interrupted.
     #[command(after_help = write::REGISTER_HELP)]
@@ -115,14 +130,25 @@ enum Command {
     /// Save, inspect and restore backups of the catalog.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
+    /// Check a live cluster, and print each finding with its remedy. Exits with 1 on a problem.
+    Doctor(doctor::Doctor),
+    /// Create, list and revoke tokens.
+    #[command(subcommand)]
+    Token(tokens::Command),
+    /// Show the name and grants that the registry gives this client.
+    Whoami,
+    /// Create a certificate authority and issue certificates. Needs no registry.
+    #[command(subcommand, after_help = tls::HELP)]
+    Tls(tls::Command),
 }
 
-const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 6 conflict or refused, 130 interrupted.";
+const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 130 interrupted.";
 
 /// The client, options and output streams shared by all commands.
 struct Session<'a> {
     client: Client,
     endpoints: &'a [String],
+    credentials: Sources,
     timeout: Duration,
     output: Output,
     out: &'a mut dyn Write,
@@ -144,6 +170,7 @@ struct Session<'a> {
 /// | 2 | Invalid arguments or endpoints |
 /// | 3 | The service, instance, node, revision or file was not found |
 /// | 4 | The registry is unavailable, or the command timed out |
+/// | 5 | A token is missing, invalid or lacks a grant, or a certificate was rejected |
 /// | 6 | A conflict, or a refused operation such as restoring a corrupt backup |
 /// | 130 | Interrupted |
 ///
@@ -157,7 +184,7 @@ pub async fn run<A>(
 where
     A: Into<OsString> + Clone,
 {
-    let args = match parse(args) {
+    let mut args = match parse(args) {
         Ok(args) => args,
         Err(error) => {
             let to: &mut dyn Write = if error.use_stderr() { err } else { out };
@@ -165,7 +192,11 @@ where
             return u8::try_from(error.exit_code()).unwrap_or(2);
         }
     };
-    match dispatch(&args, out, err, stop).await {
+    let result = match args.resolve() {
+        Ok(credentials) => dispatch(&args, credentials, out, err, stop).await,
+        Err(invalid) => Err(invalid),
+    };
+    match result {
         Ok(()) | Err(CliError::OutputClosed) => 0,
         Err(CliError::Exit(code)) => code,
         Err(failed) => {
@@ -178,6 +209,12 @@ where
     }
 }
 
+/// Returns the definition of the command line, for man pages and shell completions.
+#[doc(hidden)]
+pub fn command() -> clap::Command {
+    Args::command()
+}
+
 fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result<Args, clap::Error> {
     let mut command = Args::command();
     if std::env::var("REGISTRY_ENDPOINTS").is_ok_and(|value| crate::env::is_unset(&value)) {
@@ -186,20 +223,48 @@ fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result
     Args::from_arg_matches(&command.try_get_matches_from(args)?)
 }
 
+impl Args {
+    /// Returns the credentials, and sets the default endpoint, which depends on them.
+    fn resolve(&mut self) -> Result<Sources, CliError> {
+        // These commands must work while a variable names a file that does not exist yet.
+        let is_offline =
+            matches!(self.command, Command::Tls(_) | Command::Snapshot(snapshot::Command::Inspect { .. }));
+        let credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
+        if is_offline || self.endpoints.is_empty() {
+            let endpoint = if credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
+            self.endpoints = vec![endpoint.to_owned()];
+        }
+        Ok(credentials)
+    }
+}
+
 async fn dispatch(
     args: &Args,
+    credentials: Sources,
     out: &mut dyn Write,
     err: &mut dyn Write,
     stop: CancellationToken,
 ) -> Result<(), CliError> {
     let timeout = Duration::from_secs(args.timeout_s);
+    // The endpoints are checked first, so that each error is attributed to the right flags.
+    let is_valid = |url: &String| url.trim().is_empty() || Node::parse_with_default(url, "http").is_ok();
+    let has_endpoints = args.endpoints.iter().all(is_valid) && !args.endpoints.concat().trim().is_empty();
+    let what = if has_endpoints { "cannot load the credentials" } else { "invalid --endpoints" };
     let client =
-        client(&args.endpoints, timeout).map_err(|error| CliError::call("invalid --endpoints", error))?;
+        client(&args.endpoints, &credentials, timeout).map_err(|error| CliError::call(what, error))?;
     let output = Output { json: matches!(args.output, Format::Json) };
     // A child of `run` shares the terminal, and its output would break a line that is being overwritten.
     let console = Console::new(err, io::stderr().is_terminal() && !matches!(args.command, Command::Run(_)));
-    let mut session =
-        Session { client, endpoints: &args.endpoints, timeout, output, out, console, stop: stop.clone() };
+    let mut session = Session {
+        client,
+        endpoints: &args.endpoints,
+        credentials,
+        timeout,
+        output,
+        out,
+        console,
+        stop: stop.clone(),
+    };
     let session = &mut session;
     let result = match &args.command {
         // These commands handle cancellation themselves.
@@ -222,6 +287,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Services => read::services(session).await,
         Command::Instances(what) => read::instances(session, what).await,
         Command::Watch { service } => read::watch(session, service).await,
+        Command::Get { id } => read::get(session, id).await,
         Command::History(what) => read::history(session, what).await,
         Command::Register(register) => write::register(session, register).await,
         Command::Deregister(what) => write::deregister(session, what).await,
@@ -236,11 +302,17 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Leases(command) => leases::run(session, command).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
+        Command::Doctor(what) => doctor::run(session, what).await,
+        Command::Token(command) => tokens::run(session, command).await,
+        Command::Whoami => tokens::whoami(session).await,
+        Command::Tls(command) => tls::run(session, command),
     }
 }
 
-fn client(endpoints: &[String], timeout: Duration) -> Result<Client, Error> {
-    Client::builder(endpoints).name(operator()).call_timeout(timeout).build()
+fn client(endpoints: &[String], credentials: &Sources, timeout: Duration) -> Result<Client, Error> {
+    let mut builder = Client::builder(endpoints).name(operator()).call_timeout(timeout);
+    builder.credentials = credentials.clone();
+    builder.build()
 }
 
 /// Returns the actor recorded for writes: the program, user and host names.
@@ -259,6 +331,11 @@ fn operator() -> String {
 }
 
 impl Session<'_> {
+    /// Returns a client with the same credentials, for an endpoint that the user has named.
+    fn client_at(&self, endpoint: &str, timeout: Duration) -> Result<Client, Error> {
+        client(&[endpoint.to_owned()], &self.credentials, timeout)
+    }
+
     /// Writes data to standard output.
     fn print(&mut self, text: &str) -> Result<(), CliError> {
         match self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()) {

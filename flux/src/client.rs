@@ -3,6 +3,7 @@
 mod backup;
 mod builder;
 mod deploys;
+mod tokens;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +13,11 @@ use proto::registry::v1 as wire;
 pub use self::backup::Backup;
 pub use self::builder::Builder;
 pub use self::deploys::{ParticipantInfo, ParticipantState};
+pub use self::tokens::{AuditedHistory, Identity, NewToken, TokenInfo};
 #[cfg(doc)]
 use crate::Code;
 use crate::failover::Dispatcher;
+use crate::leader_hint::Node;
 use crate::transport::call::{self, Call};
 use crate::{
     Answer, Error, History, Instance, Member, NodeStatus, Pipeline, Registration, ServiceSummary, Status,
@@ -32,7 +35,8 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 ///
 /// A call fails over between nodes until [`Builder::call_timeout`] (5 s by default) elapses. It then returns the code
 /// of a node's last failure, typically [`Code::Unavailable`] or [`Code::Timeout`]. Any call can also fail with
-/// [`Code::InvalidArgument`] or [`Code::ResourceExhausted`]. Each method lists its other errors.
+/// [`Code::InvalidArgument`] or [`Code::ResourceExhausted`]. Each method lists its other errors. An
+/// [access error](crate::ErrorKind) is returned without waiting for the timeout.
 ///
 /// Reads and heartbeats are retried freely. A write is retried only if the previous attempt certainly had no effect. If
 /// a write fails and [`Error::had_no_effect`] is false, it may or may not have been applied.
@@ -46,12 +50,13 @@ pub struct Client {
 impl Client {
     /// Creates a client with default settings. Connections are opened on first use.
     ///
-    /// An endpoint has the form `http://host:port` or `host:port`. One string may hold several, separated by commas.
-    /// One reachable node is enough, because the client discovers the others.
+    /// An endpoint has the form `http://host:port`, `https://host:port` or `host:port`. One string may hold several,
+    /// separated by commas. One reachable node is enough, because the client discovers the others. For a token or a
+    /// private CA, use [`Client::builder`] or [`Client::from_env`].
     ///
     /// # Errors
     ///
-    /// [`Code::InvalidArgument`] if there is no endpoint or an endpoint is malformed. HTTPS is not supported.
+    /// [`Code::InvalidArgument`] if there is no endpoint or an endpoint is malformed.
     pub fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Result<Client, Error> {
         Client::builder(endpoints).build()
     }
@@ -76,7 +81,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Only errors that are not retryable, such as [`Code::InvalidArgument`] for an invalid instance.
+    /// Only errors that are not retryable, such as [`Code::InvalidArgument`] for an invalid instance or an
+    /// [access error](crate::ErrorKind).
     pub async fn register(&self, instance: Instance) -> Result<Registration, Error> {
         instance.check()?;
         let why = if self.why.is_empty() { "started" } else { &self.why };
@@ -199,6 +205,22 @@ impl Client {
     /// with only that endpoint.
     pub async fn status(&self) -> Result<Answer<NodeStatus>, Error> {
         Ok(self.dispatcher.call(call::NodeStatus).await?.map(Into::into))
+    }
+
+    /// Returns a client whose only endpoint is `member`, with this client's credentials and the given call timeout. Use it
+    /// for the calls that address one node, such as [`Client::status`].
+    ///
+    /// # Errors
+    ///
+    /// [`Code::InvalidArgument`] if the member has no address, or none that is safe for this client's credentials. See
+    /// [`Builder::token`].
+    pub fn for_member(&self, member: &Member, timeout: Duration) -> Result<Client, Error> {
+        let refused =
+            |why| Error::invalid(format!("not contacting node {} at {}: {why}", member.id, member.rest));
+        let advertised = Node::from_urls(&member.rest, &member.rest).ok_or_else(|| refused("invalid URL"))?;
+        let node = self.dispatcher.nodes().direct_address_of(&advertised).map_err(refused)?;
+        let dispatcher = self.dispatcher.sibling(node, timeout.min(builder::CALL_TIMEOUT_MAX));
+        Ok(Client { dispatcher: Arc::new(dispatcher), why: Arc::clone(&self.why) })
     }
 
     /// Adds a node as a learner, which replicates the log but does not vote. Returns the new member list.

@@ -1,5 +1,8 @@
-//! Configuration from the environment variables of the original Go SDK. No other SDK module reads the environment.
+//! Configuration from environment variables, including those of the original Go SDK. No other SDK module reads them.
 
+use std::path::PathBuf;
+
+use crate::credentials::{Secret, Sources, TokenSource};
 use crate::{Client, Error, Instance, Transport};
 
 #[cfg(test)]
@@ -13,6 +16,9 @@ impl Client {
     /// | `REGISTRY_URL` | One or more endpoints, separated by commas | required |
     /// | `REGISTRY_TYPE` | `grpc` for [`Transport::Auto`], or `http` for [`Transport::Rest`] | `grpc` |
     /// | `SERVICE_NAME` | The client's name | `flux` |
+    /// | `REGISTRY_TOKEN` or `REGISTRY_TOKEN_FILE` | The [token](crate::Builder::token), or its [file](crate::Builder::token_file) | none |
+    /// | `REGISTRY_CA_FILE` | The [CA certificates](crate::Builder::ca_file) | the system's |
+    /// | `REGISTRY_CERT_FILE` and `REGISTRY_KEY_FILE` | The [client certificate](crate::Builder::client_certificate) | none |
     ///
     /// # Errors
     ///
@@ -42,9 +48,17 @@ impl Instance {
     }
 }
 
-/// Returns whether a variable's value counts as unset. Kubernetes defines `NAME_PORT=tcp://…` for each of its services.
+impl Sources {
+    /// Takes the credentials that are not set from the environment.
+    pub(crate) fn complete_from_env(&mut self) -> Result<(), Error> {
+        credentials(&Env(process), self)
+    }
+}
+
+/// Returns whether a variable's value counts as unset. Kubernetes defines links such as `NAME_PORT=tcp://…` for each of
+/// its services.
 pub(crate) fn is_unset(value: &str) -> bool {
-    value.trim().is_empty() || value.starts_with("tcp://")
+    value.trim().is_empty() || ["tcp://", "udp://", "sctp://"].iter().any(|link| value.starts_with(link))
 }
 
 fn process(name: &str) -> Option<String> {
@@ -75,7 +89,32 @@ fn client<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Client, Error> 
         }
     };
     let name = env.get("SERVICE_NAME").unwrap_or_else(|| "flux".to_owned());
-    Client::builder([urls]).transport(transport).name(name).build()
+    let mut builder = Client::builder([urls]).transport(transport).name(name);
+    credentials(env, &mut builder.credentials)?;
+    builder.build()
+}
+
+fn credentials<F: Fn(&str) -> Option<String>>(env: &Env<F>, sources: &mut Sources) -> Result<(), Error> {
+    let path = |name| env.get(name).map(PathBuf::from);
+    if sources.token.is_none() {
+        sources.token = match (env.get("REGISTRY_TOKEN"), path("REGISTRY_TOKEN_FILE")) {
+            (Some(_), Some(_)) => {
+                return Err(Error::invalid("both REGISTRY_TOKEN and REGISTRY_TOKEN_FILE are set; unset one"));
+            }
+            (Some(token), None) => Some(TokenSource::Value(Secret(token))),
+            (None, file) => file.map(TokenSource::File),
+        };
+    }
+    sources.ca_file = sources.ca_file.take().or_else(|| path("REGISTRY_CA_FILE"));
+    if sources.certificate.is_none() {
+        let (cert, key) = (path("REGISTRY_CERT_FILE"), path("REGISTRY_KEY_FILE"));
+        if cert.is_some() != key.is_some() {
+            let message = "only one of REGISTRY_CERT_FILE and REGISTRY_KEY_FILE is set; set both or neither";
+            return Err(Error::invalid(message));
+        }
+        sources.certificate = cert.zip(key);
+    }
+    Ok(())
 }
 
 fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Error> {

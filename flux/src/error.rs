@@ -5,18 +5,36 @@ use std::fmt;
 /// An error from the SDK or the registry.
 ///
 /// [`Error::is_retryable`] reports whether a retry may succeed, and [`Error::had_no_effect`] whether the failed call
-/// certainly changed nothing. The message is for people and may change, so match on [`Error::code`].
+/// certainly changed nothing. The message is for people and may change, so match on [`Error::code`] and
+/// [`Error::kind`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     code: Code,
+    kind: ErrorKind,
     message: String,
     retryable: bool,
     had_no_effect: bool,
 }
 
+/// Identifies the errors that need other credentials. Returned by [`Error::kind`].
+///
+/// These *access errors* have the code [`Code::InvalidArgument`], and are not retryable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The registry requires a token, and the client's is missing, unknown, expired or revoked. HTTP status 401.
+    Unauthenticated,
+    /// The client lacks a grant, which the message names. HTTP status 403.
+    PermissionDenied,
+    /// The client and the node could not agree on TLS, because one rejected the other's certificate or the port does not
+    /// serve TLS.
+    Certificate,
+    /// Any other error. See [`Error::code`].
+    Other,
+}
+
 /// The category of an [`Error`].
-#[doc(alias = "ErrorKind")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Code {
     /// The request or configuration is invalid. The message names the invalid part.
@@ -63,10 +81,44 @@ impl Error {
         self.code
     }
 
+    /// Returns whether this is an access error, and which.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// Returns whether the registry rejected the token, or its lack of a grant.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unauthenticated | ErrorKind::PermissionDenied)
+    }
+
+    /// Returns whether only other credentials or certificates can fix this error.
+    pub(crate) fn is_access_error(&self) -> bool {
+        self.kind != ErrorKind::Other
+    }
+
+    /// Creates an error from the registry's error code `name`. `fallback` applies if this version does not recognise it.
+    pub(crate) fn from_registry(name: &str, fallback: Code, message: impl Into<String>) -> Error {
+        match name {
+            "UNAUTHENTICATED" => Error { kind: ErrorKind::Unauthenticated, ..Error::invalid(message) },
+            "PERMISSION_DENIED" => Error { kind: ErrorKind::PermissionDenied, ..Error::invalid(message) },
+            _ => Error::new(Code::named(name).unwrap_or(fallback), message),
+        }
+    }
+
+    /// Creates an error for a failed TLS handshake.
+    pub(crate) fn certificate(message: impl Into<String>) -> Error {
+        Error { kind: ErrorKind::Certificate, ..Error::invalid(message) }
+    }
+
+    /// Appends `note` to the message, in parentheses.
+    pub(crate) fn annotate(self, note: &str) -> Error {
+        Error { message: format!("{} ({note})", self.message), ..self }
+    }
+
     /// Creates an error with the default retry and effect flags of `code`.
     pub(crate) fn new(code: Code, message: impl Into<String>) -> Error {
         let (retryable, had_no_effect) = code.retryable_and_had_no_effect();
-        Error { code, message: message.into(), retryable, had_no_effect }
+        Error { code, kind: ErrorKind::Other, message: message.into(), retryable, had_no_effect }
     }
 
     /// Creates an error for an invalid request that was not sent.

@@ -2,8 +2,12 @@
 //!
 //! All attempts share one deadline. A write is retried only if the previous attempt certainly had no effect, or if the
 //! write is idempotent. Otherwise the error reports that the outcome is unknown.
+//!
+//! A denial ends the call, unless the token file has another token by then. A certificate error may concern only one
+//! node, so it ends the call after each node has been tried once and none has responded.
 
-use std::fmt::Write as _;
+mod attempt_log;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -11,13 +15,15 @@ use std::time::Duration;
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::attempt_log::AttemptLog;
 use crate::backoff::Backoff;
+use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
-use crate::leader_hint::{Node, Nodes};
+use crate::leader_hint::{Node, Nodes, Trust};
 use crate::metrics::Metrics;
 use crate::transport::call::{Call, Members};
 use crate::transport::{ByteStream, Connections, Failure};
-use crate::{Answer, Error, Instance, Status, Transport, WriteOptions};
+use crate::{Answer, Error, ErrorKind, Instance, Status, Transport, WriteOptions};
 
 #[cfg(test)]
 mod tests;
@@ -59,37 +65,35 @@ pub(crate) struct LastSeen {
     pub(crate) revision: u64,
 }
 
-/// The failed attempts of one call.
-#[derive(Default)]
-struct AttemptLog {
-    /// The nodes tried in the current round.
-    tried: Vec<Node>,
-    /// The last error from each node, in the order of first attempt.
-    errors: Vec<(Node, Error)>,
-    rounds: u32,
-    /// Whether any attempt may have taken effect.
-    outcome_unknown: bool,
-}
-
 impl Dispatcher {
     pub(crate) fn new(
         nodes: Vec<Node>,
-        choice: Transport,
+        connections: Arc<Connections>,
         name: String,
         limit: Duration,
-        metrics: Metrics,
     ) -> Dispatcher {
+        let credentials = &connections.credentials;
+        let trust = Trust::new(&nodes, credentials.tls.is_some(), credentials.has_token());
         Dispatcher {
-            connections: Connections::new(choice, metrics.clone()),
-            metrics,
+            metrics: connections.metrics.clone(),
+            connections,
             identity: format!("{name}-{:016x}", fastrand::u64(..)),
             name,
             limit,
-            nodes: Mutex::new(Nodes::new(nodes)),
+            nodes: Mutex::new(Nodes::new(nodes).with_trust(trust)),
             seen: Mutex::default(),
             sequence: AtomicU64::new(0),
             refresh_started: AtomicBool::new(false),
         }
+    }
+
+    /// Returns a dispatcher for `node` that shares this one's connections and credentials.
+    pub(crate) fn sibling(&self, node: Node, limit: Duration) -> Dispatcher {
+        Dispatcher::new(vec![node], Arc::clone(&self.connections), self.name.clone(), limit)
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.connections.credentials
     }
 
     /// Starts refreshing the member list in the background, once per client. Requires a Tokio runtime.
@@ -177,24 +181,39 @@ impl Dispatcher {
         call: C,
         limit: Duration,
     ) -> Result<Answer<C::Reply>, Error> {
+        self.call_as(&mut self.credentials().bearer(), &call, limit).await
+    }
+
+    /// Sends `call` with the token `bearer`. If that is denied and the token file has another one, it replaces `bearer`
+    /// and sends the call again.
+    pub(crate) async fn call_as<C: Call>(
+        &self,
+        bearer: &mut Bearer,
+        call: &C,
+        limit: Duration,
+    ) -> Result<Answer<C::Reply>, Error> {
         let deadline = Instant::now() + limit;
         let mut attempts = AttemptLog::default();
         loop {
             let Some(node) = self.next::<C>(&attempts.tried) else {
                 let wait = attempts.next_round();
-                if Instant::now() + wait >= deadline {
+                if Instant::now() + wait >= deadline || attempts.certificate_error().is_some() {
                     return Err(attempts.give_up::<C>(limit));
                 }
                 sleep(wait).await;
                 continue;
             };
-            match self.attempt(&node, &call, limit, deadline).await {
+            match self.attempt(&node, bearer, call, limit, deadline).await {
                 Ok(reply) => {
                     let header = C::header(&reply).cloned().unwrap_or_default();
                     self.observe_revision(&header.cluster_id, header.revision);
                     return Ok(Answer::new(header, reply));
                 }
-                Err(failure) if should_retry(&failure.error, &call) => attempts.record(node, failure.error),
+                Err(failure) if failure.error.is_denial() => {
+                    let replacement = self.credentials().after_denial(bearer, failure.error);
+                    *bearer = replacement.map_err(|error| attempts.finish::<C>(error))?;
+                }
+                Err(failure) if should_retry(&failure.error, call) => attempts.record_failure(node, failure),
                 Err(failure) => return Err(attempts.finish::<C>(failure.error)),
             }
             if Instant::now() >= deadline {
@@ -233,11 +252,20 @@ impl Dispatcher {
             }
             let open = async {
                 let transport = self.transport_for(&node).await?;
-                self.connections.backup(&node, transport).await
+                let bearer = self.credentials().bearer();
+                match self.connections.backup(&node, transport, &bearer).await {
+                    Err(failure) if failure.error.is_denial() => {
+                        let replacement = self.credentials().after_denial(&bearer, failure.error);
+                        let bearer = replacement.map_err(Failure::response)?;
+                        Box::pin(self.connections.backup(&node, transport, &bearer)).await
+                    }
+                    result => result,
+                }
             };
             match tokio::time::timeout(attempt_timeout, open).await {
                 Ok(Ok(chunks)) => return Ok(chunks),
-                Ok(Err(failure)) => attempts.record(node, failure.error),
+                Ok(Err(failure)) if failure.error.is_denial() => return Err(failure.error),
+                Ok(Err(failure)) => attempts.record_failure(node, failure),
                 Err(_) => attempts.record(
                     node,
                     Error::new(Code::Timeout, format!("no response within {attempt_timeout:?}")),
@@ -245,6 +273,14 @@ impl Dispatcher {
             }
         }
         Err(attempts.give_up::<wire::ListRequest>(self.limit))
+    }
+
+    /// Returns the body of a GET of `path` from the first configured node, within the client's timeout.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn fetch(&self, path: &str, bearer: &Bearer) -> Result<bytes::Bytes, Error> {
+        let node = self.nodes().order_configured(Instant::now()).remove(0);
+        let body = tokio::time::timeout(self.limit, self.connections.rest().get(&node, bearer, path)).await;
+        body.map_err(|_| Error::new(Code::Timeout, format!("no response within {:?}", self.limit)))?
     }
 
     /// Returns the transport that reaches `node`, and records any member list received while detecting it.
@@ -263,11 +299,12 @@ impl Dispatcher {
     async fn attempt<C: Call>(
         &self,
         node: &Node,
+        bearer: &Bearer,
         call: &C,
         limit: Duration,
         deadline: Instant,
     ) -> Result<C::Reply, Failure> {
-        let result = self.send(node, call, limit, deadline).await;
+        let result = self.send(node, bearer, call, limit, deadline).await;
         let now = Instant::now();
         let mut nodes = self.nodes();
         match &result {
@@ -287,6 +324,7 @@ impl Dispatcher {
     async fn send<C: Call>(
         &self,
         node: &Node,
+        bearer: &Bearer,
         call: &C,
         limit: Duration,
         deadline: Instant,
@@ -298,7 +336,7 @@ impl Dispatcher {
         let transport = timeout_at(reached_by, self.transport_for(node)).await.unwrap_or_else(late)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let left = if call.is_idempotent() { left.min(per_attempt) } else { left };
-        self.connections.call(node, transport, call, left + call.server_wait()).await
+        self.connections.call(node, transport, bearer, call, left + call.server_wait()).await
     }
 
     fn next<C: Call>(&self, tried: &[Node]) -> Option<Node> {
@@ -321,40 +359,6 @@ async fn refresh_members(dispatcher: Weak<Dispatcher>) {
     }
 }
 
-impl AttemptLog {
-    fn record(&mut self, node: Node, error: Error) {
-        self.outcome_unknown |= !error.had_no_effect();
-        match self.errors.iter_mut().find(|(other, _)| *other == node) {
-            // Keep the earlier error, which is more informative.
-            Some(_) if error == connect_timed_out() => {}
-            Some((_, last)) => *last = error,
-            None => self.errors.push((node.clone(), error)),
-        }
-        self.tried.push(node);
-    }
-
-    fn next_round(&mut self) -> Duration {
-        self.tried.clear();
-        self.rounds += 1;
-        ROUND_BACKOFF.wait(self.rounds, &mut fastrand::Rng::new())
-    }
-
-    /// Returns `error` as the call's result, allowing for earlier attempts that may have taken effect.
-    fn finish<C: Call>(&self, error: Error) -> Error {
-        final_error(error, C::READ_ONLY, self.outcome_unknown)
-    }
-
-    fn give_up<C: Call>(&self, limit: Duration) -> Error {
-        let mut message = exhausted_message(limit);
-        for (at, (node, error)) in self.errors.iter().enumerate() {
-            let separator = if at == 0 { ": " } else { "; " };
-            write!(message, "{separator}{}: {error}", node.rest).expect("writing to a String cannot fail");
-        }
-        let code = self.errors.last().map_or(Code::Unavailable, |(_, error)| error.code());
-        self.finish::<C>(Error::new(code, message).no_effect(Some(true)).retryable(Some(true)))
-    }
-}
-
 /// The error for an attempt whose timeout elapsed before it connected. It does not imply that the node is down.
 fn connect_timed_out() -> Error {
     Error::new(Code::Unavailable, "timed out while connecting")
@@ -362,7 +366,8 @@ fn connect_timed_out() -> Error {
 
 /// Returns whether another attempt, on any node, is safe and may succeed.
 fn should_retry<C: Call>(error: &Error, call: &C) -> bool {
-    error.is_retryable() && (error.had_no_effect() || call.is_idempotent())
+    error.kind() == ErrorKind::Certificate
+        || (error.is_retryable() && (error.had_no_effect() || call.is_idempotent()))
 }
 
 /// Returns the timeout of one attempt at a call whose total timeout is `limit`.

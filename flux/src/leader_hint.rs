@@ -2,7 +2,9 @@
 //!
 //! Configured endpoints are never dropped, because the addresses that the cluster advertises may be unreachable from
 //! this client. The leader hint and the discovered members are added to them. A node that fails enters a cooldown,
-//! during which it is tried last.
+//! during which it is tried last. `trust` decides which of the advertised addresses are used.
+
+mod trust;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,6 +13,9 @@ use std::time::Duration;
 use proto::registry::v1 as wire;
 use tokio::time::Instant;
 
+pub(crate) use self::trust::Trust;
+#[cfg(feature = "cli")]
+pub(crate) use self::trust::is_loopback;
 use crate::Error;
 
 #[cfg(test)]
@@ -43,6 +48,7 @@ pub(crate) struct Nodes {
     /// The node that responded most recently. It is tried right after the leader.
     last: Option<Node>,
     cooldowns: HashMap<Node, Cooldown>,
+    trust: Trust,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +58,20 @@ struct Cooldown {
 }
 
 impl Node {
-    /// Parses an endpoint of the form `http://host:port` or `host:port`.
+    /// Parses an endpoint whose default scheme is `http`.
+    #[cfg(test)]
     pub(crate) fn parse(endpoint: &str) -> Result<Node, Error> {
-        let url = normalize(endpoint)?;
+        Node::parse_with_default(endpoint, "http")
+    }
+
+    /// Parses an endpoint of the form `http://host:port`, `https://host:port` or `host:port`.
+    pub(crate) fn parse_with_default(endpoint: &str, scheme: &str) -> Result<Node, Error> {
+        let url = normalize(endpoint, scheme)?;
         Ok(Node { grpc: Arc::clone(&url), rest: url })
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        self.grpc.starts_with("https:") || self.rest.starts_with("https:")
     }
 
     /// Returns `None` if `member` has no usable address.
@@ -65,14 +81,15 @@ impl Node {
 
     /// If one address is unusable, the other is used for both protocols. Returns `None` if both are unusable.
     pub(crate) fn from_urls(grpc: &str, rest: &str) -> Option<Node> {
-        let dialable = |url: &str| normalize(url).ok().filter(|url| !url.contains("//0.0.0.0:"));
+        let dialable = |url: &str| normalize(url, "http").ok().filter(|url| !url.contains("//0.0.0.0:"));
         let (grpc, rest) = (dialable(grpc), dialable(rest));
         Some(Node { grpc: grpc.clone().or_else(|| rest.clone())?, rest: rest.or(grpc)? })
     }
 
-    /// Returns whether the two share an address and are therefore the same node.
+    /// Returns whether the two share an address and are therefore the same node. The scheme may differ, because a port
+    /// accepts both during a migration.
     fn is(&self, other: &Node) -> bool {
-        self.grpc == other.grpc || self.rest == other.rest
+        authority(&self.grpc) == authority(&other.grpc) || authority(&self.rest) == authority(&other.rest)
     }
 }
 
@@ -80,7 +97,13 @@ impl Nodes {
     /// `configured` must not be empty, and is in order of preference.
     pub(crate) fn new(configured: Vec<Node>) -> Nodes {
         assert!(!configured.is_empty(), "a client has at least one endpoint");
-        Nodes { configured, learned: Vec::new(), leader: None, last: None, cooldowns: HashMap::new() }
+        let (learned, cooldowns, trust) = (Vec::new(), HashMap::new(), Trust::default());
+        Nodes { configured, learned, leader: None, last: None, cooldowns, trust }
+    }
+
+    /// Sets the rules for advertised addresses. The default is that of a client without TLS and without a token.
+    pub(crate) fn with_trust(self, trust: Trust) -> Nodes {
+        Nodes { trust, ..self }
     }
 
     /// Returns all nodes in the order to try: the leader, the last node that responded, the configured nodes, then the
@@ -116,7 +139,7 @@ impl Nodes {
 
     /// Sets the leader hint. The leader is tried first unless it is in cooldown.
     pub(crate) fn follow(&mut self, leader: &Node) {
-        self.leader = Some(self.prefer_configured(leader));
+        self.leader = self.address_of(leader).ok();
     }
 
     /// Starts or extends the cooldown of `node`.
@@ -128,7 +151,8 @@ impl Nodes {
 
     /// Replaces the discovered members. Configured nodes are kept.
     pub(crate) fn learn(&mut self, members: impl IntoIterator<Item = Node>) {
-        self.learned = members.into_iter().filter(|m| !self.configured.iter().any(|c| c.is(m))).collect();
+        let admitted = members.into_iter().filter_map(|member| self.address_of(&member).ok());
+        self.learned = admitted.filter(|node| !self.configured.contains(node)).collect();
         let Nodes { configured, learned, leader, .. } = self;
         self.cooldowns.retain(|node, _| {
             configured.contains(node) || learned.contains(node) || leader.as_ref() == Some(node)
@@ -140,9 +164,18 @@ impl Nodes {
         self.configured.len() + self.learned.len()
     }
 
-    /// Prefers the configured address of `node`, because the advertised one may be unreachable from this client.
-    fn prefer_configured(&self, node: &Node) -> Node {
-        self.configured.iter().find(|c| c.is(node)).unwrap_or(node).clone()
+    /// Returns the addresses at which to reach an advertised node, or the reason why it must not be contacted. Prefers the
+    /// configured address, because the advertised one may be unreachable from this client.
+    fn address_of(&self, node: &Node) -> Result<Node, &'static str> {
+        match self.configured.iter().find(|configured| configured.is(node)) {
+            Some(configured) => Ok(configured.clone()),
+            None => self.trust.admit(node),
+        }
+    }
+
+    /// Like [`Nodes::address_of`], for a call that addresses this one node.
+    pub(crate) fn direct_address_of(&self, node: &Node) -> Result<Node, &'static str> {
+        self.address_of(node).or_else(|_| self.trust.admit_with_upgrade(node))
     }
 
     fn ranked<'a>(&'a self, first: impl Iterator<Item = &'a Node>, turn: usize, now: Instant) -> Vec<Node> {
@@ -163,15 +196,21 @@ impl Nodes {
     }
 }
 
-/// Normalizes an endpoint to `http://host:port`. Strips `/api/v1/services`, which the original SDK's URLs included.
-fn normalize(endpoint: &str) -> Result<Arc<str>, Error> {
+/// Returns the `host:port` of a normalized URL.
+fn authority(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, authority)| authority)
+}
+
+/// Normalizes an endpoint to `scheme://host:port`. Strips `/api/v1/services`, which the original SDK's URLs included.
+fn normalize(endpoint: &str, default_scheme: &str) -> Result<Arc<str>, Error> {
     let endpoint = endpoint.trim();
     let invalid = |why: &str| Error::invalid(format!("{endpoint:?} is not a valid endpoint: {why}"));
-    let (scheme, rest) = endpoint.split_once("://").unwrap_or(("http", endpoint));
+    let (scheme, rest) = endpoint.split_once("://").unwrap_or((default_scheme, endpoint));
     let rest = rest.trim_end_matches('/');
     let authority = rest.strip_suffix("/api/v1/services").unwrap_or(rest);
-    if !scheme.eq_ignore_ascii_case("http") {
-        return Err(invalid("only http:// is supported"));
+    let scheme = scheme.to_ascii_lowercase();
+    if scheme != "http" && scheme != "https" {
+        return Err(invalid("only http:// and https:// are supported"));
     }
     match authority.parse::<http::uri::Authority>() {
         Ok(parsed) if parsed.host().is_empty() || parsed.as_str().contains('@') => {
@@ -180,7 +219,7 @@ fn normalize(endpoint: &str) -> Result<Arc<str>, Error> {
         Ok(parsed) if parsed.port_u16().is_none() && parsed.as_str() != parsed.host() => {
             Err(invalid("invalid port"))
         }
-        Ok(parsed) => Ok(format!("http://{parsed}").into()),
+        Ok(parsed) => Ok(format!("{scheme}://{parsed}").into()),
         Err(_) => Err(invalid("expected http://host:port")),
     }
 }

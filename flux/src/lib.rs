@@ -1,8 +1,8 @@
 //! The client SDK of the service registry. A service uses it to register itself, to discover other services, and to
 //! shut down without failing requests.
 //!
-//! The crate needs a [Tokio](tokio) runtime on Unix. It is not the `flux` crate on crates.io, so add it from a
-//! checkout with `cargo add --path CHECKOUT/flux`.
+//! The crate needs a [Tokio](tokio) runtime on Unix. It is not the `flux` crate on crates.io, so add it from its
+//! repository with `cargo add flux --git URL`.
 //!
 //! # Example
 //!
@@ -56,9 +56,10 @@
 //! | Take part in barriers | [`Client::participate`], [`Participant`] |
 //! | Look up instances | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
 //! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
-//! | Read past state | [`Client::history`], [`Client::list_at`] |
+//! | Read past state | [`Client::history`], [`Client::audited_history`], [`Client::list_at`] |
 //! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
 //! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
+//! | Manage tokens | [`Client::create_token`], [`Client::tokens`], [`Client::revoke_token`], [`Client::whoami`] |
 //! | Administer the cluster | [`Client::members`], [`Client::status`], [`Client::add_learner`], [`Client::backup`] |
 //!
 //! Calls return an [`Answer`], which holds the value and the catalog *revision* that it reflects. The revision
@@ -71,8 +72,22 @@
 //! the member list about every 30 s once it has created a registration, watch or pipeline. It never drops a configured
 //! endpoint. A call takes at most 5 s across all nodes, unless [`Builder::call_timeout`] sets another limit.
 //!
-//! The client prefers gRPC and falls back to REST where HTTP/2 is blocked. See [`Transport`]. It does not support TLS,
-//! and does not cache the catalog on disk.
+//! The client prefers gRPC and falls back to REST where HTTP/2 is blocked. See [`Transport`]. It does not cache the
+//! catalog on disk.
+//!
+//! # TLS and tokens
+//!
+//! ```no_run
+//! # fn example() -> Result<flux::Client, flux::Error> {
+//! flux::Client::builder(["https://10.0.0.1:8081"])
+//!     .ca_file("/etc/flux/ca.pem")
+//!     .token_file("/etc/flux/web.token")
+//!     .build()
+//! # }
+//! ```
+//!
+//! The files may be replaced while the client runs. A call that is denied, or that fails on a certificate, returns at
+//! once with an [`ErrorKind`]. A running registration, watch or participant logs the error once and keeps retrying.
 //!
 //! # Errors
 //!
@@ -103,8 +118,8 @@
 //!
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
-//! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier` and
-//! `settings`.
+//! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier`,
+//! `settings` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`].
 //!
@@ -116,12 +131,14 @@
 //! - `failpoints` compiles in the injected bugs that the project's fault tests must detect. Applications should not
 //!   enable it.
 
+mod access_failures;
 mod backoff;
 mod barrier;
 mod channel;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod client;
+mod credentials;
 mod env;
 mod error;
 mod failover;
@@ -144,8 +161,11 @@ mod write_options;
 
 pub use barrier::{Barrier, BarrierOutcome, BarrierReport, Budget, DEADLINE_DEFAULT, Unconfirmed};
 pub use channel::Channel;
-pub use client::{Backup, Builder, Client, ParticipantInfo, ParticipantState};
-pub use error::{Code, Error};
+pub use client::{
+    AuditedHistory, Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo,
+};
+pub use credentials::TokenFile;
+pub use error::{Code, Error, ErrorKind};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
 pub use participant::{Participant, Report};
 pub use pipeline::Pipeline;

@@ -45,6 +45,7 @@ pub(crate) enum Operation {
     Acknowledge,
     Barrier,
     Settings,
+    Tokens,
 }
 
 /// Measures one attempt.
@@ -128,6 +129,7 @@ impl Operation {
             Operation::Acknowledge => "acknowledge",
             Operation::Barrier => "barrier",
             Operation::Settings => "settings",
+            Operation::Tokens => "tokens",
         }
     }
 }

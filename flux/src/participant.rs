@@ -13,7 +13,9 @@ use tracing::{debug, info, warn};
 use wire::acknowledge_response::Result as Acknowledged;
 
 pub use self::report::Report;
-use crate::backoff::should_log;
+use crate::access_failures::AccessFailures;
+use crate::backoff::{Backoff, should_log};
+use crate::credentials::Bearer;
 use crate::failover::Dispatcher;
 use crate::{Code, Error};
 
@@ -38,6 +40,9 @@ const JOIN_WAIT: Duration = Duration::from_millis(1_500);
 
 /// The pause after a failed call.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause after an access error.
+const ACCESS_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(2) };
 
 /// How often to try joining a registry that has no barriers, to notice its upgrade.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(1);
@@ -85,8 +90,14 @@ impl Participant {
             stage: watch::Sender::new(Stage::Joining),
             leaving: CancellationToken::new(),
         });
-        let task =
-            Task { dispatcher: Arc::clone(&dispatcher), shared: Arc::clone(&shared), seq: 0, failures: 0 };
+        let task = Task {
+            dispatcher: Arc::clone(&dispatcher),
+            shared: Arc::clone(&shared),
+            seq: 0,
+            failures: 0,
+            bearer: Bearer::default(),
+            access_failures: AccessFailures::default(),
+        };
         tokio::spawn(task.run());
         Participant { dispatcher, _leave_on_drop: Arc::new(shared.leaving.clone().drop_guard()), shared }
     }
@@ -137,6 +148,10 @@ struct Task {
     seq: u64,
     /// Consecutive failures of any call.
     failures: u32,
+    /// The token that joined. Only its identity may acknowledge and leave, so it stays in use after a rotation until the
+    /// registry denies it.
+    bearer: Bearer,
+    access_failures: AccessFailures,
 }
 
 impl Task {
@@ -157,7 +172,8 @@ impl Task {
 
     async fn join(&mut self) {
         loop {
-            match self.dispatcher.call_with_timeout(self.shared.join.clone(), CALL_TIMEOUT).await {
+            self.bearer = self.dispatcher.credentials().bearer();
+            match self.dispatcher.call_as(&mut self.bearer, &self.shared.join, CALL_TIMEOUT).await {
                 Ok(_) => break,
                 Err(error) if error.code() == Code::Unimplemented => {
                     if self.shared.stage.send_replace(Stage::Unsupported) != Stage::Unsupported {
@@ -172,6 +188,7 @@ impl Task {
         }
         info!(id = self.shared.join.id, "joined the roster of deploy barriers");
         self.failures = 0;
+        self.access_failures.clear("participant");
         self.shared.stage.send_replace(Stage::Joined);
     }
 
@@ -185,11 +202,12 @@ impl Task {
             }
             next_allowed = next_allowed.max(now) + ACK_INTERVAL_MIN;
             let request = self.next_request(base_seq);
-            let result = self.dispatcher.call_with_timeout(request, CALL_TIMEOUT).await;
+            let result = self.dispatcher.call_as(&mut self.bearer, &request, CALL_TIMEOUT).await;
             base_seq = 0;
             match result.map(|answer| answer.value.result()) {
                 Ok(Acknowledged::Accepted) => {
                     (base_seq, self.failures) = (self.seq, 0);
+                    self.access_failures.clear("participant");
                     let _ = timeout(KEEPALIVE_INTERVAL, self.changes()).await;
                 }
                 Ok(Acknowledged::SendAll | Acknowledged::Unspecified) => {}
@@ -217,13 +235,18 @@ impl Task {
 
     async fn failed(&mut self, what: &str, error: &Error) {
         self.failures += 1;
+        if error.is_access_error() {
+            self.access_failures.log("participant", error);
+            let pause = ACCESS_RETRY.wait(self.failures, &mut fastrand::Rng::new());
+            return sleep(pause).await;
+        }
         if should_log(self.failures) {
             warn!(failures = self.failures, %error, "{what}");
         }
         sleep(if error.is_retryable() { RETRY_PAUSE } else { UNSUPPORTED_PAUSE }).await;
     }
 
-    async fn leave(&self) {
+    async fn leave(&mut self) {
         let limit = match *self.shared.stage.borrow() {
             Stage::Unsupported => return,
             Stage::Joined if self.failures == 0 => LEAVE_TIMEOUT,
@@ -231,7 +254,7 @@ impl Task {
         };
         let wire::JoinRequest { id, name, .. } = self.shared.join.clone();
         let request = wire::LeaveRequest { id, by: name, why: "shut down".to_owned() };
-        match self.dispatcher.call_with_timeout(request, limit).await {
+        match self.dispatcher.call_as(&mut self.bearer, &request, limit).await {
             Ok(_) => debug!("left the roster of deploy barriers"),
             Err(error) => {
                 warn!(%error, "failed to leave the roster; barriers wait until this participant is lost")

@@ -10,7 +10,7 @@ pub enum Transport {
     /// again.
     #[default]
     Auto,
-    /// Uses only gRPC over cleartext HTTP/2.
+    /// Uses only gRPC.
     Grpc,
     /// Uses only REST over HTTP/1.1. Watches use long polling, with the same guarantees. A
     /// [`Pipeline`](crate::Pipeline) does not work over REST.

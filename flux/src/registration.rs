@@ -51,7 +51,8 @@ impl Default for ShutdownOptions {
 /// Keeps an instance registered. Created by [`Client::register`](crate::Client::register).
 ///
 /// A background task sends a heartbeat every third of the TTL and retries failures indefinitely. If the lease is lost,
-/// it registers the instance again, with a jittered backoff of at most 5 s.
+/// it registers the instance again, with a jittered backoff of at most 5 s. It logs an
+/// [access error](crate::ErrorKind) once, and recovers when the token file or the certificates are fixed.
 ///
 /// Heartbeats and the deregistration carry the fencing token [`Instance::reg_rev`]. If another process has registered
 /// the same id with a different URL in the meantime, its record is left alone and the state stays

@@ -12,6 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use crate::Code;
+use crate::access_failures::AccessFailures;
 use crate::failover::Dispatcher;
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
@@ -23,7 +24,7 @@ const POLL_GAP: Duration = Duration::from_millis(20);
 /// The pause after a failed poll.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// How often a registry without settings is polled, to notice its upgrade.
+/// How often a registry that has no settings or denies access is polled, to notice a change.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(2);
 
 /// The settings of one service.
@@ -105,6 +106,7 @@ impl SettingsWatch {
 async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
+    let mut access_failures = AccessFailures::default();
     loop {
         let next = Instant::now() + POLL_GAP;
         let request = match &held {
@@ -116,6 +118,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
         };
         match dispatcher.call(request).await {
             Ok(answer) => {
+                access_failures.clear("settings");
                 let revision = answer.value.settings_revision;
                 if held
                     .as_ref()
@@ -125,6 +128,10 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
                     held = Some((answer.cluster_id, revision));
                 }
                 sleep_until(next).await;
+            }
+            Err(error) if error.is_access_error() => {
+                access_failures.log("settings", &error);
+                sleep(UNSUPPORTED_PAUSE).await;
             }
             Err(error) => {
                 debug!(%error, "failed to read the service settings");

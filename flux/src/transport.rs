@@ -5,6 +5,7 @@
 //! over REST is probed over gRPC in the background until gRPC works again.
 
 pub(crate) mod call;
+pub(crate) mod connector;
 pub(crate) mod grpc;
 pub(crate) mod rest;
 pub(crate) mod rest_request;
@@ -18,9 +19,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use proto::registry::v1 as wire;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::call::Call;
+use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
 use crate::leader_hint::Node;
 use crate::metrics::Metrics;
@@ -67,7 +69,8 @@ pub(crate) struct Connections {
     grpc: grpc::Grpc,
     rest: rest::Rest,
     cache: Mutex<TransportCache>,
-    metrics: Metrics,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) metrics: Metrics,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +94,11 @@ impl Failure {
         Failure { error, reached: false, unknown_call: false, leader: None }
     }
 
+    /// A failure that the registry reported, without a leader hint.
+    pub(crate) fn response(error: Error) -> Failure {
+        Failure { error, reached: true, unknown_call: false, leader: None }
+    }
+
     /// The failure of an optional call on a node that is too old to have it.
     fn unsupported() -> Failure {
         let error =
@@ -104,12 +112,17 @@ impl Failure {
 }
 
 impl Connections {
-    pub(crate) fn new(choice: Transport, metrics: Metrics) -> Arc<Connections> {
+    pub(crate) fn new(
+        choice: Transport,
+        credentials: Arc<Credentials>,
+        metrics: Metrics,
+    ) -> Arc<Connections> {
         Arc::new(Connections {
             choice,
-            grpc: grpc::Grpc::default(),
-            rest: rest::Rest::new(),
+            grpc: grpc::Grpc::new(credentials.tls.clone()),
+            rest: rest::Rest::new(credentials.tls.clone()),
             cache: Mutex::default(),
+            credentials,
             metrics,
         })
     }
@@ -139,14 +152,15 @@ impl Connections {
         &self,
         node: &Node,
         transport: Transport,
+        bearer: &Bearer,
         call: &C,
         limit: Duration,
     ) -> Result<C::Reply, Failure> {
         let timer = self.metrics.call(C::OPERATION, transport);
         let attempt = async {
             match transport {
-                Transport::Rest => self.rest.call(node, call).await,
-                _ => self.grpc.call(node, call, limit).await,
+                Transport::Rest => self.rest.call(node, bearer, call).await,
+                _ => self.grpc.call(node, bearer, call, limit).await,
             }
         };
         let result = timeout(limit, attempt).await.unwrap_or_else(|_| Err(Failure::timed_out(limit)));
@@ -161,10 +175,15 @@ impl Connections {
     }
 
     /// Opens a backup stream on `node`.
-    pub(crate) async fn backup(&self, node: &Node, transport: Transport) -> Result<ByteStream, Failure> {
+    pub(crate) async fn backup(
+        &self,
+        node: &Node,
+        transport: Transport,
+        bearer: &Bearer,
+    ) -> Result<ByteStream, Failure> {
         match transport {
-            Transport::Rest => self.rest.backup(node).await,
-            _ => self.grpc.backup(node).await,
+            Transport::Rest => self.rest.backup(node, bearer).await,
+            _ => self.grpc.backup(node, bearer).await,
         }
     }
 
@@ -175,6 +194,7 @@ impl Connections {
     }
 
     async fn detect(self: &Arc<Self>, node: &Node) -> Result<Detection, Failure> {
+        let started = Instant::now();
         let (grpc, rest) = match self.choice {
             Transport::Auto => self.probe_both(node).await,
             Transport::Grpc => (Some(self.probe_grpc(node).await), None),
@@ -191,6 +211,13 @@ impl Connections {
             }
             (grpc, rest) => {
                 self.grpc.forget(node);
+                // A rejected certificate fails quickly. After a timeout, a diagnosis would only add another.
+                if started.elapsed() < PROBE_TIMEOUT
+                    && let Some(tls) = &self.credentials.tls
+                    && let Some(error) = Box::pin(tls.diagnose(&node.rest)).await
+                {
+                    return Err(Failure::no_response(error));
+                }
                 let errors = [grpc, rest].into_iter().flatten().filter_map(Result::err);
                 return Err(Failure::no_response(unreachable(errors)));
             }
@@ -213,11 +240,11 @@ impl Connections {
     }
 
     async fn probe_grpc(&self, node: &Node) -> ProbeResult {
-        run_probe(self.grpc.call(node, &call::Members, PROBE_TIMEOUT)).await
+        run_probe(self.grpc.call(node, &self.credentials.bearer(), &call::Members, PROBE_TIMEOUT)).await
     }
 
     async fn probe_rest(&self, node: &Node) -> ProbeResult {
-        run_probe(self.rest.call(node, &call::Members)).await
+        run_probe(self.rest.call(node, &self.credentials.bearer(), &call::Members)).await
     }
 
     /// Starts a background gRPC probe of `node`, unless one is running.

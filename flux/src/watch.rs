@@ -21,11 +21,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info, warn};
 
 use self::cursor::{Action, Cursor};
+use crate::access_failures::AccessFailures;
 use crate::backoff::{Backoff, should_log};
+use crate::credentials::Bearer;
 use crate::failover::{Dispatcher, is_exhausted, leader_of};
 use crate::leader_hint::Node;
 use crate::transport::{Failure, STREAM_IDLE_TIMEOUT, grpc};
-use crate::{Participant, Transport, Update, participant};
+use crate::{Error, Participant, Transport, Update, participant};
 
 /// How long a REST poll waits for changes. It matches the progress interval of a gRPC stream.
 const POLL_WAIT: Duration = Duration::from_secs(1);
@@ -71,10 +73,14 @@ pub struct WatchStatus {
 ///
 /// A watch never fails. While no node is reachable, it keeps reconnecting and delivers nothing, so the application
 /// keeps its last known instances. Use [`Watch::status`] to detect this. Drop the watch to stop it.
+///
+/// The same holds while the registry denies access: see [`Watch::access_error`]. When the token file changes, the watch
+/// reconnects with the new token. A watch of all services then delivers a reset, because the tokens' grants may differ.
 #[derive(Debug)]
 pub struct Watch {
     updates: mpsc::Receiver<Update>,
     status: watch::Receiver<WatchStatus>,
+    access_error: watch::Receiver<Option<Error>>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -95,6 +101,11 @@ impl Watch {
         self.status.clone()
     }
 
+    /// Returns a receiver for the last [access error](crate::ErrorKind). It holds `None` again once the watch is connected.
+    pub fn access_error(&self) -> watch::Receiver<Option<Error>> {
+        self.access_error.clone()
+    }
+
     /// Starts watching `service`, or all services if it is empty.
     pub(crate) fn begin(
         dispatcher: Arc<Dispatcher>,
@@ -112,6 +123,7 @@ impl Watch {
         });
         let watch_task = WatchTask {
             service: service.to_owned(),
+            bearer: dispatcher.credentials().bearer(),
             dispatcher,
             cursor: Cursor::default(),
             updates,
@@ -119,9 +131,12 @@ impl Watch {
             last_leaderless_move: None,
             tried: Vec::new(),
             participant,
+            access_error: watch::Sender::new(None),
+            access_failures: AccessFailures::default(),
         };
+        let access_error = watch_task.access_error.subscribe();
         let task = AbortOnDropHandle::new(tokio::spawn(watch_task.run()));
-        Watch { updates: incoming, status: seen, _task: task }
+        Watch { updates: incoming, status: seen, access_error, _task: task }
     }
 }
 
@@ -146,6 +161,10 @@ struct WatchTask {
     tried: Vec<Node>,
     /// The participant that acknowledges the updates.
     participant: Option<Arc<participant::Shared>>,
+    /// The token of the current or most recent stream.
+    bearer: Bearer,
+    access_error: watch::Sender<Option<Error>>,
+    access_failures: AccessFailures,
 }
 
 /// The reason that a stream ended.
@@ -156,6 +175,8 @@ struct Disconnect {
     unreachable: bool,
     /// Whether to reconnect to the same node.
     stay: bool,
+    /// Set if the cause is an access error.
+    access_error: Option<Error>,
 }
 
 /// Streams run until they are disconnected, so there is no success value.
@@ -196,6 +217,10 @@ impl WatchTask {
         if !disconnect.stay {
             self.tried.push(node.clone());
         }
+        if let Some(error) = disconnect.access_error.clone() {
+            self.report_access_error(error);
+            return was_connected;
+        }
         let (service, node, why, failures) = (&self.service, &node.rest, &disconnect.why, failures + 1);
         if was_connected {
             info!(service, %node, why, "watch interrupted");
@@ -207,7 +232,28 @@ impl WatchTask {
         was_connected
     }
 
+    /// Reports an access error, unless the token file already has another token to try.
+    fn report_access_error(&mut self, error: Error) {
+        let error = if error.is_denial() {
+            self.dispatcher.credentials().after_denial(&self.bearer, error).err()
+        } else {
+            Some(error)
+        };
+        if let Some(error) = error {
+            self.access_failures.log("watch", &error);
+            self.access_error.send_if_modified(|last| {
+                last.replace(error.clone()).is_none_or(|last| last.kind() != error.kind())
+            });
+        }
+    }
+
     async fn follow(&mut self, node: &Node) -> StreamResult {
+        let bearer = self.dispatcher.credentials().bearer();
+        // The new token may read other services than the old one.
+        if bearer != self.bearer && self.service.is_empty() {
+            self.cursor.request_snapshot();
+        }
+        self.bearer = bearer;
         self.status.send_modify(|status| status.endpoint = node.rest.to_string());
         let transport = self.dispatcher.transport_for(node).await?;
         let endpoint = if transport == Transport::Rest { &node.rest } else { &node.grpc };
@@ -223,7 +269,8 @@ impl WatchTask {
 
     async fn open(&mut self, node: &Node) -> StreamResult {
         let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
-        let opening = timeout(STREAM_IDLE_TIMEOUT, self.dispatcher.connections.grpc().watch(node, open));
+        let opening =
+            timeout(STREAM_IDLE_TIMEOUT, self.dispatcher.connections.grpc().watch(node, &self.bearer, open));
         let stream = opening.await.map_err(|_| Disconnect::node("the node is not responding"))??;
         self.read(stream).await
     }
@@ -253,7 +300,8 @@ impl WatchTask {
             let next = tokio::time::Instant::now() + POLL_GAP;
             let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
             let held = open.after_revision;
-            let messages = self.dispatcher.connections.rest().poll(node, &open, POLL_WAIT).await?;
+            let messages =
+                self.dispatcher.connections.rest().poll(node, &self.bearer, &open, POLL_WAIT).await?;
             _connected.get_or_insert_with(|| self.connected(Transport::Rest));
             for message in messages {
                 self.take(message).await?;
@@ -261,11 +309,7 @@ impl WatchTask {
             // The protocol is normally cached. A failed call clears it and stops the background probe, so detect it
             // again here.
             if self.dispatcher.transport_for(node).await? == Transport::Grpc {
-                return Err(Disconnect {
-                    why: "gRPC is reachable again".into(),
-                    unreachable: false,
-                    stay: true,
-                });
+                return Err(Disconnect::reopen("gRPC is reachable again"));
             }
             if self.cursor.revision() == held {
                 sleep_until(next).await;
@@ -286,10 +330,16 @@ impl WatchTask {
             }
             self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
         }
+        if self.dispatcher.credentials().has_rotated(&self.bearer) {
+            return Err(Disconnect::reopen("the token has changed"));
+        }
         self.check_leader_contact(Duration::from_millis(header.age_ms))
     }
 
-    fn record_contact(&self, header: &wire::ResponseHeader) {
+    fn record_contact(&mut self, header: &wire::ResponseHeader) {
+        if self.access_failures.clear("watch") {
+            self.access_error.send_replace(None);
+        }
         if let Some(leader) = leader_of(header) {
             self.dispatcher.nodes().follow(&leader);
         }
@@ -340,15 +390,24 @@ impl Drop for WatchTask {
 
 impl Disconnect {
     fn stream(why: impl Into<String>) -> Disconnect {
-        Disconnect { why: why.into(), unreachable: false, stay: false }
+        Disconnect { why: why.into(), unreachable: false, stay: false, access_error: None }
+    }
+
+    fn reopen(why: &str) -> Disconnect {
+        Disconnect { stay: true, ..Disconnect::stream(why) }
     }
 
     fn refused(failure: &Failure) -> Disconnect {
-        Disconnect { why: failure.error.to_string(), unreachable: !failure.reached, stay: false }
+        let access_error = failure.error.is_access_error().then(|| failure.error.clone());
+        Disconnect {
+            unreachable: !failure.reached,
+            access_error,
+            ..Disconnect::stream(failure.error.to_string())
+        }
     }
 
     fn node(why: impl Into<String>) -> Disconnect {
-        Disconnect { why: why.into(), unreachable: true, stay: false }
+        Disconnect { unreachable: true, ..Disconnect::stream(why) }
     }
 }
 

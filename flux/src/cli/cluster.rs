@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::output::MemberStatus;
-use super::{CliError, Session, client};
+use super::{CliError, Session};
 use crate::{Answer, Client, Code, Error, Member, NodeStatus, Role};
 
 /// A node that does not return its status within this time is shown as unreachable.
@@ -102,8 +102,15 @@ async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     let answer = members(session).await?;
     let statuses = fetch_statuses(session, answer.value).await;
     session.print(&session.output.cluster(&answer.cluster_id, &statuses))?;
+    // These nodes may be healthy: this client may not ask them, or does not trust them.
+    let errors = statuses.iter().filter_map(|status| status.status.as_ref().err());
+    let mut refusals = errors.filter(|error| error.code() == Code::InvalidArgument);
     if statuses.iter().any(is_leader) {
+        refusals.for_each(|error| session.log(&format!("warning: {error}")));
         return Ok(());
+    }
+    if let Some(error) = refusals.next() {
+        return Err(CliError::call("cannot read the status of every node", error.clone()));
     }
     // The leader may be healthy but unreachable from this machine.
     let silent = |status: &&MemberStatus| status.member.role == Role::Leader && status.status.is_err();
@@ -335,7 +342,7 @@ async fn identify_new_node(session: &mut Session<'_>, url: &str) -> Result<Membe
     let what = || format!("cannot identify the new node at {url}");
     let hint = "start the node with an unused id: `registry-node --id NEW --dir DIR --join HOST:PEER_PORT`";
     let ask = async {
-        let answer = client(std::slice::from_ref(&url.to_owned()), session.timeout)?.status().await?;
+        let answer = session.client_at(url, session.timeout)?.status().await?;
         Ok::<_, Error>(answer)
     };
     let answer = ask.await.map_err(|error| CliError::Call { what: what(), error, hint: hint.to_owned() })?;
@@ -390,12 +397,12 @@ fn is_leader(status: &MemberStatus) -> bool {
 
 async fn fetch_statuses(session: &Session<'_>, members: Vec<Member>) -> Vec<MemberStatus> {
     let timeout = STATUS_TIMEOUT_MAX.min(session.timeout);
-    join_all(members.into_iter().map(|member| fetch_status(member, timeout))).await
+    join_all(members.into_iter().map(|member| fetch_status(&session.client, member, timeout))).await
 }
 
 /// Fetches one node's own status.
-async fn fetch_status(member: Member, timeout: Duration) -> MemberStatus {
-    let status = match client(std::slice::from_ref(&member.rest), timeout) {
+async fn fetch_status(client: &Client, member: Member, timeout: Duration) -> MemberStatus {
+    let status = match client.for_member(&member, timeout) {
         Ok(client) => client.status().await.map(|answer| (answer.value, answer.revision)),
         Err(error) => Err(error),
     };

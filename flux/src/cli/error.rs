@@ -1,6 +1,6 @@
 //! Command errors, with their messages, hints and exit codes.
 
-use crate::{Code, Error};
+use crate::{Code, Error, ErrorKind};
 
 /// The failure of a command. `what` describes the failure and `hint` suggests a remedy.
 pub(super) enum CliError {
@@ -42,7 +42,11 @@ impl CliError {
                 } else {
                     " (the change may have been applied; check before retrying)"
                 };
-                (code, format!("{what}: {error}{doubt}"), if hint.is_empty() { usual } else { hint })
+                let message = format!("{what}: {error}{doubt}");
+                match access_hint(error.kind()) {
+                    Some(hint) => (5, message, hint.to_owned()),
+                    None => (code, message, if hint.is_empty() { usual } else { hint }),
+                }
             }
             CliError::Usage { what, hint } => (2, what, hint),
             CliError::NotFound { what, hint } => (3, what, hint),
@@ -60,6 +64,22 @@ impl CliError {
             CliError::Exit(code) => (code, String::new(), String::new()),
             CliError::Other(what) => (1, what, String::new()),
         }
+    }
+}
+
+/// Returns the hint for an access error. It replaces a command's own hint, which assumes another cause.
+fn access_hint(kind: ErrorKind) -> Option<&'static str> {
+    match kind {
+        ErrorKind::Unauthenticated => Some(
+            "give a valid token with --token-file or --token, or set REGISTRY_TOKEN_FILE or REGISTRY_TOKEN",
+        ),
+        ErrorKind::PermissionDenied => Some(
+            "`registryctl whoami` shows your grants; an administrator creates tokens with `registryctl token create`",
+        ),
+        ErrorKind::Certificate => Some(
+            "--ca-file or REGISTRY_CA_FILE names the registry's CA, and --cert-file and --key-file a client certificate",
+        ),
+        ErrorKind::Other => None,
     }
 }
 

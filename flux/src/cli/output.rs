@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::SystemTime;
 
 use super::console::{printable, printable_json};
 use crate::{
-    Answer, Change, Error, Event, EventKind, History, Instance, Member, NodeStatus, ServiceSummary, Status,
-    Update,
+    Answer, AuditedHistory, Change, Error, Event, EventKind, Instance, Member, NodeStatus, ServiceSummary,
+    Status, Update,
 };
 use proto::backup::Summary;
 use serde_json::{Value, json};
@@ -51,6 +52,33 @@ impl Output {
         table(&INSTANCE_HEADER, vec![instance_row(&answer.value)])
     }
 
+    /// Formats one instance with all its fields.
+    pub(super) fn details(&self, answer: &Answer<Instance>) -> String {
+        if self.json {
+            return self.instance(answer);
+        }
+        let instance = answer.value.clone();
+        let fields = [
+            ("id", instance.id),
+            ("service", instance.service),
+            ("status", instance.status.as_str().to_owned()),
+            ("url", instance.url),
+            ("host", instance.host),
+            ("port", instance.port.to_string()),
+            ("health_path", instance.health_path),
+            ("ttl", humantime::format_duration(instance.ttl).to_string()),
+            ("weight", instance.weight.to_string()),
+            ("zone", instance.zone),
+            ("version", instance.version),
+            ("reg_rev", instance.reg_rev.to_string()),
+            ("mod_rev", instance.mod_rev.to_string()),
+        ];
+        let tags = instance.tags.into_iter().map(|tag| ("tag", tag));
+        let metadata = instance.metadata.into_iter().map(|(key, value)| ("meta", format!("{key}={value}")));
+        let rows = fields.into_iter().chain(tags).chain(metadata);
+        table(&["FIELD", "VALUE"], rows.map(|(field, value)| vec![field.to_owned(), value]).collect())
+    }
+
     /// Formats the instance registered by `register --keep`.
     pub(super) fn kept(&self, instance: &Instance) -> String {
         if self.json {
@@ -69,15 +97,16 @@ impl Output {
         )
     }
 
-    pub(super) fn history(&self, answer: &Answer<History>) -> String {
-        let history = &answer.value;
+    pub(super) fn history(&self, answer: &Answer<AuditedHistory>) -> String {
+        let (audited, history) = (&answer.value, &answer.value.history);
         if self.json {
             return line(&json!({
                 "revision": answer.revision, "compact_revision": history.compact_revision,
                 "more": history.more, "instance": history.instance,
-                "changes": history.changes.iter().map(change_json).collect::<Vec<_>>(),
+                "changes": history.changes.iter().map(|c| change_json(c, audited.identity(c))).collect::<Vec<_>>(),
             }));
         }
+        let has_identities = history.changes.iter().any(|change| audited.identity(change).is_some());
         let row = |change: &Change| {
             let what = match change.previous {
                 Some(_) => {
@@ -91,16 +120,14 @@ impl Output {
                 ),
             };
             let revision = change.revision.to_string();
-            vec![
-                revision,
-                time(change.at_ms),
-                change_label(change).to_owned(),
-                what,
-                change.by.clone(),
-                change.why.clone(),
-            ]
+            let mut row = vec![revision, time(change.at_ms), change_label(change).to_owned(), what];
+            row.extend(has_identities.then(|| audited.identity(change).unwrap_or_default().to_owned()));
+            row.extend([change.by.clone(), change.why.clone()]);
+            row
         };
-        table(&["REVISION", "TIME", "CHANGE", "WHAT", "BY", "WHY"], history.changes.iter().map(row).collect())
+        let mut header = vec!["REVISION", "TIME", "CHANGE", "WHAT", "IDENTITY", "BY", "WHY"];
+        header.retain(|column| has_identities || *column != "IDENTITY");
+        table(&header, history.changes.iter().map(row).collect())
     }
 
     /// Formats a backup summary, and its records if they are given.
@@ -275,17 +302,22 @@ fn differences(change: &Change) -> Vec<(String, String)> {
         .collect()
 }
 
-fn change_json(change: &Change) -> Value {
+fn change_json(change: &Change, identity: Option<&str>) -> Value {
     let changed = change.previous.iter().flat_map(|_| differences(change)).map(|(name, _)| name);
     json!({
         "revision": change.revision, "type": kind(change.kind).to_ascii_lowercase(), "at_ms": change.at_ms,
         "by": change.by, "why": change.why, "instance": change.instance, "previous": change.previous,
-        "changed": changed.collect::<Vec<_>>(),
+        "changed": changed.collect::<Vec<_>>(), "identity": identity,
     })
 }
 
+/// Returns a time as Unix time in milliseconds.
+pub(super) fn unix_ms(at: SystemTime) -> u64 {
+    at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
 /// Formats a Unix time in milliseconds as RFC 3339 in UTC, to the second.
-fn time(at_ms: u64) -> String {
+pub(super) fn time(at_ms: u64) -> String {
     let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_millis(at_ms));
     // RFC 3339 cannot represent years after 9999.
     let representable = at.filter(|_| at_ms < 253_402_300_800_000);

@@ -1,12 +1,14 @@
-//! The read-only commands: `services`, `instances`, `history` and `watch`.
+//! The read-only commands: `services`, `instances`, `get`, `history` and `watch`.
 
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::instance_flags::StatusName;
+use super::write::not_registered;
 use super::{CliError, Session};
-use crate::Update;
+use crate::{Code, Instance, Status, Update};
 
 /// How often a disconnected watch prints a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,6 +22,27 @@ pub(super) struct Instances {
     /// List the instances as of this revision, if the node still has it.
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     at: Option<u64>,
+    /// List only instances with this tag. If repeated, they must have all the tags.
+    #[arg(long = "tag", value_name = "TAG", value_parser = NonEmptyStringValueParser::new())]
+    tags: Vec<String>,
+    /// List only instances of this version.
+    #[arg(long)]
+    version: Option<String>,
+    /// List only instances in this zone.
+    #[arg(long)]
+    zone: Option<String>,
+    /// List only instances with this status.
+    #[arg(long, value_enum, ignore_case = true)]
+    status: Option<StatusName>,
+}
+
+impl Instances {
+    fn selects(&self, instance: &Instance) -> bool {
+        self.tags.iter().all(|tag| instance.tags.contains(tag))
+            && self.version.as_ref().is_none_or(|version| *version == instance.version)
+            && self.zone.as_ref().is_none_or(|zone| *zone == instance.zone)
+            && self.status.is_none_or(|status| Status::from(status) == instance.status)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -43,7 +66,7 @@ pub(super) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
         None => session.client.list(service).await,
         Some(revision) => session.client.list_at(service, revision).await,
     };
-    let answer = answer.map_err(|error| CliError::call("cannot list instances", error))?;
+    let mut answer = answer.map_err(|error| CliError::call("cannot list instances", error))?;
     if let (Some(service), true) = (&what.service, answer.value.is_empty()) {
         let hint = "list the registered services with `registryctl services`".to_owned();
         let when =
@@ -51,15 +74,24 @@ pub(super) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
         let what = format!("no instance of service {service:?} {when}");
         return Err(CliError::NotFound { what, hint });
     }
+    answer.value.retain(|instance| what.selects(instance));
     session.print(&session.output.instances(&answer))
+}
+
+pub(super) async fn get(session: &mut Session<'_>, id: &str) -> Result<(), CliError> {
+    let answer = session.client.get(id).await.map_err(|error| match error.code() {
+        Code::NotFound => not_registered(id),
+        _ => CliError::call(format!("cannot get {id:?}"), error),
+    })?;
+    session.print(&session.output.details(&answer))
 }
 
 pub(super) async fn history(session: &mut Session<'_>, what: &History) -> Result<(), CliError> {
     let History { instance, limit } = what;
-    let answer = session.client.history(instance, *limit).await;
+    let answer = session.client.audited_history(instance, *limit).await;
     let answer =
         answer.map_err(|error| CliError::call(format!("cannot show the history of {instance:?}"), error))?;
-    let crate::History { instance: now, changes, more, compact_revision } = &answer.value;
+    let crate::History { instance: now, changes, more, compact_revision } = &answer.value.history;
     if now.is_none() && changes.is_empty() {
         let what =
             format!("{instance:?} is not registered and has no history since revision {compact_revision}");
@@ -80,16 +112,28 @@ pub(super) async fn history(session: &mut Session<'_>, what: &History) -> Result
 
 pub(super) async fn watch(session: &mut Session<'_>, service: &str) -> Result<(), CliError> {
     let mut watch = session.client.watch(Some(service));
-    let status = watch.status();
+    let (status, mut access_error) = (watch.status(), watch.access_error());
     let stop = session.stop.clone();
     let mut first = true;
     loop {
+        let has_access = access_error.borrow().is_none();
         tokio::select! {
             update = watch.next() => {
                 session.print(&session.output.update(&update, first))?;
                 first &= matches!(update, Update::Progress { .. });
             }
-            () = tokio::time::sleep(WARNING_INTERVAL) => {
+            Ok(()) = access_error.changed() => {
+                let Some(error) = access_error.borrow_and_update().clone() else { continue };
+                // The watch has tried one node. A call tries all, so it shows whether the watch can ever start.
+                if first
+                    && let Err(error) = session.client.list_stale(Some(service)).await
+                    && error.is_access_error()
+                {
+                    return Err(CliError::call(format!("cannot watch {service:?}"), error));
+                }
+                session.log(&format!("no access, retrying: {error}"));
+            }
+            () = tokio::time::sleep(WARNING_INTERVAL), if has_access => {
                 let endpoint = status.borrow().endpoint.clone();
                 session.log(&format!("no node is responding, retrying (last tried {endpoint})"));
             }

@@ -6,13 +6,13 @@ mod address;
 mod child;
 mod health;
 mod replica;
-mod systemd;
 
 use std::ffi::OsString;
 use std::pin::pin;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use flux_runtime::systemd;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::replica::{NotReady, Replica};
@@ -55,6 +55,10 @@ pub(super) struct Run {
     /// The time between SIGTERM and SIGKILL.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     grace: Duration,
+    /// Give the program registryctl's token and client certificate, in the REGISTRY_* variables. By default these
+    /// variables are removed from its environment.
+    #[arg(long)]
+    pass_credentials: bool,
     /// The program and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -127,6 +131,18 @@ impl Run {
 }
 
 pub(super) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliError> {
+    // The watchdog shares the supervisor's task, so it falls silent if that task blocks.
+    let watchdog = async {
+        systemd::run_watchdog(|| std::future::ready(())).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        result = Box::pin(supervise(session, flags)) => result,
+        never = watchdog => never,
+    }
+}
+
+async fn supervise(session: &Session<'_>, flags: &Run) -> Result<(), CliError> {
     // A SIGHUP stays pending in this stream until the start or replacement in progress has ended.
     let mut hangups = signal(SignalKind::hangup())
         .map_err(|error| CliError::Other(format!("cannot handle SIGHUP: {error}")))?;

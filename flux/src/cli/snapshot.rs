@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use prost::Message;
-use proto::backup::{self, Summary};
+use proto::backup::{self, Extras, Summary};
 use proto::registry::v1 as wire;
 use tokio::time::{Duration, Instant};
 use wire::restore_request::Mode;
@@ -20,6 +20,9 @@ use crate::{Code, Instance, SettingsChange};
 /// The size limits of one restore request, well below the registry's own limits.
 const BATCH_BYTES: usize = 128 << 10;
 const BATCH_RECORDS: usize = 512;
+
+/// The number of tokens in one restore request. Each has at most 9 KiB.
+const BATCH_TOKENS: usize = 16;
 
 /// The minimum interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -39,7 +42,7 @@ pub(super) enum Command {
         /// Backup file.
         file: PathBuf,
     },
-    /// Register the instances in a backup file, and restore its service settings.
+    /// Register the instances in a backup file, and restore its service settings and tokens.
     ///
     /// The catalog must be empty unless --keep or --replace is given. Each record keeps its actor and reason, and gets
     /// a new lease. Services that are still running register again by themselves.
@@ -63,13 +66,21 @@ pub(super) struct Restore {
     /// Confirm that --replace may deregister instances.
     #[arg(long, requires = "replace")]
     yes: bool,
+    /// Do not restore the tokens in the file. A cluster without authentication needs this.
+    #[arg(long)]
+    skip_tokens: bool,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
     match command {
         Command::Save { file, force } => save(session, file, *force).await,
         Command::Inspect { file } => {
-            let (summary, records, _) = read(file)?;
+            let (summary, records, extras) = read(file)?;
+            let names: Vec<&str> =
+                extras.tokens.iter().flat_map(|token| &token.info).map(|info| &*info.name).collect();
+            if !names.is_empty() {
+                session.log(&format!("the backup has the tokens {}", names.join(", ")));
+            }
             let records: Vec<Instance> = records.into_iter().map(Into::into).collect();
             session.print(&session.output.backup(&file.display().to_string(), &summary, Some(&records)))
         }
@@ -133,7 +144,7 @@ impl Drop for TempFile {
 }
 
 /// Reads and verifies a whole backup file.
-fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Vec<wire::ServiceSettings>), CliError> {
+fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), CliError> {
     let cannot = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
     let hint = "the file is unusable; take a new backup or restore an older one".to_owned();
     let input = match File::open(file) {
@@ -145,20 +156,24 @@ fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Vec<wire::ServiceS
         Err(error) => return Err(CliError::Other(cannot(&error))),
     };
     let mut records = Vec::new();
-    match backup::read_with_settings(input, |record| records.push(record)) {
-        Ok((summary, settings)) => Ok((summary, records, settings)),
+    match backup::read_all(input, |record| records.push(record)) {
+        Ok((summary, extras)) => Ok((summary, records, extras)),
         Err(backup::Error::Io(error)) => Err(CliError::Other(cannot(&error))),
         Err(damaged) => Err(CliError::Refused { what: cannot(&damaged), hint }),
     }
 }
 
 async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliError> {
-    let (summary, records, settings) = read(&what.file)?;
+    let (summary, records, Extras { settings, tokens, .. }) = read(&what.file)?;
     if what.replace && !what.yes {
         return Err(CliError::Usage {
             what: "--replace deregisters every instance that is not in the file".to_owned(),
             hint: "add --yes to confirm".to_owned(),
         });
+    }
+    let tokens = if what.skip_tokens { Vec::new() } else { tokens };
+    if !tokens.is_empty() {
+        require_authentication(session).await?;
     }
     let (total, ids) = (records.len(), records.iter().map(|record| record.id.clone()).collect());
     session.log(&format!(
@@ -195,6 +210,7 @@ async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliErr
         }
     }
     restore_settings(session, what, settings).await?;
+    restore_tokens(session, what, &tokens).await?;
     let removed = if what.replace { remove_others(session, &ids).await? } else { 0 };
     session.print(&session.output.restored(revision, restored, kept, removed))
 }
@@ -233,6 +249,47 @@ async fn restore_settings(
     }
     if count > 0 {
         session.log(&format!("restored the settings of {count} services"));
+    }
+    Ok(())
+}
+
+/// Fails, before anything is changed, if the cluster would refuse the tokens.
+async fn require_authentication(session: &Session<'_>) -> Result<(), CliError> {
+    match session.client.whoami().await {
+        Ok(answer) if answer.value.authentication_enabled && answer.value.name != "anonymous" => Ok(()),
+        Err(error) if error.code() != Code::Unimplemented => Err(CliError::call("cannot restore", error)),
+        _ => Err(CliError::Refused {
+            what: "the backup has tokens, which only a client that authenticates with a token can restore"
+                .to_owned(),
+            hint: "start the nodes with --root-token-file and give that token, or add --skip-tokens"
+                .to_owned(),
+        }),
+    }
+}
+
+/// Adds the tokens. No mode replaces or revokes a token, because that could lock out the cluster's current clients.
+async fn restore_tokens(
+    session: &Session<'_>,
+    what: &Restore,
+    tokens: &[wire::StoredToken],
+) -> Result<(), CliError> {
+    let mut restored = 0;
+    for batch in tokens.chunks(BATCH_TOKENS) {
+        let answer = session.client.restore_tokens(batch.to_vec()).await.map_err(|error| CliError::Call {
+            what: "the instances were restored, but restoring the tokens failed".to_owned(),
+            error,
+            hint: format!("run the command again{}", if what.replace { "" } else { " with --keep" }),
+        })?;
+        restored += answer.value.restored;
+        for name in answer.value.kept {
+            session.log(&format!("skipped the token {name}: this cluster has another token of that name"));
+        }
+        for name in answer.value.revoked {
+            session.log(&format!("skipped the token {name}: this cluster has revoked it"));
+        }
+    }
+    if !tokens.is_empty() {
+        session.log(&format!("restored {restored} of {} tokens", tokens.len()));
     }
     Ok(())
 }

@@ -1,19 +1,22 @@
 //! Client settings and their validation.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Client;
+use crate::credentials::{Secret, Sources, TokenSource};
 use crate::failover::Dispatcher;
 use crate::leader_hint::Node;
 use crate::metrics::Metrics;
+use crate::transport::Connections;
 use crate::{Error, Transport};
 
 /// The default of [`Builder::call_timeout`].
 const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Caps the call timeout, because adding `Duration::MAX` to an `Instant` would overflow.
-const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
+pub(super) const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 /// The registry accepts 256 bytes. The rest is reserved for the suffix that makes the client id unique.
 const NAME_BYTES_MAX: usize = 200;
@@ -27,6 +30,9 @@ pub struct Builder {
     name: String,
     transport: Transport,
     metrics: Option<prometheus::Registry>,
+    pub(crate) credentials: Sources,
+    /// Whether the environment supplies the credentials that are not set.
+    reads_env: bool,
 }
 
 impl Builder {
@@ -37,6 +43,8 @@ impl Builder {
             name: "flux".to_owned(),
             transport: Transport::Auto,
             metrics: None,
+            credentials: Sources::default(),
+            reads_env: false,
         }
     }
 
@@ -69,19 +77,63 @@ impl Builder {
         self
     }
 
+    /// Sets the token that the client sends with every request. It replaces an earlier token or token file.
+    ///
+    /// The token is sent to the configured endpoints as they are given, so use `https://` beyond this machine. It is sent
+    /// to a discovered node over TLS, or in plain text if that node is advertised as `http://` and no configured endpoint
+    /// uses TLS. If all configured endpoints are on loopback, it never leaves this machine in plain text.
+    pub fn token(mut self, token: impl Into<String>) -> Builder {
+        self.credentials.token = Some(TokenSource::Value(Secret(token.into())));
+        self
+    }
+
+    /// Like [`Builder::token`], with the token in a [file](crate::TokenFile). The client notices a new token within
+    /// 100 ms, and reads the file again before it reports a denial.
+    pub fn token_file(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.credentials.token = Some(TokenSource::File(path.into()));
+        self
+    }
+
+    /// Sets the PEM file with the CA certificates that verify the nodes. The default is the system's CA bundle. New
+    /// connections use the file's new contents when it changes.
+    ///
+    /// With a CA file or a client certificate, an endpoint without a scheme uses TLS.
+    pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.credentials.ca_file = Some(path.into());
+        self
+    }
+
+    /// Sets the PEM files with the certificate and private key for nodes that require a client certificate. New
+    /// connections use the files' new contents when they change.
+    pub fn client_certificate(mut self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Builder {
+        self.credentials.certificate = Some((cert.into(), key.into()));
+        self
+    }
+
+    /// Takes the credentials that are not set on this builder from the variables `REGISTRY_TOKEN`, `REGISTRY_TOKEN_FILE`,
+    /// `REGISTRY_CA_FILE`, `REGISTRY_CERT_FILE` and `REGISTRY_KEY_FILE`. See [`Client::from_env`].
+    pub fn credentials_from_env(mut self) -> Builder {
+        self.reads_env = true;
+        self
+    }
+
     /// Creates the client. Connections are opened on first use.
     ///
     /// # Errors
     ///
     /// [`Code::InvalidArgument`](crate::Code::InvalidArgument) if there is no endpoint, an endpoint is malformed, the
-    /// name is empty or too long, or the metrics are already registered.
-    pub fn build(self) -> Result<Client, Error> {
+    /// name is empty or too long, a token or a file is invalid, or the metrics are already registered.
+    pub fn build(mut self) -> Result<Client, Error> {
+        if self.reads_env {
+            self.credentials.complete_from_env()?;
+        }
+        let scheme = if self.credentials.has_tls_files() { "https" } else { "http" };
         let nodes: Vec<Node> = self
             .endpoints
             .iter()
             .flat_map(|endpoints| endpoints.split(','))
             .filter(|endpoint| !endpoint.trim().is_empty())
-            .map(Node::parse)
+            .map(|endpoint| Node::parse_with_default(endpoint, scheme))
             .collect::<Result<_, _>>()?;
         if nodes.is_empty() {
             return Err(Error::invalid("no endpoints: specify at least one, such as http://127.0.0.1:8081"));
@@ -89,11 +141,13 @@ impl Builder {
         if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {
             return Err(Error::invalid(format!("the client name must be 1 to {NAME_BYTES_MAX} bytes long")));
         }
+        let credentials = Arc::new(self.credentials.load(nodes.iter().any(Node::is_tls))?);
         let metrics = Metrics::new();
         if let Some(registry) = &self.metrics {
             metrics.expose(registry)?;
         }
-        let dispatcher = Dispatcher::new(nodes, self.transport, self.name, self.call_timeout, metrics);
+        let connections = Connections::new(self.transport, credentials, metrics);
+        let dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
         Ok(Client { dispatcher: Arc::new(dispatcher), why: "".into() })
     }
 }

@@ -77,3 +77,42 @@ fn hostname_defaults_to_the_kernel_host_name() {
     let host = instance(&env).expect("the machine has a name").host;
     assert_eq!(Some(host), machine());
 }
+
+#[test]
+fn kubernetes_links_count_as_unset() {
+    for link in ["tcp://10.0.0.1:80", "udp://10.0.0.1:53", "sctp://10.0.0.1:9"] {
+        check(
+            &format!("SERVICE_NAME=pay PORT=80 HOSTNAME=h1 METRICS_PORT={link} REGISTRY_URL=a:1"),
+            expect![[r#"
+                a client
+                pay-h1-80 at http://h1:80 {}
+            "#]],
+        );
+    }
+}
+
+#[test]
+fn credential_variables_are_checked() {
+    let cases = [
+        ("REGISTRY_TOKEN=a REGISTRY_TOKEN_FILE=b", "both REGISTRY_TOKEN and REGISTRY_TOKEN_FILE"),
+        ("REGISTRY_TOKEN= REGISTRY_TOKEN_FILE=/missing/web.token", "/missing/web.token"),
+        ("REGISTRY_CA_FILE=/missing/ca.pem", "/missing/ca.pem"),
+        ("REGISTRY_KEY_FILE=key.pem", "set both or neither"),
+    ];
+    for (vars, message) in cases {
+        let vars = format!("REGISTRY_URL=a:1 {vars}");
+        let env = Env(|name: &str| {
+            vars.split(' ').find_map(|var| var.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
+        });
+        let error = client(&env).expect_err("invalid variables").to_string();
+        assert!(error.contains(message), "{vars}: {error}");
+    }
+}
+
+#[test]
+fn explicit_token_overrides_the_variables() {
+    let mut sources = Sources { token: Some(TokenSource::File("mine".into())), ..Sources::default() };
+    let env = Env(|name: &str| name.starts_with("REGISTRY_TOKEN").then(|| "other".to_owned()));
+    credentials(&env, &mut sources).expect("the variables are not used");
+    assert!(matches!(sources.token, Some(TokenSource::File(path)) if path.ends_with("mine")));
+}

@@ -25,7 +25,8 @@ fn unresponsive<const N: usize>(limit: Duration) -> ([TcpListener; N], Dispatche
             .expect("an endpoint")
     };
     let nodes = unresponsive.iter().map(node).collect();
-    (unresponsive, Dispatcher::new(nodes, Transport::Auto, "t".into(), limit, Metrics::new()))
+    let connections = Connections::new(Transport::Auto, Arc::default(), Metrics::new());
+    (unresponsive, Dispatcher::new(nodes, connections, "t".into(), limit))
 }
 
 #[tokio::test(start_paused = true)]

@@ -155,7 +155,8 @@ fn endpoints_are_normalized_or_rejected() {
         " http://a:8081/ ",
         "http://a:8081/api/v1/services",
         "http://[::1]:8081",
-        "https://a:8081",
+        "HTTPS://a:8081",
+        "ftp://a:8081",
         "http://a:80810",
         "http://",
         "",
@@ -168,7 +169,8 @@ fn endpoints_are_normalized_or_rejected() {
         " http://a:8081/ " -> http://a:8081
         "http://a:8081/api/v1/services" -> http://a:8081
         "http://[::1]:8081" -> http://[::1]:8081
-        "https://a:8081" -> "https://a:8081" is not a valid endpoint: only http:// is supported
+        "HTTPS://a:8081" -> https://a:8081
+        "ftp://a:8081" -> "ftp://a:8081" is not a valid endpoint: only http:// and https:// are supported
         "http://a:80810" -> "http://a:80810" is not a valid endpoint: invalid port
         "http://" -> "http://" is not a valid endpoint: expected http://host:port
         "" -> "" is not a valid endpoint: expected http://host:port

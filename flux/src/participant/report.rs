@@ -11,6 +11,9 @@ mod tests;
 /// The maximum number of instances in one call. With the longest ids and reasons, a call stays below 256 KiB.
 const INSTANCES_PER_CALL: usize = 400;
 
+/// The registry's limit on the size of the selectors. Each counts 32 bytes and the lengths of its names.
+const SELECTORS_BYTES_MAX: usize = 128 << 10;
+
 /// The registry's limit on the length of a reason, in bytes.
 const REASON_BYTES_MAX: usize = 256;
 
@@ -30,6 +33,8 @@ pub struct Report {
     /// The instances whose obstacle has not been sent since it changed.
     changed: BTreeSet<String>,
     revision_changed: bool,
+    selectors: Option<wire::Selectors>,
+    selectors_changed: bool,
 }
 
 impl Report {
@@ -44,6 +49,24 @@ impl Report {
     /// Sets the settings revision that has been applied everywhere in this process.
     pub fn set_settings_revision(&mut self, revision: u64) {
         self.revision_changed |= std::mem::replace(&mut self.settings_revision, revision) != revision;
+    }
+
+    /// Sets the services and versions that this participant's routes select. `None` selects all. The registry uses them
+    /// only to show where traffic goes. Without this call, or above 128 KiB, every instance counts as selected.
+    pub fn set_selectors<'a>(
+        &mut self,
+        selectors: impl IntoIterator<Item = (Option<&'a str>, Option<&'a str>)>,
+    ) {
+        let text = |name: Option<&str>| name.unwrap_or_default().to_owned();
+        let selector = |(service, version)| wire::Selector { service: text(service), version: text(version) };
+        let mut selectors: Vec<_> = selectors.into_iter().map(selector).collect();
+        let bytes: usize = selectors.iter().map(|s| 32 + s.service.len() + s.version.len()).sum();
+        if bytes > SELECTORS_BYTES_MAX {
+            selectors = vec![wire::Selector::default()];
+        }
+        let selectors = Some(wire::Selectors { selectors });
+        self.selectors_changed |= self.selectors != selectors;
+        self.selectors = selectors;
     }
 
     /// Reports that an instance is up but not in rotation, which blocks its ready barrier.
@@ -91,19 +114,25 @@ impl Report {
 
     /// Returns whether anything has changed since the last call to [`Report::take`].
     pub(super) fn has_changes(&self) -> bool {
-        self.revision_changed || !self.changed.is_empty()
+        self.revision_changed || self.selectors_changed || !self.changed.is_empty()
     }
 
     /// Forgets what the registry has been sent, so that the next calls send every obstacle.
     pub(super) fn resend_all(&mut self) {
         self.changed = self.obstacles.keys().cloned().collect();
+        self.selectors_changed = self.selectors.is_some();
     }
 
     /// Returns the next changes to send. Only the call that completes the changes carries the revisions.
     pub(super) fn take(&mut self) -> wire::AcknowledgeRequest {
         let mut request =
             wire::AcknowledgeRequest { cluster_id: self.cluster_id.clone(), ..Default::default() };
-        for id in std::iter::from_fn(|| self.changed.pop_first()).take(INSTANCES_PER_CALL) {
+        let mut room = INSTANCES_PER_CALL;
+        if std::mem::take(&mut self.selectors_changed) {
+            // The selectors may take half of the call.
+            (request.selectors, room) = (self.selectors.clone(), room / 4);
+        }
+        for id in std::iter::from_fn(|| self.changed.pop_first()).take(room) {
             match self.obstacles.get(&id) {
                 Some((kind, reason)) => request.obstacles.push(wire::Obstacle {
                     instance_id: id,

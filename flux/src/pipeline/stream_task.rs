@@ -20,13 +20,14 @@ use wire::pipeline_response::Result as Reply;
 
 use super::queue::{Queue, QueuedCall, Response};
 use super::sequence_window::{SequenceSlot, SequenceWindows};
+use crate::credentials::Bearer;
 use crate::failover::{
     Dispatcher, ROUND_BACKOFF, attempt_timeout, cannot_serve, exhausted_message, final_error, is_exhausted,
     leader_of,
 };
 use crate::leader_hint::Node;
 use crate::transport::Failure;
-use crate::{Code, Error, Transport};
+use crate::{Code, Error, ErrorKind, Transport};
 
 /// The maximum number of calls in flight. The registry accepts 4,096 per stream.
 const IN_FLIGHT_MAX: usize = 2_048;
@@ -70,9 +71,12 @@ struct OpenStream {
     node: Node,
     requests: mpsc::UnboundedSender<wire::PipelineRequest>,
     responses: Streaming<wire::PipelineResponse>,
+    /// The token that the stream was opened with.
+    bearer: Bearer,
     /// From the last response header that included it.
     cluster_id: String,
-    /// Set when another node is the leader or this node cannot serve. No more requests are sent on this stream.
+    /// Set when another node is the leader, this node cannot serve, or the token is outdated. No more requests are sent
+    /// on this stream.
     should_move: bool,
 }
 
@@ -121,12 +125,14 @@ impl StreamTask {
         !self.pending.is_empty()
     }
 
-    /// Opens a stream, trying each node in order. Returns `None` if all fail or every pending call has timed out.
+    /// Opens a stream, trying each node in order. Returns `None` if all fail or no call is pending any more.
     async fn connect(&mut self, queue: &mut Queue) -> Option<OpenStream> {
         let dispatcher = Arc::clone(&self.dispatcher);
         let nodes = dispatcher.nodes().order(Instant::now());
+        let bearer = dispatcher.credentials().bearer();
+        let (mut certificate_error, mut reached) = (None, false);
         for node in nodes {
-            let mut opening = std::pin::pin!(open(&dispatcher, &node));
+            let mut opening = std::pin::pin!(open(&dispatcher, &node, &bearer));
             let opened = loop {
                 let Some(first) = self.first_deadline() else { break Err(connect_timed_out(&node)) };
                 let has_capacity = !self.closed && self.has_capacity();
@@ -144,7 +150,17 @@ impl StreamTask {
             };
             match opened {
                 Ok(stream) => return Some(stream),
+                Err(failure) if failure.error.is_denial() => {
+                    if let Err(error) = dispatcher.credentials().after_denial(&bearer, failure.error) {
+                        self.fail_pending(&error);
+                    }
+                    return None;
+                }
                 Err(failure) => {
+                    reached |= failure.reached;
+                    if failure.error.kind() == ErrorKind::Certificate {
+                        certificate_error.get_or_insert_with(|| failure.error.clone());
+                    }
                     dispatcher.nodes().failed(&node, Instant::now());
                     if !failure.reached || is_exhausted(&failure.error) {
                         dispatcher.connections.invalidate(&node);
@@ -156,7 +172,16 @@ impl StreamTask {
                 return None;
             }
         }
+        if let Some(error) = certificate_error.filter(|_| !reached) {
+            self.fail_pending(&error);
+        }
         None
+    }
+
+    fn fail_pending(&mut self, error: &Error) {
+        while let Some(pending) = self.pending.keys().next().copied().and_then(|seq| self.finish(seq)) {
+            pending.end(Err(error.clone()));
+        }
     }
 
     /// Sleeps for `wait`, timing out calls meanwhile. Returns early if no call remains.
@@ -301,7 +326,17 @@ impl StreamTask {
     }
 
     /// Schedules a retry for a retryable rejection. Otherwise returns the error to the caller.
-    fn on_error(&mut self, seq: u64, error: Error, stream: &mut OpenStream) {
+    fn on_error(&mut self, seq: u64, mut error: Error, stream: &mut OpenStream) {
+        if error.is_denial() {
+            error = match self.dispatcher.credentials().after_denial(&stream.bearer, error.clone()) {
+                // The call is sent again on a stream with the new token.
+                Ok(_) => {
+                    stream.should_move = true;
+                    error.retryable(Some(true))
+                }
+                Err(error) => error,
+            };
+        }
         let now = Instant::now();
         let rejections = self.pending.get(&seq).map_or(0, |pending| pending.rejections + 1);
         let exhausted = error.code() == Code::ResourceExhausted && rejections > 0;
@@ -329,7 +364,8 @@ impl StreamTask {
     fn follow(&self, leader: Option<&Node>, stream: &mut OpenStream) {
         let mut nodes = self.dispatcher.nodes();
         nodes.answered(&stream.node, leader);
-        stream.should_move = leader.is_some() && nodes.order(Instant::now()).first() != Some(&stream.node);
+        stream.should_move = (leader.is_some() && nodes.order(Instant::now()).first() != Some(&stream.node))
+            || self.dispatcher.credentials().has_rotated(&stream.bearer);
     }
 
     fn on_disconnect(&mut self, stream: &OpenStream, why: &str) {
@@ -412,7 +448,7 @@ impl Pending {
 }
 
 /// Opens a stream to `node` within the timeout of one attempt.
-async fn open(dispatcher: &Dispatcher, node: &Node) -> Result<OpenStream, Failure> {
+async fn open(dispatcher: &Dispatcher, node: &Node, bearer: &Bearer) -> Result<OpenStream, Failure> {
     let limit = attempt_timeout(dispatcher.limit);
     let timed_out = |_| {
         Failure::no_response(Error::new(
@@ -424,13 +460,13 @@ async fn open(dispatcher: &Dispatcher, node: &Node) -> Result<OpenStream, Failur
     let responses = async {
         if dispatcher.transport_for(node).await? == Transport::Rest {
             let why = format!("{}: unreachable over gRPC, which a pipeline requires", node.grpc);
-            let error = Error::new(Code::Unavailable, why);
-            return Err(Failure { error, reached: true, unknown_call: false, leader: None });
+            return Err(Failure::response(Error::new(Code::Unavailable, why)));
         }
-        dispatcher.connections.grpc().pipeline(node, outbound).await
+        dispatcher.connections.grpc().pipeline(node, bearer, outbound).await
     };
     let responses = timeout(limit, responses).await.map_err(timed_out).flatten()?;
-    Ok(OpenStream { node: node.clone(), requests, responses, cluster_id: String::new(), should_move: false })
+    let (node, bearer) = (node.clone(), bearer.clone());
+    Ok(OpenStream { node, requests, responses, bearer, cluster_id: String::new(), should_move: false })
 }
 
 fn connect_timed_out(node: &Node) -> Failure {
@@ -439,6 +475,7 @@ fn connect_timed_out(node: &Node) -> Failure {
 }
 
 fn rejection(error: wire::CallError) -> Error {
-    let code = Code::named(&error.code).unwrap_or(Code::Internal);
-    Error::new(code, error.message).retryable(Some(error.retryable)).no_effect(Some(error.had_no_effect))
+    Error::from_registry(&error.code, Code::Internal, error.message)
+        .retryable(Some(error.retryable))
+        .no_effect(Some(error.had_no_effect))
 }

@@ -15,6 +15,7 @@ use tracing::{debug, info, warn};
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
 use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, stopped};
+use crate::access_failures::AccessFailures;
 use crate::backoff::should_log;
 use crate::barrier::Subject;
 use crate::failover::{Dispatcher, final_error};
@@ -93,6 +94,7 @@ impl Registration {
             outcome_unknown: None,
             rng,
             failures: 0,
+            access_failures: AccessFailures::default(),
             state,
             published,
             end,
@@ -116,6 +118,7 @@ struct RegistrationTask {
     rng: fastrand::Rng,
     /// Consecutive failures of any operation.
     failures: u32,
+    access_failures: AccessFailures,
     state: watch::Sender<RegistrationState>,
     published: watch::Sender<Arc<Instance>>,
     end: watch::Sender<Option<Result<(), Error>>>,
@@ -199,10 +202,12 @@ impl RegistrationTask {
         match result {
             Ok(true) => {
                 self.failures = 0;
+                self.access_failures.clear("registration");
                 self.lease.renewed(sent_at, &mut self.rng);
                 self.publish_state(RegistrationState::Registered { reg_rev: self.record.reg_rev });
             }
-            Err(error) if error.is_retryable() => {
+            // The lease outlasts an access error that is fixed within the TTL.
+            Err(error) if error.is_retryable() || error.is_access_error() => {
                 self.lease.failed(now, &mut self.rng);
                 self.failed("heartbeat not acknowledged", &error);
             }
@@ -223,6 +228,7 @@ impl RegistrationTask {
             Ok(record) => {
                 info!(id = %record.id, reg_rev = record.reg_rev, "registered again");
                 (self.failures, self.outcome_unknown) = (0, None);
+                self.access_failures.clear("registration");
                 self.lease = Lease::registered(record.ttl, record.reg_rev, sent_at, &mut self.rng);
                 self.publish_state(RegistrationState::Registered { reg_rev: record.reg_rev });
                 self.set_record(record);
@@ -277,7 +283,11 @@ impl RegistrationTask {
 
     fn failed(&mut self, what: &str, error: &Error) {
         self.failures += 1;
-        log_failure(self.failures, &self.record.id, what, error);
+        if error.is_access_error() {
+            self.access_failures.log("registration", error);
+        } else {
+            log_failure(self.failures, &self.record.id, what, error);
+        }
         if !self.lease.is_held(Instant::now()) {
             self.publish_state(RegistrationState::Lost { reason: error.to_string() });
         }
@@ -336,7 +346,7 @@ impl RegistrationTask {
                         Lease::registered(own_record.ttl, own_record.reg_rev, sent_at, &mut self.rng);
                     self.set_record(own_record);
                 }
-                Err(error) if error.is_retryable() => return Err(error),
+                Err(error) if error.is_retryable() || error.is_access_error() => return Err(error),
                 Ok(None) | Err(_) => return Ok(false),
             }
         }

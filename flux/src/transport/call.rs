@@ -1,5 +1,6 @@
 //! The gRPC and REST encodings of each unary call, and whether it is idempotent.
 
+pub(crate) mod auth;
 mod deploys;
 
 use std::future::Future;
@@ -8,12 +9,12 @@ use std::time::Duration;
 use http::Method;
 use proto::registry::v1 as wire;
 use serde::de::DeserializeOwned;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use wire::admin_client::AdminClient;
 use wire::registry_client::RegistryClient;
 
 use super::RESPONSE_BYTES_MAX;
+use super::grpc::Channel;
 use super::rest_request::Request as RestRequest;
 use crate::metrics::Operation;
 

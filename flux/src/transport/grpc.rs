@@ -1,23 +1,28 @@
-//! gRPC over cleartext HTTP/2, with one lazily opened connection per node.
+//! gRPC with one lazily opened connection per node.
 //!
 //! # Why not tonic's balanced channel
 //! It picks dead endpoints, and it hides which node responded, which the leader hint needs.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::body::Body;
+use tonic::transport::{self, Endpoint};
 use tonic::{ConnectError, Status, Streaming, TimeoutExpired};
 use tonic_types::StatusExt;
+use tower::Service;
 
 use super::call::{self, Call};
-use super::{ByteStream, CONNECT_TIMEOUT, Failure};
+use super::connector::{Alpn, Connector, Tls};
+use super::{ByteStream, Failure};
 use crate::Error;
+use crate::credentials::Bearer;
 use crate::error::Code;
 use crate::leader_hint::Node;
 
@@ -28,20 +33,48 @@ const PING_INTERVAL: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The gRPC connections to all nodes.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Grpc {
-    channels: Mutex<HashMap<Node, Channel>>,
+    connector: Connector,
+    channels: Mutex<HashMap<Node, transport::Channel>>,
+}
+
+/// The connection to one node, and the token that its requests carry.
+#[derive(Clone, Debug)]
+pub(crate) struct Channel {
+    connection: transport::Channel,
+    bearer: Bearer,
+}
+
+impl Service<http::Request<Body>> for Channel {
+    type Response = http::Response<Body>;
+    type Error = transport::Error;
+    type Future = transport::channel::ResponseFuture;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), transport::Error>> {
+        self.connection.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        self.bearer.add_to(request.headers_mut());
+        self.connection.call(request)
+    }
 }
 
 impl Grpc {
+    pub(crate) fn new(tls: Option<Tls>) -> Grpc {
+        Grpc { connector: Connector::new(tls, Alpn::Http2), channels: Mutex::default() }
+    }
+
     /// Sends one call to `node` with `limit` as the request's timeout. The caller must also enforce it locally.
     pub(crate) async fn call<C: Call>(
         &self,
         node: &Node,
+        bearer: &Bearer,
         call: &C,
         limit: Duration,
     ) -> Result<C::Reply, Failure> {
-        let channel = self.channel(node)?;
+        let channel = self.channel(node, bearer)?;
         match call.clone().grpc(channel, limit).await {
             Ok(reply) => Ok(reply.into_inner()),
             Err(status) => Err(failure(&status)),
@@ -52,11 +85,12 @@ impl Grpc {
     pub(crate) async fn watch(
         &self,
         node: &Node,
+        bearer: &Bearer,
         open: wire::WatchOpen,
     ) -> Result<Streaming<wire::WatchResponse>, Failure> {
         let open = wire::WatchRequest { kind: Some(wire::watch_request::Kind::Open(open)) };
         let requests = tokio_stream::once(open).chain(tokio_stream::pending());
-        match call::registry(self.channel(node)?).watch(requests).await {
+        match call::registry(self.channel(node, bearer)?).watch(requests).await {
             Ok(reply) => Ok(reply.into_inner()),
             Err(status) => Err(failure(&status)),
         }
@@ -66,18 +100,19 @@ impl Grpc {
     pub(crate) async fn pipeline(
         &self,
         node: &Node,
+        bearer: &Bearer,
         requests: mpsc::UnboundedReceiver<wire::PipelineRequest>,
     ) -> Result<Streaming<wire::PipelineResponse>, Failure> {
         let requests = UnboundedReceiverStream::new(requests);
-        match call::registry(self.channel(node)?).pipeline(requests).await {
+        match call::registry(self.channel(node, bearer)?).pipeline(requests).await {
             Ok(reply) => Ok(reply.into_inner()),
             Err(status) => Err(failure(&status)),
         }
     }
 
     /// Opens a backup stream.
-    pub(crate) async fn backup(&self, node: &Node) -> Result<ByteStream, Failure> {
-        match call::admin(self.channel(node)?).backup(wire::BackupRequest {}).await {
+    pub(crate) async fn backup(&self, node: &Node, bearer: &Bearer) -> Result<ByteStream, Failure> {
+        match call::admin(self.channel(node, bearer)?).backup(wire::BackupRequest {}).await {
             Ok(reply) => Ok(Box::pin(reply.into_inner().map(|chunk| match chunk {
                 Ok(chunk) => Ok(chunk.data.into()),
                 Err(status) => Err(failure(&status).error),
@@ -91,24 +126,26 @@ impl Grpc {
         self.lock().remove(node);
     }
 
-    fn channel(&self, node: &Node) -> Result<Channel, Failure> {
+    fn channel(&self, node: &Node, bearer: &Bearer) -> Result<Channel, Failure> {
+        Ok(Channel { connection: self.connection(node)?, bearer: bearer.clone() })
+    }
+
+    fn connection(&self, node: &Node) -> Result<transport::Channel, Failure> {
         if let Some(channel) = self.lock().get(node) {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(node.grpc.to_string())
             .map_err(|error| Failure::no_response(Error::invalid(format!("{}: {error}", node.grpc))))?;
         let channel = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            .connect_lazy();
+            .connect_with_connector_lazy(self.connector.clone());
         self.lock().insert(node.clone(), channel.clone());
         Ok(channel)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Node, Channel>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Node, transport::Channel>> {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -120,9 +157,8 @@ pub(crate) fn failure(status: &Status) -> Failure {
         return Failure::no_response(disconnected(source));
     }
     let info = status.get_details_error_info().filter(|info| info.domain == "registry.v1");
-    let code =
-        info.as_ref().and_then(|info| Code::named(&info.reason)).unwrap_or_else(|| code_of(status.code()));
-    let error = Error::new(code, status.message());
+    let reason = info.as_ref().map_or("", |info| &info.reason);
+    let error = Error::from_registry(reason, code_of(status.code()), status.message());
     let Some(info) = info else {
         // A proxy cannot report whether the call took effect. It may still forward REST.
         let failure = Failure::no_response(error.retryable(Some(true)).no_effect(Some(false)));

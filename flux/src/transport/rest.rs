@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyDataStream, BodyExt, Full, Limited};
 use hyper::body::{Frame, Incoming};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use proto::registry::v1 as wire;
 use serde::Deserialize;
@@ -16,9 +16,11 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use super::call::Call;
+use super::connector::{Alpn, Connector, Tls};
 use super::rest_request::Request;
-use super::{CONNECT_TIMEOUT, Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
+use super::{Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
 use crate::Error;
+use crate::credentials::Bearer;
 use crate::error::Code;
 use crate::leader_hint::Node;
 
@@ -32,7 +34,7 @@ const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The HTTP connection pool for all nodes.
 #[derive(Debug)]
 pub(crate) struct Rest {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: Client<Connector, Full<Bytes>>,
 }
 
 /// The response to a long poll.
@@ -63,19 +65,21 @@ struct ProblemLeader {
 }
 
 impl Rest {
-    pub(crate) fn new() -> Rest {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.set_nodelay(true);
+    pub(crate) fn new(tls: Option<Tls>) -> Rest {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-            .build(connector);
+            .build(Connector::new(tls, Alpn::Http1));
         Rest { client }
     }
 
-    pub(crate) async fn call<C: Call>(&self, node: &Node, call: &C) -> Result<C::Reply, Failure> {
-        let reply = self.send(node, call.rest()).await?;
+    pub(crate) async fn call<C: Call>(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        call: &C,
+    ) -> Result<C::Reply, Failure> {
+        let reply = self.send(node, bearer, call.rest()).await?;
         // Unknown fields are ignored, so any JSON object would otherwise pass for an empty response.
         if C::header(&reply).is_none_or(|header| header.node_id == 0 && header.cluster_id.is_empty()) {
             return Err(not_a_registry("the response has no registry header"));
@@ -88,6 +92,7 @@ impl Rest {
     pub(crate) async fn poll(
         &self,
         node: &Node,
+        bearer: &Bearer,
         open: &wire::WatchOpen,
         wait: Duration,
     ) -> Result<Vec<wire::WatchResponse>, Failure> {
@@ -98,16 +103,16 @@ impl Rest {
             .query("since", Some(open.after_revision).filter(|_| open.min_revision == 0))
             .query("min_revision", Some(open.min_revision).filter(|revision| *revision > 0))
             .query("wait", Some(format!("{}s", wait.as_secs())));
-        let response = with_idle_timeout(self.open(node, request)).await;
+        let response = with_idle_timeout(self.open(node, bearer, request)).await;
         let (status, body) =
             read(response.map_err(Failure::no_response)?).await.map_err(Failure::no_response)?;
         Ok(parse_response::<Poll>(status, &body)?.updates)
     }
 
     /// Opens a backup stream.
-    pub(crate) async fn backup(&self, node: &Node) -> Result<super::ByteStream, Failure> {
+    pub(crate) async fn backup(&self, node: &Node, bearer: &Bearer) -> Result<super::ByteStream, Failure> {
         let request = Request::new(Method::GET, &["snapshot"]);
-        let response = self.open(node, request).await.map_err(Failure::no_response)?;
+        let response = self.open(node, bearer, request).await.map_err(Failure::no_response)?;
         let status = response.status();
         let interrupted =
             |error| Error::new(Code::Unavailable, format!("the response was interrupted: {error}"));
@@ -122,22 +127,41 @@ impl Rest {
         Ok(Box::pin(chunks.map(move |chunk| chunk.map_err(|error| interrupted(error.to_string())))))
     }
 
-    async fn send<T: DeserializeOwned>(&self, node: &Node, request: Request) -> Result<T, Failure> {
-        let response = self.open(node, request).await.map_err(Failure::no_response)?;
+    /// Returns the body of a successful GET of `path`.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn get(&self, node: &Node, bearer: &Bearer, path: &str) -> Result<Bytes, Error> {
+        let request = Request { method: Method::GET, path_and_query: path.to_owned(), body: Bytes::new() };
+        let (status, body) = read(self.open(node, bearer, request).await?).await?;
+        if status.is_success() { Ok(body) } else { Err(parse_error(status, &body).error) }
+    }
+
+    async fn send<T: DeserializeOwned>(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        request: Request,
+    ) -> Result<T, Failure> {
+        let response = self.open(node, bearer, request).await.map_err(Failure::no_response)?;
         let (status, body) = read(response).await.map_err(Failure::no_response)?;
         parse_response(status, &body)
     }
 
     /// Sends a request and returns once the response headers arrive.
-    async fn open(&self, node: &Node, request: Request) -> Result<http::Response<Incoming>, Error> {
+    async fn open(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        request: Request,
+    ) -> Result<http::Response<Incoming>, Error> {
         let url = format!("{}{}", node.rest, request.path_and_query);
-        let request = http::Request::builder()
+        let mut request = http::Request::builder()
             .method(request.method)
             .uri(url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json")
             .body(Full::new(request.body))
             .map_err(|error| Error::invalid(format!("{}: {error}", node.rest)))?;
+        bearer.add_to(request.headers_mut());
         self.client
             .request(request)
             .await
@@ -194,7 +218,7 @@ fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
     let message = if problem.detail.is_empty() { problem.title } else { problem.detail };
     let leader = problem.leader.unwrap_or_default();
     Failure {
-        error: Error::new(Code::named(&problem.code).unwrap_or_else(|| code_of(status)), message)
+        error: Error::from_registry(&problem.code, code_of(status), message)
             .retryable(Some(problem.retryable))
             .no_effect(Some(problem.had_no_effect)),
         reached: true,

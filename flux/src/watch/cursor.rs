@@ -37,6 +37,8 @@ pub(crate) struct Cursor {
     revision: u64,
     /// The instances received so far of an incomplete snapshot.
     snapshot: Option<Vec<Arc<Instance>>>,
+    /// Whether the next stream must start with a snapshot.
+    needs_snapshot: bool,
 }
 
 /// The action to take for a message.
@@ -55,6 +57,11 @@ impl Cursor {
         self.revision
     }
 
+    /// Makes the next stream start with a snapshot that is at least as recent as this position.
+    pub(crate) fn request_snapshot(&mut self) {
+        self.needs_snapshot = true;
+    }
+
     /// Builds the request that resumes at this position, and discards any incomplete snapshot. A new watch requests at
     /// least the `known` revision.
     pub(crate) fn open(&mut self, service: &str, watcher: &str, known: LastSeen) -> wire::WatchOpen {
@@ -64,12 +71,13 @@ impl Cursor {
         }
         let (cluster_id, min_revision) = match self.cluster_id.is_empty() {
             true if known.revision > 0 => (known.cluster_id, known.revision),
+            _ if self.needs_snapshot => (self.cluster_id.clone(), self.revision),
             _ => (self.cluster_id.clone(), 0),
         };
         wire::WatchOpen {
             service: service.to_owned(),
             cluster_id,
-            after_revision: self.revision,
+            after_revision: if self.needs_snapshot { 0 } else { self.revision },
             watcher: watcher.to_owned(),
             min_revision,
         }
@@ -111,6 +119,7 @@ impl Cursor {
         }
         let instances = self.snapshot.take().unwrap_or_default();
         (self.cluster_id, self.revision) = (header.cluster_id, header.revision);
+        self.needs_snapshot = false;
         Action::Deliver(Update::Reset { revision: self.revision, instances })
     }
 

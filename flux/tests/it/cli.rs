@@ -103,11 +103,11 @@ async fn errors_give_the_cause_and_a_hint() {
     )
     .await;
     check(
-        registryctl(&["--endpoints", "https://x", "services"]),
+        registryctl(&["--endpoints", "ftp://x", "services"]),
         port,
         expect![[r#"
         exit 2
-        | registryctl: invalid --endpoints: "https://x" is not a valid endpoint: only http:// is supported
+        | registryctl: invalid --endpoints: "ftp://x" is not a valid endpoint: only http:// and https:// are supported
         | try `registryctl --help`
     "#]],
     )

@@ -7,8 +7,6 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::leader_hint::Node;
-
 /// The timeout for resolving the name of one registry endpoint.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -17,9 +15,10 @@ const PORT_RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns the local address from which this machine reaches the registry.
 pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
-    for node in endpoints.iter().filter_map(|endpoint| Node::parse(endpoint).ok()) {
-        let uri: http::Uri = node.rest.parse().ok()?;
-        let target = (uri.host()?.trim_matches(['[', ']']), uri.port_u16().unwrap_or(80));
+    for endpoint in endpoints {
+        let address = endpoint.trim().rsplit("://").next().and_then(|rest| rest.split('/').next());
+        let Some(Ok(address)) = address.map(str::parse::<http::uri::Authority>) else { continue };
+        let target = (address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
         let Ok(Ok(targets)) = timeout(LOOKUP_TIMEOUT, lookup_host(target)).await else { continue };
         // Prefer IPv4, because many programs listen only on that.
         let Some(target) = targets.min_by_key(SocketAddr::is_ipv6) else { continue };

@@ -12,6 +12,11 @@ use nix::unistd::{self, Pid};
 use tokio::process::{self, Command};
 use tokio::time::{sleep, timeout};
 
+use crate::cli::credential_flags::IDENTITY_VARIABLES;
+
+/// `registryctl` notifies systemd, once the balancers have confirmed, and feeds its watchdog.
+const SYSTEMD_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+
 /// How often the child's process group is checked for remaining processes during a stop.
 const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -39,17 +44,24 @@ pub(super) enum Stopped {
 }
 
 impl Child {
-    /// Starts `command` with `PORT` in its environment and this process's standard streams.
-    pub(super) fn spawn(command: &[OsString], port: u16) -> io::Result<Child> {
+    /// Starts `command` with this process's standard streams. Its environment has `PORT`, and no credentials but those
+    /// in `credentials`.
+    pub(super) fn spawn(
+        command: &[OsString],
+        port: u16,
+        credentials: Vec<(&str, OsString)>,
+    ) -> io::Result<Child> {
         let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
-        // `registryctl` notifies systemd, once the balancers have confirmed.
-        command.args(arguments).env("PORT", port.to_string()).env_remove("NOTIFY_SOCKET");
+        for name in SYSTEMD_VARIABLES.into_iter().chain(IDENTITY_VARIABLES) {
+            command.env_remove(name);
+        }
+        command.args(arguments).env("PORT", port.to_string()).envs(credentials);
         detach(&mut command);
         let process = command.spawn()?;
         let group = Pid::from_raw(process.id().ok_or(io::ErrorKind::NotFound)?.cast_signed());
         let mut watchdog = Command::new("/bin/sh");
-        watchdog.args(["-c", WATCHDOG, &group.to_string()]).process_group(0);
+        watchdog.args(["-c", WATCHDOG, &group.to_string()]).env_clear().process_group(0);
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         Ok(Child { process, group, watchdog, gone: false })

@@ -4,15 +4,18 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use flux_runtime::systemd;
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::child::{Child, Stopped, exit_code};
-use super::{Run, health, systemd};
+use super::{Run, health};
 use crate::cli::barriers::caveats;
-use crate::cli::{CliError, Session};
-use crate::{BarrierOutcome, BarrierReport, Code, Error, Instance, Registration, RegistrationState};
+use crate::cli::{CliError, Session, credential_flags};
+use crate::{
+    BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState,
+};
 
 /// The pause between health checks of a starting child.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,6 +28,9 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 
 /// The pause before a ready barrier that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The additional pause after an access error, which only a change of the credentials can fix.
+const ACCESS_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time that deregistering may take, for systemd's stop timeout.
 const DEREGISTRATION_TIME: Duration = Duration::from_secs(10);
@@ -61,7 +67,12 @@ impl<'a, 's> Replica<'a, 's> {
         flags: &'a Run,
         instance: Instance,
     ) -> Result<Replica<'a, 's>, CliError> {
-        let child = Child::spawn(&flags.command, instance.port).map_err(|error| {
+        let credentials = if flags.pass_credentials {
+            credential_flags::variables(&session.credentials)
+        } else {
+            Vec::new()
+        };
+        let child = Child::spawn(&flags.command, instance.port, credentials).map_err(|error| {
             let code = if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };
             session
                 .log(&format!("cannot start {:?}: {error}; check the command after `--`", flags.command[0]));
@@ -248,7 +259,12 @@ impl Entry<'_, '_> {
             Ok(report) if report.is_confirmed() => report,
             Ok(report) => return Err(report.to_string()),
             Err(error) if error.code() == Code::Unimplemented => BarrierReport::unsupported(),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => {
+                if error.kind() != ErrorKind::Other {
+                    sleep(ACCESS_PAUSE).await;
+                }
+                return Err(error.to_string());
+            }
         };
         caveats(&report).for_each(|caveat| self.log(&caveat));
         self.log(&format!("ready: {report}"));

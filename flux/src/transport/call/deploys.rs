@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use http::Method;
 use proto::registry::v1 as wire;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 use wire::deploys_client::DeploysClient;
 
 use super::{Call, positive, some, timed};
 use crate::metrics::Operation;
+use crate::transport::grpc::Channel;
 use crate::transport::{RESPONSE_BYTES_MAX, rest_request::Request};
 
 /// Implements [`Call`] for a request of the `Deploys` service.

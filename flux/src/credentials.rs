@@ -1,0 +1,154 @@
+//! The token and the TLS files that a client uses to reach the registry.
+
+mod token_file;
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use http::{HeaderMap, HeaderValue, header};
+
+pub use self::token_file::TokenFile;
+use crate::transport::connector::Tls;
+use crate::{Error, ErrorKind};
+
+/// The maximum length of a token. The registry's own tokens are far shorter.
+const TOKEN_BYTES_MAX: usize = 1_024;
+
+/// The credentials as they were configured, before any file is read.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sources {
+    pub(crate) token: Option<TokenSource>,
+    pub(crate) ca_file: Option<PathBuf>,
+    /// The certificate file and the key file.
+    pub(crate) certificate: Option<(PathBuf, PathBuf)>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum TokenSource {
+    Value(Secret),
+    File(PathBuf),
+}
+
+/// A token, which `Debug` does not show.
+#[derive(Clone)]
+pub(crate) struct Secret(pub(crate) String);
+
+/// The loaded credentials of a client.
+#[derive(Debug, Default)]
+pub(crate) struct Credentials {
+    token: Token,
+    pub(crate) tls: Option<Tls>,
+}
+
+#[derive(Debug)]
+enum Token {
+    Fixed(Bearer),
+    File(TokenFile),
+}
+
+/// The `Authorization` header of one request, if it has one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bearer(Option<HeaderValue>);
+
+impl Sources {
+    pub(crate) fn has_tls_files(&self) -> bool {
+        self.ca_file.is_some() || self.certificate.is_some()
+    }
+
+    /// Reads and checks the files. `needs_tls` means that an endpoint has the scheme `https`.
+    pub(crate) fn load(&self, needs_tls: bool) -> Result<Credentials, Error> {
+        let token = match &self.token {
+            None => Token::default(),
+            Some(TokenSource::File(path)) => Token::File(TokenFile::open(path)?),
+            Some(TokenSource::Value(Secret(token))) => {
+                let invalid = |flaw| {
+                    Error::invalid(format!(
+                        "the token {flaw}; use the secret from `registryctl token create`"
+                    ))
+                };
+                Token::Fixed(Bearer::new(checked(token).map_err(invalid)?))
+            }
+        };
+        let tls = (needs_tls || self.has_tls_files()).then(|| Tls::load(self)).transpose()?;
+        Ok(Credentials { token, tls })
+    }
+}
+
+impl Credentials {
+    pub(crate) fn has_token(&self) -> bool {
+        !matches!(self.token, Token::Fixed(Bearer(None)))
+    }
+
+    /// Returns the header for the next request.
+    pub(crate) fn bearer(&self) -> Bearer {
+        match &self.token {
+            Token::Fixed(bearer) => bearer.clone(),
+            Token::File(file) => file.bearer(),
+        }
+    }
+
+    /// Returns whether the token file now holds another token than `used`.
+    pub(crate) fn has_rotated(&self, used: &Bearer) -> bool {
+        matches!(&self.token, Token::File(file) if file.bearer() != *used)
+    }
+
+    /// Handles the registry's denial of a request that carried `used`. Reads the token file again, and returns its token
+    /// if that is another one. Otherwise returns the error to report.
+    pub(crate) fn after_denial(&self, used: &Bearer, error: Error) -> Result<Bearer, Error> {
+        match &self.token {
+            Token::Fixed(Bearer(None)) if error.kind() == ErrorKind::Unauthenticated => {
+                Err(error.annotate("this client has no token"))
+            }
+            Token::Fixed(_) => Err(error),
+            Token::File(file) => match file.reread() {
+                Ok(bearer) if bearer != *used => Ok(bearer),
+                Ok(_) => Err(error.annotate(&format!("the token is from {}", file.path().display()))),
+                Err(unreadable) => Err(error.annotate(&unreadable.to_string())),
+            },
+        }
+    }
+}
+
+impl Default for Token {
+    fn default() -> Token {
+        Token::Fixed(Bearer::default())
+    }
+}
+
+impl Bearer {
+    /// `token` must have passed [`checked`].
+    fn new(token: &str) -> Bearer {
+        let mut value =
+            HeaderValue::try_from(format!("Bearer {token}")).expect("a checked token is visible ASCII");
+        value.set_sensitive(true);
+        Bearer(Some(value))
+    }
+
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
+        if let Some(value) = &self.0 {
+            headers.insert(header::AUTHORIZATION, value.clone());
+        }
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+/// Returns a token without the white space around it, or describes its flaw without quoting it.
+fn checked(token: &str) -> Result<&str, String> {
+    match token.trim_start_matches('\u{feff}').trim() {
+        "" => Err("is empty".to_owned()),
+        token if token.len() > TOKEN_BYTES_MAX => Err(format!("is longer than {TOKEN_BYTES_MAX} bytes")),
+        token if token.contains(char::is_whitespace) => Err("contains white space".to_owned()),
+        token if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
+            Err("contains a character that is not printable ASCII".to_owned())
+        }
+        token => Ok(token),
+    }
+}

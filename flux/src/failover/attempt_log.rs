@@ -1,0 +1,72 @@
+//! The failed attempts of one call, and the error that they add up to. Does no I/O.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::{ROUND_BACKOFF, connect_timed_out, exhausted_message, final_error};
+use crate::leader_hint::Node;
+use crate::transport::Failure;
+use crate::transport::call::Call;
+use crate::{Code, Error, ErrorKind};
+
+#[derive(Default)]
+pub(super) struct AttemptLog {
+    /// The nodes tried in the current round.
+    pub(super) tried: Vec<Node>,
+    /// The last error from each node, in the order of first attempt.
+    errors: Vec<(Node, Error)>,
+    rounds: u32,
+    /// Whether any attempt may have taken effect.
+    outcome_unknown: bool,
+    /// Whether any node has responded.
+    reached: bool,
+}
+
+impl AttemptLog {
+    pub(super) fn record_failure(&mut self, node: Node, failure: Failure) {
+        self.reached |= failure.reached;
+        self.record(node, failure.error);
+    }
+
+    pub(super) fn record(&mut self, node: Node, error: Error) {
+        self.outcome_unknown |= !error.had_no_effect();
+        match self.errors.iter_mut().find(|(other, _)| *other == node) {
+            // Keep the earlier error, which is more informative.
+            Some(_) if error == connect_timed_out() => {}
+            Some((_, last)) => *last = error,
+            None => self.errors.push((node.clone(), error)),
+        }
+        self.tried.push(node);
+    }
+
+    pub(super) fn next_round(&mut self) -> Duration {
+        self.tried.clear();
+        self.rounds += 1;
+        ROUND_BACKOFF.wait(self.rounds, &mut fastrand::Rng::new())
+    }
+
+    /// Returns the first certificate error, unless a node has responded and so may still serve the call.
+    pub(super) fn certificate_error(&self) -> Option<&Error> {
+        let mut errors = self.errors.iter().map(|(_, error)| error);
+        errors.find(|error| error.kind() == ErrorKind::Certificate).filter(|_| !self.reached)
+    }
+
+    /// Returns `error` as the call's result, allowing for earlier attempts that may have taken effect.
+    pub(super) fn finish<C: Call>(&self, error: Error) -> Error {
+        final_error(error, C::READ_ONLY, self.outcome_unknown)
+    }
+
+    pub(super) fn give_up<C: Call>(&self, limit: Duration) -> Error {
+        if let Some(error) = self.certificate_error() {
+            return self.finish::<C>(error.clone());
+        }
+        let mut message = exhausted_message(limit);
+        for (at, (node, error)) in self.errors.iter().enumerate() {
+            let separator = if at == 0 { ": " } else { "; " };
+            write!(message, "{separator}{}: {error}", node.rest).expect("writing to a String cannot fail");
+        }
+        let last = self.errors.iter().rfind(|(_, error)| !error.is_access_error());
+        let code = last.map_or(Code::Unavailable, |(_, error)| error.code());
+        self.finish::<C>(Error::new(code, message).no_effect(Some(true)).retryable(Some(true)))
+    }
+}
