@@ -32,7 +32,7 @@ pub use self::nodes::NodeReport;
 use crate::{
     consensus::{self, Consensus, Error, LeaderState},
     metrics::Metrics,
-    ordered_watch, sim_context,
+    ordered_watch,
     watch::WatchableStore,
 };
 
@@ -207,7 +207,7 @@ impl Inner {
             let term = memory.get_or_insert_with(|| Term {
                 number,
                 tracker: Tracker::new(catalog, self.lost_after, now),
-                log: BarrierLog::new(sim_context::wall_ms()),
+                log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
             });
             let before = term.tracker.version();

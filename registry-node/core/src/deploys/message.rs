@@ -13,6 +13,7 @@ use registry_catalog::{
 use serde::{Deserialize, Serialize};
 
 use super::NodeReport;
+use crate::consensus;
 
 /// A call to the leader. Each is safe to repeat unless noted. `hold` is how long the leader may wait for a positive
 /// result.
@@ -49,9 +50,8 @@ pub struct Cause {
 impl Cause {
     /// Returns the provenance of an action that happens now.
     pub(super) fn now(&self) -> Arc<Provenance> {
-        let (by, why, identity) =
-            (self.by.as_str().into(), self.why.as_str().into(), self.identity.as_str().into());
-        Arc::new(Provenance { by, why, at_ms: crate::sim_context::wall_ms(), identity })
+        let anonymous = Arc::unwrap_or_clone(consensus::provenance(self.by.clone(), self.why.clone()));
+        Arc::new(Provenance { identity: self.identity.as_str().into(), ..anonymous })
     }
 }
 
