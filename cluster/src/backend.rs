@@ -36,7 +36,7 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(3);
 /// Time for in-flight requests to finish before their connections are closed.
 const IN_FLIGHT_GRACE: Duration = Duration::from_secs(4);
 
-/// Arguments of the sample backend. The environment variables are the same as the SDK's.
+/// Arguments of the sample backend. The environment variables are the same as the SDK's, including its credentials.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "backend", about = "A sample service that registers itself")]
 pub struct Args {
@@ -90,7 +90,11 @@ async fn run(args: Args) -> Result<()> {
     let http = bind(&args.host, args.port).await?;
     let scrape = bind(&args.host, args.metrics_port).await?;
     let instance = instance(&args, http.local_addr()?.port());
-    let client = Client::builder(&args.registry).name(&instance.id).metrics(&metrics.registry).build()?;
+    let client = Client::builder(&args.registry)
+        .credentials_from_env()
+        .name(&instance.id)
+        .metrics(&metrics.registry)
+        .build()?;
     info!(instance = instance.id, http = %http.local_addr()?, metrics = %scrape.local_addr()?, "listening");
 
     let (stopping, ended) = (CancellationToken::new(), CancellationToken::new());

@@ -6,17 +6,20 @@ mod bench;
 mod deploy;
 mod load;
 mod logs;
+mod manuals;
 mod table;
 mod up;
+mod welcome;
 
 use std::{ffi::OsString, net::Ipv4Addr, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::{
     Cluster,
     output::{Format, note, print_line},
+    program, prometheus,
     state::Recent,
 };
 
@@ -24,10 +27,10 @@ use crate::{
 #[derive(Debug, Parser)]
 #[command(
     name = "cluster",
-    bin_name = "cargo cluster",
-    version,
+    version = flux_runtime::VERSION,
     max_term_width = 100,
-    after_help = "Exit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments."
+    after_help = "This program also contains the other programs. Run them as the commands `registryctl`, `node`, \
+                  `balancer` and `backend`.\n\nExit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments."
 )]
 struct Cli {
     /// The cluster's directory. By default, `up` creates a temporary directory and the other commands use the most
@@ -92,6 +95,23 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<OsString>,
     },
+    /// Write the man pages and shell completions of all programs.
+    #[command(hide = true)]
+    Manuals {
+        /// The directory that receives man/, bash/, zsh/ and fish/.
+        #[arg(value_name = "DIR")]
+        output: PathBuf,
+    },
+    /// Run another program that exits with the cluster's owner.
+    #[command(hide = true)]
+    Exec {
+        /// The pid of the parent process. Without it, the program is detached.
+        #[arg(long, value_name = "PID")]
+        owner: Option<i32>,
+        /// The program and its arguments.
+        #[arg(last = true, required = true)]
+        argv: Vec<OsString>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -123,6 +143,12 @@ struct Up {
     /// Return once the cluster is ready and leave it running. Stop it with `down`.
     #[arg(long)]
     detach: bool,
+    /// Use TLS and tokens, and print how to call the cluster. An existing secure cluster stays secure.
+    #[arg(long)]
+    secure: bool,
+    /// Also start the installed Prometheus on a loopback address, with the cluster's targets and the alert rules.
+    #[arg(long)]
+    prometheus: bool,
 }
 
 #[derive(Debug, Args)]
@@ -156,7 +182,11 @@ fn parse(mut args: Vec<OsString>) -> Cli {
     if args.get(1..3).is_some_and(|words| words == ["help", "bench"]) {
         args.swap(1, 2);
     }
-    Cli::parse_from(args)
+    let mut command = Cli::command();
+    if program::is_run_by_cargo() {
+        command = command.bin_name("cargo cluster");
+    }
+    Cli::from_arg_matches(&command.get_matches_from(args)).unwrap_or_else(|error| error.exit())
 }
 
 async fn run(cli: Cli) -> Result<()> {
@@ -181,12 +211,16 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Logs { name, follow, lines } => {
             let cluster = open()?;
             let name = resolve(&cluster, &name).await?;
-            cluster.spec(&name)?;
+            if name != prometheus::NAME {
+                cluster.spec(&name)?;
+            }
             logs::print(&cluster, &name, lines, follow).await
         }
         Command::Add { role: Role::Backend } => add_backend(&open()?).await,
         Command::Down => down(open()?).await,
         Command::Bench { args } => Err(bench::exec(&args)),
+        Command::Manuals { output } => manuals::write(&output),
+        Command::Exec { owner, argv } => Err(prometheus::exec(owner, &argv)),
     }
 }
 
@@ -203,7 +237,12 @@ async fn status(cluster: &Cluster, output: Format) -> Result<()> {
     let status = cluster.status().await?;
     match output {
         Format::Json => print_line(&serde_json::to_string_pretty(&status)?),
-        Format::Table => print_line(table::status(&status).trim_end()),
+        Format::Table => {
+            print_line(table::status(&status).trim_end());
+            if let Some(url) = cluster.prometheus_url()? {
+                print_line(&format!("\nPrometheus: {url}/"));
+            }
+        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@
 //! DIR/lifeline                      FIFO; the processes exit at end of file
 //! DIR/node-1/                       working directory and data of a process
 //! DIR/node-1.log                    its output, appended across restarts
+//! DIR/security/, prometheus/        only with `up --secure` and `up --prometheus`
 //! ```
 
 use std::{
@@ -30,11 +31,16 @@ use crate::{
     error::at,
     partition_proxy,
     process::{self, Supervision},
+    prometheus,
+    security::{BALANCER_ADMIN, Security},
+    spec::node_urls,
     state::{self, Process, State},
     status,
 };
 
 mod ready;
+
+pub(crate) use self::ready::log_tail;
 
 #[cfg(test)]
 mod tests;
@@ -122,21 +128,39 @@ impl Cluster {
         self.dir.join(format!("{name}.log"))
     }
 
+    /// Returns a builder for a client of all nodes. In a secure cluster, it has the CA and the root token.
+    pub fn client_builder(&self) -> Result<flux::Builder, Error> {
+        Ok(self.security().root()?.client(node_urls(&self.specs()?)))
+    }
+
+    /// Returns the cluster's certificates and tokens.
+    #[doc(hidden)]
+    pub fn security(&self) -> Security {
+        Security::of(&self.dir)
+    }
+
+    /// Returns the URL of the cluster's Prometheus, if one is running.
+    pub(crate) fn prometheus_url(&self) -> Result<Option<String>, Error> {
+        Ok(self.state()?.running_prometheus().map(|prometheus| prometheus.url.clone()))
+    }
+
     /// Queries the status of all processes. Takes up to two seconds if a process does not respond.
     pub async fn status(&self) -> Result<Status, Error> {
-        Ok(status::gather(&self.state()?).await)
+        let (nodes, balancers) = (self.security().root()?, self.security().access(BALANCER_ADMIN)?);
+        Ok(status::gather(&self.state()?, &nodes, &balancers).await)
     }
 
     /// Returns the name of the leader. If several nodes claim leadership, returns the one with the highest term.
     pub async fn leader(&self) -> Result<Option<String>, Error> {
-        let state = self.state()?;
+        let (state, access) = (self.state()?, self.security().root()?);
         let nodes = state.processes.iter().filter_map(|process| match &process.spec.kind {
             Kind::Node { rest, .. } if process.running().is_some() => Some((&process.spec.name, rest)),
             _ => None,
         });
-        let reports =
-            join_all(nodes.map(async |(name, rest)| Some((status::query_node(rest).await?, name.clone()))))
-                .await;
+        let reports = join_all(
+            nodes.map(async |(name, rest)| Some((status::query_node(&access, rest).await?, name.clone()))),
+        )
+        .await;
         let leaders = reports.into_iter().flatten().filter(|(reports, _)| reports.role == Role::Leader);
         Ok(leaders.max_by_key(|(reports, _)| reports.term).map(|(_, name)| name))
     }
@@ -241,7 +265,12 @@ impl Cluster {
     /// Stops all processes in the order of [`Cluster::shutdown`]. Returns the names of those that had to be killed.
     pub async fn stop_all(&self) -> Result<Vec<String>, Error> {
         let mut killed = Vec::new();
-        let processes = self.state()?.processes;
+        let state = self.state()?;
+        if let Some(pid) = state.running_prometheus().map(|prometheus| prometheus.pid) {
+            pid.terminate();
+            killed.extend(self.wait_or_kill(prometheus::NAME, pid).await);
+        }
+        let processes = state.processes;
         let ranks: BTreeSet<u8> = processes.iter().map(|process| process.spec.kind.stop_rank()).collect();
         for rank in ranks {
             let of_rank = processes.iter().filter(|process| process.spec.kind.stop_rank() == rank);
@@ -310,8 +339,11 @@ impl Cluster {
 
     /// Kills all processes, but keeps the directory and the logs.
     pub(crate) fn abandon(&mut self) {
-        let processes = self.state().map(|state| state.processes).unwrap_or_default();
-        let pids: Vec<Pid> = processes.iter().filter_map(Process::running).collect();
+        let mut pids = Vec::new();
+        if let Ok(state) = self.state() {
+            pids.extend(state.processes.iter().filter_map(Process::running));
+            pids.extend(state.running_prometheus().map(|prometheus| prometheus.pid));
+        }
         for pid in &pids {
             pid.signal(Signal::SIGKILL);
         }
@@ -377,6 +409,7 @@ impl Cluster {
         let mut state = self.state()?;
         let done = edit(&mut state)?;
         state.save(&self.dir).map_err(at(&self.dir))?;
+        drop(prometheus::write_targets(&self.dir, &state)); // the next change tries again
         Ok(done)
     }
 }

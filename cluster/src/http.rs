@@ -3,9 +3,11 @@
 use std::{io, time::Duration};
 
 use http_body_util::{BodyExt as _, Empty};
-use hyper::{Method, Request, Uri, body::Bytes, header::HOST};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use hyper::{Method, Uri, body::Bytes, header::HOST};
+use hyper_util::client::legacy::connect::HttpConnector;
+use tower::Service as _;
+
+use crate::access::Access;
 
 /// Maximum size of a response body. Status pages and metrics are smaller.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -36,29 +38,40 @@ pub async fn get(url: &str, within: Duration) -> io::Result<Response> {
     get_prefix(url, usize::MAX, within).await
 }
 
+/// Like [`get`], but sends the token of `access`, and accepts an `https` URL if it has a CA.
+pub async fn get_with(access: &Access, url: &str, within: Duration) -> io::Result<Response> {
+    send(access, Method::GET, url, usize::MAX, within).await
+}
+
 /// Like [`get`], but stops reading once it has `enough` bytes of the body.
 pub async fn get_prefix(url: &str, enough: usize, within: Duration) -> io::Result<Response> {
-    send(Method::GET, url, enough, within).await
+    send(&Access::default(), Method::GET, url, enough, within).await
 }
 
 /// Like [`get`], but sends a POST without a body.
 pub(crate) async fn post(url: &str, within: Duration) -> io::Result<Response> {
-    send(Method::POST, url, usize::MAX, within).await
+    send(&Access::default(), Method::POST, url, usize::MAX, within).await
 }
 
-async fn send(method: Method, url: &str, enough: usize, within: Duration) -> io::Result<Response> {
-    let response = tokio::time::timeout(within, exchange(method, url, enough)).await;
+async fn send(
+    access: &Access,
+    method: Method,
+    url: &str,
+    enough: usize,
+    within: Duration,
+) -> io::Result<Response> {
+    let response = tokio::time::timeout(within, exchange(access, method, url, enough)).await;
     response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn exchange(method: Method, url: &str, enough: usize) -> io::Result<Response> {
+async fn exchange(access: &Access, method: Method, url: &str, enough: usize) -> io::Result<Response> {
     let uri: Uri = url.parse().map_err(invalid)?;
     let authority = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.clone();
-    let stream = TcpStream::connect(authority.as_str()).await?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let stream = access.connector(HttpConnector::new()).call(uri.clone()).await?;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.map_err(broken)?;
     let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-    let request = Request::builder()
+    let request = access
+        .request()
         .method(method)
         .uri(path)
         .header(HOST, authority.as_str())

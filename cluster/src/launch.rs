@@ -12,7 +12,8 @@ use crate::{
     Cluster, Error, Kind, Options, ProcessSpec,
     error::at,
     partition_proxy, plan, ports,
-    spec::port_of,
+    security::Security,
+    spec::{node_urls, port_of},
     state::{Process, State},
 };
 
@@ -20,19 +21,20 @@ impl Cluster {
     /// Plans and starts a cluster. Returns once every balancer has checked every backend and has it in rotation. If the
     /// launch fails or the future is dropped, all started processes are killed. A failed launch keeps the logs.
     pub async fn launch(options: Options) -> Result<Cluster, Error> {
-        let mut cluster = own(&options, None)?;
-        if let Err(error) = bring_up(&cluster, options.progress).await {
-            // Dropping the handle would remove a temporary directory, including the logs that the error refers to.
-            cluster.abandon();
-            return Err(error);
-        }
-        cluster.launched()
+        launch(options, false).await
+    }
+
+    /// Like [`Cluster::launch`], but the nodes use TLS and require tokens, and each process has a token with only the
+    /// grant that it needs. Call the nodes through [`Cluster::client_builder`]. A directory stays secure in later
+    /// launches, and one that holds an open cluster is rejected with [`Error::Layout`].
+    pub async fn launch_secure(options: Options) -> Result<Cluster, Error> {
+        launch(options, true).await
     }
 
     /// Starts processes that the caller has planned with [`Cluster::plan`] and perhaps modified, for example to use
     /// other network namespaces or addresses. Does not wait for readiness; see [`Cluster::wait_ready`].
     pub async fn launch_specs(options: Options, specs: Vec<ProcessSpec>) -> Result<Cluster, Error> {
-        let cluster = own(&options, Some(specs))?;
+        let cluster = own(&options, Some(specs), false)?;
         for spec in cluster.specs()? {
             cluster.start(&spec.name).await?;
         }
@@ -64,7 +66,10 @@ impl Cluster {
                 ..Options::default()
             };
             let (exe, begins, is_free) = host_environment(&options)?;
-            let spec = plan::plan_backend(&options, &existing, self.dir(), &exe, begins, is_free)?;
+            let mut spec = plan::plan_backend(&options, &existing, self.dir(), &exe, begins, is_free)?;
+            if self.security().covers(&existing) {
+                self.security().apply(&mut spec)?;
+            }
             let name = spec.name.clone();
             state.processes.push(Process::new(spec));
             Ok(name)
@@ -80,14 +85,36 @@ impl Cluster {
     }
 }
 
+async fn launch(options: Options, secure: bool) -> Result<Cluster, Error> {
+    let mut cluster = own(&options, None, secure)?;
+    if let Err(error) = Box::pin(bring_up(&cluster, &options)).await {
+        // Dropping the handle would remove a temporary directory, including the logs that the error refers to.
+        cluster.abandon();
+        return Err(error);
+    }
+    cluster.launched()
+}
+
 /// Takes ownership of the directory. Its processes are the `given` ones, or else the stored ones, or else a new plan.
-fn own(options: &Options, given: Option<Vec<ProcessSpec>>) -> Result<Cluster, Error> {
+fn own(options: &Options, given: Option<Vec<ProcessSpec>>, secure: bool) -> Result<Cluster, Error> {
     Cluster::own(options, |dir, before| {
-        let mut specs = match (given, before) {
-            (Some(specs), _) => specs,
-            (None, Some(state)) => stored(options, dir, state)?,
-            (None, None) => Cluster::plan(options, dir)?,
+        let security = Security::of(dir);
+        let (mut specs, secure) = match (given, before) {
+            (Some(specs), _) => (specs, false),
+            (None, None) => (Cluster::plan(options, dir)?, secure),
+            (None, Some(state)) => {
+                let specs = stored(options, dir, state)?;
+                let is_secure = security.covers(&specs);
+                if secure && !is_secure {
+                    let (has, wanted) = ("open nodes".into(), "secure ones".into());
+                    return Err(Error::Layout { dir: dir.to_owned(), has, wanted });
+                }
+                (specs, is_secure)
+            }
         };
+        if secure {
+            security.secure(&mut specs)?;
+        }
         specs.iter_mut().for_each(|spec| spec.env.extend(options.env.clone()));
         if options.wires {
             let cuts = dir.join(partition_proxy::PARTITION_FILE);
@@ -101,7 +128,7 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>) -> Result<Cluster, Er
 }
 
 /// Starts the nodes first, because balancers and backends would only wait for the registry and log warnings.
-async fn bring_up(cluster: &Cluster, progress: fn(&str)) -> Result<(), Error> {
+async fn bring_up(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     let specs = cluster.specs()?;
     let (nodes, balancers, backends) = counts(specs.iter());
     let (balancers, backends) = (noun(balancers, "balancer"), noun(backends, "sample backend"));
@@ -112,12 +139,17 @@ async fn bring_up(cluster: &Cluster, progress: fn(&str)) -> Result<(), Error> {
         if group.is_empty() {
             continue;
         }
-        progress(&format!("starting {what}"));
+        (options.progress)(&format!("starting {what}"));
         for spec in &group {
             cluster.start(&spec.name).await?;
         }
         let names: Vec<&str> = group.iter().map(|spec| spec.name.as_str()).collect();
         cluster.wait_ready_of(&names).await?;
+        if matches!(group[0].kind, Kind::Node { .. }) && cluster.security().covers(&specs) {
+            (options.progress)("creating tokens");
+            let service = specs.iter().find_map(|spec| spec.flag("--service")).unwrap_or(&options.service);
+            cluster.security().create_tokens(&node_urls(&specs), service).await?;
+        }
     }
     cluster.wait_in_rotation().await
 }
@@ -144,28 +176,15 @@ fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec
     specs.iter_mut().filter_map(|spec| spec.argv.first_mut()).for_each(|program| program.clone_from(&exe));
     if let Some(strategy) = &options.strategy {
         let balancers = specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Balancer { .. }));
-        balancers.for_each(|balancer| set(&mut balancer.argv, "--strategy", strategy));
+        balancers.for_each(|balancer| balancer.set_flag("--strategy", strategy));
     }
     // A node's directory records its log store, and the node refuses another. The flag therefore applies to one launch.
     let log_store = options.node_args.windows(2).find(|pair| pair[0] == "--log-store");
     for node in specs.iter_mut().filter(|spec| matches!(spec.kind, Kind::Node { .. })) {
-        unset(&mut node.argv, "--log-store");
+        node.unset_flag("--log-store");
         node.argv.extend_from_slice(log_store.unwrap_or_default());
     }
     Ok(specs)
-}
-
-/// Sets `flag` to `value`, replacing any earlier value.
-fn set(argv: &mut Vec<String>, flag: &str, value: &str) {
-    unset(argv, flag);
-    argv.extend([flag.to_owned(), value.to_owned()]);
-}
-
-/// Removes `flag` and its value.
-fn unset(argv: &mut Vec<String>, flag: &str) {
-    if let Some(at) = argv.iter().position(|arg| arg == flag) {
-        argv.drain(at..argv.len().min(at + 2));
-    }
 }
 
 fn counts<'a>(specs: impl Iterator<Item = &'a ProcessSpec>) -> (usize, usize, usize) {

@@ -10,12 +10,14 @@
 //!
 //! ```text
 //! cli ──▶ launch ──▶ plan ──▶ ports, spec         pure: processes, arguments and ports
+//!            ├─────▶ security ──▶ access         certificates and tokens; calls that use them
 //!            └─────▶ cluster ──▶ state, process   cluster.json; spawning, signals, /proc
 //!                       └──────▶ status ──▶ http  status queries
 //! roles ──▶ registry-node, balancer, backend      entry points of the child processes
 //!      └──▶ partition_proxy                       simulated partitions between nodes
 //! ```
 
+mod access;
 pub mod backend;
 mod cluster;
 mod error;
@@ -27,7 +29,10 @@ mod partition_proxy;
 mod plan;
 mod ports;
 mod process;
+mod program;
+mod prometheus;
 mod roles;
+mod security;
 mod signals;
 mod spec;
 mod state;
@@ -36,19 +41,22 @@ mod status;
 
 pub mod cli;
 
-/// Helpers shared with `cluster-bench`. They are not part of the stable API.
+/// Helpers shared with `cluster-bench` and the fault tests. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{
+        access::{Access, Connector, Stream},
         output::{Format, columns, note, print_line},
         ports::is_free,
+        program::is_run_by_cargo,
+        security::Security,
         signals::Signals,
         stats::quantile,
     };
 
     /// A minimal HTTP client.
     pub mod http {
-        pub use crate::http::{Response, get, get_prefix};
+        pub use crate::http::{Response, get, get_prefix, get_with};
     }
 }
 

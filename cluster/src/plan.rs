@@ -9,7 +9,7 @@ use std::{
 use crate::{
     options::{Host, Options},
     ports::{self, Assigned, PortRequest, Ports},
-    spec::{Kind, ProcessSpec, port_of},
+    spec::{Kind, ProcessSpec, node_urls, port_of},
 };
 
 #[cfg(test)]
@@ -94,11 +94,7 @@ pub(crate) fn plan_backend(
         existing.iter().flat_map(|spec| spec.kind.listens()).filter_map(|(_, url)| port_of(url)).collect();
     let assigned = ports::assign(&slot.wants(), options.ports, &reserved, free_below, is_free)?;
     let ports: Vec<u16> = assigned.iter().map(|one| one.port).collect();
-    let rests = existing.iter().filter_map(|spec| match &spec.kind {
-        Kind::Node { rest, .. } => Some(rest.as_str()),
-        _ => None,
-    });
-    let registry = rests.collect::<Vec<_>>().join(",");
+    let registry = node_urls(existing).join(",");
     let context = Context { options, dir, exe, members: "", registry: &registry };
     Ok(context.spec(slot, &ports))
 }

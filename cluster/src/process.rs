@@ -27,7 +27,10 @@ use tokio::{
     sync::SetOnce,
 };
 
-use crate::spec::{Kind, ProcessSpec};
+use crate::{
+    security::CLIENT_VARIABLES,
+    spec::{Kind, ProcessSpec},
+};
 
 mod wake;
 
@@ -197,6 +200,9 @@ pub(crate) fn spawn(
     let mut command = Command::new(program);
     if matches!(spec.kind, Kind::Balancer { .. }) {
         command.env("BALANCER_PID_FILE", BALANCER_PID_FILE);
+    }
+    for name in CLIENT_VARIABLES {
+        command.env_remove(name);
     }
     command.args(args).envs(&spec.env).current_dir(&spec.dir);
     command.stdout(output.try_clone()?).stderr(output);

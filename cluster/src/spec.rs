@@ -21,6 +21,28 @@ pub struct ProcessSpec {
     pub netns: Option<String>,
 }
 
+impl ProcessSpec {
+    /// Returns the value that follows `flag` in the arguments.
+    pub(crate) fn flag(&self, flag: &str) -> Option<&str> {
+        self.argv.windows(2).find(|pair| pair[0] == flag).map(|pair| pair[1].as_str())
+    }
+
+    /// Sets `flag` to `value`, replacing any earlier value.
+    #[doc(hidden)]
+    pub fn set_flag(&mut self, flag: &str, value: &str) {
+        self.unset_flag(flag);
+        self.argv.extend([flag.to_owned(), value.to_owned()]);
+    }
+
+    /// Removes `flag` and its value.
+    #[doc(hidden)]
+    pub fn unset_flag(&mut self, flag: &str) {
+        if let Some(at) = self.argv.iter().position(|arg| arg == flag) {
+            self.argv.drain(at..self.argv.len().min(at + 2));
+        }
+    }
+}
+
 /// The role of a process, with its addresses as full URLs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
@@ -93,6 +115,15 @@ impl Kind {
             Kind::Node { .. } => 2,
         }
     }
+}
+
+/// Returns the REST URLs of the nodes among `specs`.
+pub(crate) fn node_urls(specs: &[ProcessSpec]) -> Vec<String> {
+    let rest = |spec: &ProcessSpec| match &spec.kind {
+        Kind::Node { rest, .. } => Some(rest.clone()),
+        _ => None,
+    };
+    specs.iter().filter_map(rest).collect()
 }
 
 /// Returns the port of an `http://host:port` URL.

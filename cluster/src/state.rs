@@ -12,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Options, Pid, Ports, ProcessSpec, process::create_private_dir};
+use crate::{Options, Pid, Ports, ProcessSpec, process::create_private_dir, prometheus::Prometheus};
 
 mod successor;
 
@@ -40,6 +40,9 @@ pub(crate) struct State {
     pub launcher: Option<Pid>,
     pub template: Template,
     pub processes: Vec<Process>,
+    /// The Prometheus that `up --prometheus` started. It is not among `processes`, because it has no [`crate::Kind`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prometheus: Option<Prometheus>,
 }
 
 /// The launch options that also apply to processes added later.
@@ -101,7 +104,7 @@ impl State {
         specs: Vec<ProcessSpec>,
     ) -> State {
         let processes = specs.into_iter().map(Process::new).collect();
-        State { format: FORMAT, temporary, owner, launcher: None, template, processes }
+        State { format: FORMAT, temporary, owner, launcher: None, template, processes, prometheus: None }
     }
 
     /// Reads the state of the cluster in `dir`; `NotFound` if there never was one.
@@ -124,6 +127,11 @@ impl State {
         self.owner.is_some_and(|owner| owner.is_running())
             || self.launcher.is_some_and(|launcher| launcher.is_running())
             || self.processes.iter().any(|process| process.running().is_some())
+            || self.running_prometheus().is_some()
+    }
+
+    pub(crate) fn running_prometheus(&self) -> Option<&Prometheus> {
+        self.prometheus.as_ref().filter(|prometheus| prometheus.pid.is_running())
     }
 }
 
@@ -135,7 +143,7 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
 }
 
 /// Replaces a file atomically, by writing a temporary file and renaming it.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = path.with_extension(format!("{}.new", std::process::id()));
     let mut file = File::create(&beside)?;
     file.write_all(bytes)?;

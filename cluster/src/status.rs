@@ -7,6 +7,7 @@ use proto::registry::v1::{StatusResponse, member};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    access::Access,
     http,
     spec::Kind,
     state::{Process, State},
@@ -115,10 +116,10 @@ impl Status {
     }
 }
 
-/// Queries all processes concurrently.
-pub(crate) async fn gather(state: &State) -> Status {
+/// Queries all processes concurrently, with the credentials for the nodes and for the balancers' admin API.
+pub(crate) async fn gather(state: &State, nodes: &Access, balancers: &Access) -> Status {
     let mut status = Status::default();
-    for one in join_all(state.processes.iter().map(query)).await {
+    for one in join_all(state.processes.iter().map(|process| query(process, nodes, balancers))).await {
         match one {
             ProcessStatus::Node(node) => status.nodes.push(node),
             ProcessStatus::Balancer(balancer) => status.balancers.push(balancer),
@@ -134,12 +135,13 @@ enum ProcessStatus {
     Backend(BackendStatus),
 }
 
-async fn query(process: &Process) -> ProcessStatus {
+async fn query(process: &Process, nodes: &Access, balancers: &Access) -> ProcessStatus {
     let name = process.spec.name.clone();
     let pid = process.running().map(|pid| pid.pid);
     match process.spec.kind.clone() {
         Kind::Node { id, rest, grpc, peer } => {
-            let report = if pid.is_some() { query_node(&rest).await } else { None }.unwrap_or_default();
+            let report =
+                if pid.is_some() { query_node(nodes, &rest).await } else { None }.unwrap_or_default();
             ProcessStatus::Node(NodeStatus {
                 name,
                 id,
@@ -152,7 +154,7 @@ async fn query(process: &Process) -> ProcessStatus {
             })
         }
         Kind::Balancer { http, admin } => {
-            let ready_endpoints = if pid.is_some() { query_balancer(&admin).await } else { 0 };
+            let ready_endpoints = if pid.is_some() { query_balancer(balancers, &admin).await } else { 0 };
             ProcessStatus::Balancer(BalancerStatus { name, http, admin, pid, ready_endpoints })
         }
         Kind::Backend { service, url, .. } => {
@@ -170,8 +172,8 @@ pub(crate) struct NodeReport {
 }
 
 /// Queries the node at the URL `rest`. Returns `None` if it does not respond with a valid status.
-pub(crate) async fn query_node(rest: &str) -> Option<NodeReport> {
-    let answer = http::get(&format!("{rest}/v1/status"), REQUEST_TIMEOUT).await.ok()?;
+pub(crate) async fn query_node(access: &Access, rest: &str) -> Option<NodeReport> {
+    let answer = http::get_with(access, &format!("{rest}/v1/status"), REQUEST_TIMEOUT).await.ok()?;
     answer.is_ok().then(|| parse_node(&answer.body))?
 }
 
@@ -187,8 +189,8 @@ fn parse_node(json: &[u8]) -> Option<NodeReport> {
     Some(NodeReport { role, term: header.term, revision: header.revision })
 }
 
-async fn query_balancer(admin: &str) -> u64 {
-    let answer = http::get(&format!("{admin}/v1/endpoints"), REQUEST_TIMEOUT).await;
+async fn query_balancer(access: &Access, admin: &str) -> u64 {
+    let answer = http::get_with(access, &format!("{admin}/v1/endpoints"), REQUEST_TIMEOUT).await;
     answer.ok().and_then(|answer| answer.json()).map_or(0, |json| ready_endpoints(&json))
 }
 

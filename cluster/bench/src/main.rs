@@ -25,8 +25,8 @@ mod report;
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail};
-use clap::{Parser, Subcommand};
-use cluster::internal::{Format, Signals, note, print_line};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use cluster::internal::{Format, Signals, is_run_by_cargo, note, print_line};
 
 use crate::report::Report;
 
@@ -35,7 +35,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Run a benchmark on a cluster of its own.
 #[derive(Debug, Parser)]
-#[command(name = "cluster-bench", bin_name = "cargo cluster bench", max_term_width = 100)]
+#[command(name = "cluster-bench", version = flux_runtime::VERSION, max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
     bench: Bench,
@@ -81,7 +81,9 @@ fn main() -> ExitCode {
     if let Some(code) = cluster::role_main() {
         return code;
     }
-    let cli = Cli::parse();
+    let command =
+        if is_run_by_cargo() { Cli::command().bin_name("cargo cluster bench") } else { Cli::command() };
+    let cli = Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit());
     // Several threads, so that the load generator is not the bottleneck.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     match runtime.context("cannot create the async runtime").and_then(|runtime| runtime.block_on(run(&cli))) {

@@ -3,13 +3,21 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result};
-use cluster::internal::is_free;
+use cluster::internal::{Access, is_free};
+use hyper_util::client::legacy::connect::HttpConnector;
 use tonic::transport::{Channel, Endpoint};
 
 /// Returns a loopback port that is currently free.
 pub(crate) fn free_port() -> Result<u16> {
     let mut ports = (0..1_000).map(|_| fastrand::u16(12_000..30_000));
     ports.find(|port| is_free(Ipv4Addr::LOCALHOST, *port)).context("no free port found")
+}
+
+/// Like [`connect`], but accepts an `https` URL if `access` has a CA.
+pub(crate) async fn connect_with(access: &Access, url: &str) -> Result<Channel> {
+    let endpoint = Endpoint::from_shared(url.to_owned()).context("invalid URL")?;
+    let connected = endpoint.connect_with_connector(access.connector(HttpConnector::new())).await;
+    connected.with_context(|| format!("cannot connect to {url}"))
 }
 
 /// Opens a gRPC connection with `TCP_NODELAY`, as the SDK does.

@@ -11,6 +11,7 @@ mod latency;
 mod nodes;
 mod pipeline;
 mod scale;
+mod security;
 mod watchers;
 mod writes;
 
@@ -88,6 +89,8 @@ enum Section {
     Kills,
     /// Memory, restart time, reads and writes with a large catalog.
     Scale,
+    /// Committed writes per second with TLS and tokens, compared with the rate without them.
+    Security,
 }
 
 impl Args {
@@ -107,6 +110,7 @@ impl Section {
             Self::Latency => latency::NAME,
             Self::Kills => kills::NAME,
             Self::Scale => scale::NAME,
+            Self::Security => security::NAME,
         }
     }
 
@@ -118,6 +122,7 @@ impl Section {
             Self::Latency => latency::estimate(run),
             Self::Kills => kills::estimate(run),
             Self::Scale => scale::estimate(run),
+            Self::Security => security::estimate(run),
         }
     }
 
@@ -129,6 +134,7 @@ impl Section {
             Self::Latency => latency::measure(run).await,
             Self::Kills => kills::measure(run).await,
             Self::Scale => scale::measure(run).await,
+            Self::Security => security::measure(run).await,
         }
     }
 }

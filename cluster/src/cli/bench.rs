@@ -13,14 +13,16 @@ use std::{
 
 use anyhow::{Error, Result, bail};
 
+use crate::program;
+
 #[cfg(test)]
 mod tests;
 
 /// The name of both the package and its executable.
 const BENCH: &str = "cluster-bench";
 
-const REMEDY: &str = "in a source checkout, build it with `cargo build --release -p cluster-bench`, then run it \
-                      directly or install it beside a release build of `cluster`";
+const REMEDY: &str = "install it with `cargo install --locked --git URL cluster-bench`, or in a source checkout, \
+                      build it with `cargo build --release -p cluster-bench` and run it directly";
 
 /// Executes `cluster-bench` with `args`. Returns only if it cannot be started.
 pub(super) fn exec(args: &[OsString]) -> Error {
@@ -42,25 +44,28 @@ struct Installation {
     is_release: bool,
     /// The Cargo executable that started this program, if any.
     cargo: Option<OsString>,
-    /// The `cluster-bench` in the directory of this executable, if it exists.
+    /// The `cluster-bench` in the directory of this executable. An installed program also searches `PATH`.
     sibling: Option<PathBuf>,
-    /// The workspace that this program was built from, if it still exists.
+    /// The workspace that this program was built from, unless the program has been installed elsewhere.
     checkout: Option<PathBuf>,
 }
 
 impl Installation {
     fn detect() -> Installation {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let beside = |name: &str| {
+            env::current_exe().ok().map(|exe| exe.with_file_name(name)).filter(|path| path.is_file())
+        };
+        let cargo = env::var_os("CARGO");
+        // Cargo keeps this lock file in the directories that it builds into.
+        let is_installed = cargo.is_none() && beside(".cargo-lock").is_none();
         Installation {
             is_release: !cfg!(debug_assertions),
-            cargo: env::var_os("CARGO"),
-            sibling: env::current_exe()
-                .ok()
-                .map(|exe| exe.with_file_name(BENCH))
-                .filter(|path| path.is_file()),
+            cargo,
+            sibling: beside(BENCH).or_else(|| program::find(BENCH).filter(|_| is_installed)),
             checkout: package
                 .parent()
-                .filter(|_| package.join("bench/Cargo.toml").is_file())
+                .filter(|_| !is_installed && package.join("bench/Cargo.toml").is_file())
                 .map(Path::to_owned),
         }
     }

@@ -52,7 +52,8 @@ pub(super) async fn deploy(cluster: &Cluster) -> Result<()> {
             if response.is_ok() { Ok(()) } else { Err(format!("{url}: {}", response.status)) }
         }
     };
-    let (registry, stats) = (Client::builder(nodes).name("cluster deploy").build()?, SharedStats::default());
+    let registry = cluster.security().root()?.client(nodes).name("cluster deploy").build()?;
+    let stats = SharedStats::default();
     let mut deploy = Deploy { cluster, registry, stats: &stats, totals: (0, 0), last_error: String::new() };
     tokio::select! {
         () = open_loop(RATE, &stats, request) => {}

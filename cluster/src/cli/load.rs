@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use flux::{Client, Instance, WriteOptions};
+use flux::{Instance, WriteOptions};
 use tokio::{
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval},
@@ -48,13 +48,12 @@ pub(super) type SharedStats = Arc<Mutex<Stats>>;
 
 pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let specs = cluster.specs()?;
-    let urls = |of: fn(&Kind) -> Option<&String>| -> Vec<String> {
-        specs.iter().filter_map(|spec| of(&spec.kind).cloned()).collect()
-    };
-    let balancers = urls(|kind| if let Kind::Balancer { http, .. } = kind { Some(http) } else { None });
-    let nodes = urls(|kind| if let Kind::Node { rest, .. } = kind { Some(rest) } else { None });
+    let balancers: Vec<&String> = specs
+        .iter()
+        .filter_map(|spec| if let Kind::Balancer { http, .. } = &spec.kind { Some(http) } else { None })
+        .collect();
     ensure!(!balancers.is_empty(), "this cluster has no balancer; start a cluster with `up --balancers 1`");
-    let registry = Client::builder(nodes).call_timeout(CALL_TIMEOUT).name("load").build()?;
+    let registry = cluster.client_builder()?.call_timeout(CALL_TIMEOUT).name("load").build()?;
 
     let [requests, writes] = [SharedStats::default(), SharedStats::default()];
     let request = |nth: u64| {

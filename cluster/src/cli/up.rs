@@ -2,17 +2,18 @@
 
 use std::{
     collections::BTreeMap,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::OnceLock,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
 
-use super::{Up, table};
+use super::{Up, welcome::welcome};
 use crate::{
     Cluster, Lifetime, Options, Pid, Ports,
     output::{note, print_line},
+    program, prometheus,
     signals::Signals,
     state::Recent,
 };
@@ -21,24 +22,40 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
-    if cfg!(debug_assertions) {
+    let prometheus = up.prometheus.then(prometheus::find).transpose()?;
+    if cfg!(debug_assertions) && program::is_run_by_cargo() {
         note(
             "note: this is an unoptimised development build; for a release build, use `cargo run --release -p cluster -- up`",
         );
+    } else if cfg!(debug_assertions) {
+        note("note: this is an unoptimised development build");
     }
     let mut signals = Signals::new()?;
     let recent = Recent::of_user().context("cannot open the list of running clusters")?;
     recent.sweep();
     let options = options(&up, dir.clone());
     let started = *STARTED.get_or_init(Instant::now);
-    let cluster = tokio::select! {
+    let launch = async {
+        match up.secure {
+            true => Cluster::launch_secure(options.clone()).await,
+            false => Cluster::launch(options.clone()).await,
+        }
+    };
+    let mut cluster = tokio::select! {
         // Dropping this future kills the processes that it started.
-        launched = Cluster::launch(options) => launched?,
+        launched = Box::pin(launch) => launched?,
         () = signals.recv() => {
             note("interrupted during startup; all processes were stopped");
             return Ok(());
         }
     };
+    if let Some(program) = prometheus {
+        progress("starting Prometheus");
+        if let Err(error) = Box::pin(prometheus::start(&cluster, &program, &options)).await {
+            cluster.abandon();
+            return Err(error);
+        }
+    }
     if let Err(error) = recent.push(cluster.dir()) {
         let dir = cluster.dir().display();
         note(&format!(
@@ -46,7 +63,7 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
         ));
     }
     note(&format!("{:5.1} s  cluster is ready", started.elapsed().as_secs_f32()));
-    print_line(&welcome(&cluster, dir.as_deref(), up.detach).await?);
+    print_line(&welcome(&cluster, dir.is_some(), up.detach).await?);
     if up.detach {
         return Ok(());
     }
@@ -98,41 +115,6 @@ fn options(up: &Up, dir: Option<PathBuf>) -> Options {
     }
 }
 
-/// Returns the status table, followed by commands to try.
-async fn welcome(cluster: &Cluster, dir: Option<&Path>, detached: bool) -> Result<String> {
-    let status = cluster.status().await?;
-    let this = dir.map_or(String::new(), |_| format!(" --dir {}", cluster.dir().display()));
-    let command = format!("{}{this}", program());
-    let mut lines = vec![String::new(), table::status(&status)];
-    let mut hint = |line: String, what: &str| lines.push(format!("  {line:<44}  # {what}"));
-    if let Some(balancer) = status.balancers.first() {
-        hint(format!("curl {}/", balancer.http), "send a request; repeat it to reach the next backend");
-    }
-    if let Some(node) = status.nodes.first() {
-        hint(format!("curl {}/v1/instances", node.rest), "list the registered instances");
-    }
-    hint(format!("{command} kill leader"), "requests keep working; undo with: start node-N");
-    hint(format!("{command} partition leader"), "the other nodes elect a leader; undo with: heal");
-    hint(format!("{command} load"), "generate load, and show latency and failures");
-    hint(format!("{command} status"), "show the processes and the current leader");
-    hint(format!("{command} logs node-1 -f"), "follow the log of a process");
-    hint(format!("{command} add backend"), "add a backend, which gets requests immediately");
-    hint(
-        format!("{command} down"),
-        if detached { "stop the cluster" } else { "stop the cluster, or press Ctrl-C here" },
-    );
-    lines.push(format!("\n  logs and data: {}", cluster.dir().display()));
-    Ok(lines.join("\n"))
-}
-
-/// Returns the command that started this program, for use in hints.
-fn program() -> String {
-    if std::env::var_os("CARGO").is_some() {
-        return "cargo cluster".into();
-    }
-    std::env::args().next().unwrap_or_else(|| "cluster".into())
-}
-
 /// Reports processes that start or exit. Fails when the cluster's directory is removed.
 async fn watch(cluster: &Cluster) -> Result<()> {
     let mut known: BTreeMap<String, Option<Pid>> = cluster.running()?.into_iter().collect();
@@ -143,7 +125,7 @@ async fn watch(cluster: &Cluster) -> Result<()> {
             match (before, now) {
                 (before, Some(pid)) if before != now => note(&format!("{name} is up, pid {}", pid.pid)),
                 (Some(_), None) => {
-                    note(&format!("{name} is down; to restart it: {} start {name}", program()))
+                    note(&format!("{name} is down; to restart it: {} start {name}", program::command()))
                 }
                 _ => (),
             }

@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::try_join_all;
 
 use super::{Cluster, find};
-use crate::{Error, Kind, ProcessSpec, http, state::Process, status};
+use crate::{Error, Kind, ProcessSpec, http, security::BALANCER_ADMIN, state::Process, status};
 
 /// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -41,10 +41,10 @@ impl Cluster {
 
     async fn wait_one(&self, name: &str, deadline: Instant) -> Result<(), Error> {
         let process = find(&mut self.state()?, name)?.clone();
-        let url = process.spec.kind.ready_url();
+        let (url, access) = (process.spec.kind.ready_url(), self.security().root()?.anonymous());
         loop {
             let running = process.running();
-            let said = match http::get(&url, REQUEST_TIMEOUT).await {
+            let said = match http::get_with(&access, &url, REQUEST_TIMEOUT).await {
                 Ok(answer) if answer.is_ok() && running.is_some() => return Ok(()),
                 Ok(answer) => format!("{url} returned {} {}", answer.status, first_line(&answer.body)),
                 Err(error) => format!("{url}: {error}"),
@@ -53,7 +53,7 @@ impl Cluster {
                 return Err(self.died(name).await);
             }
             if Instant::now() >= deadline {
-                let (log, tail) = (self.logs(name), tail(&self.logs(name)));
+                let (log, tail) = (self.logs(name), log_tail(&self.logs(name)));
                 return Err(Error::NotReady {
                     name: name.into(),
                     within: self.ready_within,
@@ -69,7 +69,7 @@ impl Cluster {
     async fn died(&self, name: &str) -> Error {
         let status = self.exit_status(name).await.ok().flatten();
         let how = status.map_or("exit status unknown".into(), |status| status.to_string());
-        Error::Died { name: name.into(), how, log: self.logs(name), tail: tail(&self.logs(name)) }
+        Error::Died { name: name.into(), how, log: self.logs(name), tail: log_tail(&self.logs(name)) }
     }
 
     /// Waits until every running balancer has every running backend in rotation.
@@ -98,8 +98,9 @@ impl Cluster {
     ) -> Result<(), Error> {
         let Kind::Balancer { admin, .. } = &balancer.spec.kind else { return Ok(()) };
         let (name, url) = (&balancer.spec.name, format!("{admin}/v1/endpoints"));
+        let access = self.security().access(BALANCER_ADMIN)?;
         loop {
-            let said = match http::get(&url, REQUEST_TIMEOUT).await {
+            let said = match http::get_with(&access, &url, REQUEST_TIMEOUT).await {
                 Ok(answer) => match status::not_in_rotation(&answer.json().unwrap_or_default(), backends) {
                     missing if missing.is_empty() => return Ok(()),
                     missing => missing.join(", "),
@@ -129,7 +130,7 @@ fn first_line(body: &[u8]) -> String {
 }
 
 /// Returns the last lines of a log, indented.
-fn tail(log: &Path) -> String {
+pub(crate) fn log_tail(log: &Path) -> String {
     let read = || {
         let mut file = File::open(log)?;
         let length = file.metadata()?.len();

@@ -1,101 +1,14 @@
 //! Tests of the command line: starting, controlling and stopping clusters, and cleaning up afterwards.
 
-use std::{
-    collections::BTreeSet,
-    net::{Ipv4Addr, TcpListener},
-    path::{Path, PathBuf},
-    process::{Output, Stdio},
-    time::Duration,
+use std::{collections::BTreeSet, net::TcpListener, path::Path, process::Stdio, time::Duration};
+
+use cluster::{Pid, Role};
+use nix::sys::signal::Signal;
+
+use crate::{
+    shell::{Shell, all_gone, pids, signal, up},
+    support::{TIMEOUT, eventually, get_json, run},
 };
-
-use cluster::{Pid, Role, Status};
-use nix::sys::signal::{Signal, kill};
-use tokio::{
-    io::{AsyncBufReadExt as _, BufReader},
-    process::{Child, Command},
-};
-
-use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, get_json, own_address, run};
-
-/// Runs `cluster` commands with a separate home directory and loopback address.
-struct Shell {
-    home: PathBuf,
-    host: Ipv4Addr,
-}
-
-impl Shell {
-    fn new(test: &str) -> Shell {
-        Shell { home: fresh_dir(test), host: own_address() }
-    }
-
-    /// Builds a command. `HOST` in `line` is replaced with the loopback address.
-    fn command(&self, line: &str) -> Command {
-        let (line, mut command) = (line.replace("HOST", &self.host.to_string()), Command::new(EXE));
-        command.args(line.split_whitespace()).env("XDG_RUNTIME_DIR", &self.home).env("TMPDIR", &self.home);
-        command.current_dir(&self.home).stdin(Stdio::null()).kill_on_drop(true);
-        command
-    }
-
-    async fn run(&self, line: &str) -> Output {
-        let output = tokio::time::timeout(3 * TIMEOUT, self.command(line).output()).await;
-        output.unwrap_or_else(|_| panic!("`{line}` timed out")).expect("the binary runs")
-    }
-
-    async fn ok(&self, line: &str) -> String {
-        let output = self.run(line).await;
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "`{line}`: {}\n{error}", output.status);
-        String::from_utf8(output.stdout).expect("text")
-    }
-
-    async fn fails(&self, line: &str) -> String {
-        let output = self.run(line).await;
-        assert_eq!(output.status.code(), Some(1), "`{line}` {output:?}");
-        String::from_utf8(output.stderr).expect("text")
-    }
-
-    async fn status(&self, dir: &str) -> Status {
-        serde_json::from_str(&self.ok(&format!("{dir} status -o json")).await).expect("the documented shape")
-    }
-}
-
-/// Runs `up` in the foreground. Returns the process and its output once the cluster is ready.
-async fn up(shell: &Shell, line: &str) -> (Child, String) {
-    let mut child = shell.command(line).stdout(Stdio::piped()).spawn().expect("the binary runs");
-    let mut lines = BufReader::new(child.stdout.take().expect("the output is piped")).lines();
-    let mut text = String::new();
-    let read = async {
-        while let Some(line) = lines.next_line().await.expect("text") {
-            text.push_str(&line);
-            text.push('\n');
-            if line.contains("logs and data") {
-                return;
-            }
-        }
-        panic!("`up` exited before the cluster was ready: {text}");
-    };
-    tokio::time::timeout(3 * TIMEOUT, read).await.expect("the cluster becomes ready");
-    (child, text)
-}
-
-fn pids(status: &Status) -> Vec<Pid> {
-    let nodes = status.nodes.iter().filter_map(|one| one.pid);
-    let balancers = status.balancers.iter().filter_map(|one| one.pid);
-    let backends = status.backends.iter().filter_map(|one| one.pid);
-    nodes.chain(balancers).chain(backends).filter_map(Pid::of).collect()
-}
-
-async fn all_gone(pids: &[Pid]) {
-    eventually("every process has exited", TIMEOUT, async || {
-        pids.iter().all(|pid| !pid.is_running()).then_some(())
-    })
-    .await;
-}
-
-fn signal(child: &Child, signal: Signal) {
-    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).expect("the process is running");
-    kill(nix::unistd::Pid::from_raw(pid), signal).expect("the child belongs to this test");
-}
 
 async fn rotates_over(balancer: &str, backends: usize) {
     let mut seen = BTreeSet::new();

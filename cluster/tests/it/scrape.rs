@@ -1,4 +1,5 @@
-//! Checks `deploy/` against a live cluster: every Prometheus target responds, and every dashboard metric exists.
+//! Checks `deploy/` against a live cluster: every Prometheus target responds, and every metric of the dashboard and the
+//! alert rules exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use crate::{
 };
 
 const PROMETHEUS: &str = include_str!("../../deploy/prometheus/prometheus.yml");
+const ALERTS: &str = include_str!("../../deploy/prometheus/alerts.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/dashboards/flux.json");
 
 /// The default addresses that serve metrics, with their process and listener.
@@ -66,9 +68,16 @@ fn expressions(json: &Value, found: &mut Vec<String>) {
     }
 }
 
-fn dashboard_metrics() -> BTreeSet<String> {
+/// Returns whether only a secure cluster must have this metric. The `secure` tests check those.
+pub fn needs_security(metric: &str) -> bool {
+    ["certificate_expiry", "denied_requests"].iter().any(|part| metric.contains(part))
+}
+
+/// Returns the metrics that the dashboard and the alert rules read.
+pub fn monitored_metrics() -> BTreeSet<String> {
     let mut found = Vec::new();
     expressions(&serde_json::from_str(DASHBOARD).expect("valid JSON"), &mut found);
+    expressions(&serde_saphyr::from_str(ALERTS).expect("valid YAML"), &mut found);
     found.iter().flat_map(|expression| promql::metrics(expression)).filter(|name| name != "up").collect()
 }
 
@@ -104,7 +113,8 @@ fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
     // Use a short lease: the heartbeat series appear with the first heartbeat, after a third of the TTL.
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
     with_cluster(Options { backend_args, ..options("scrape") }, async |cluster| {
-        let wanted = dashboard_metrics();
+        let mut wanted = monitored_metrics();
+        wanted.retain(|name| !needs_security(name));
         assert!(wanted.len() > 10, "too few metrics found in the dashboard: {wanted:?}");
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         // Some series appear only after their first event, so send requests between scrapes.

@@ -9,12 +9,12 @@ use prost::Message as _;
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
 use tokio::{task::JoinSet, time::Instant};
-use tonic::{Status, transport::Channel};
+use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Channel};
 
 use crate::{
     load::{Caller, explain},
     machine,
-    net::connect,
+    net::{connect, connect_with},
 };
 
 /// The size of an instance record, and of a value in etcd.
@@ -76,6 +76,18 @@ impl Node {
 impl Nodes {
     /// Starts the nodes in `dir` and waits until they are ready.
     pub async fn launch(dir: &Path, log_store: &str) -> Result<Self> {
+        Self::launch_with(dir, log_store, Cluster::launch).await
+    }
+
+    /// Like [`Nodes::launch`], with TLS and tokens.
+    pub async fn launch_secure(dir: &Path, log_store: &str) -> Result<Self> {
+        Self::launch_with(dir, log_store, Cluster::launch_secure).await
+    }
+
+    async fn launch_with<F>(dir: &Path, log_store: &str, launch: fn(Options) -> F) -> Result<Self>
+    where
+        F: Future<Output = Result<Cluster, Error>>,
+    {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -88,13 +100,20 @@ impl Nodes {
                 node_args: vec!["--log-store".into(), log_store.into()],
                 ..Options::default()
             };
-            match Box::pin(Cluster::launch(options)).await {
+            match Box::pin(launch(options)).await {
                 Ok(cluster) => return Ok(Self { cluster }),
                 // Another process may have taken a port after it was chosen.
                 Err(Error::Died { .. }) if attempt < ATTEMPTS => {}
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Creates a token in a secure registry.
+    pub async fn create_token(&self, grant: &str) -> Result<Token> {
+        let security = self.cluster.security();
+        security.create_token(&[self.leader().await?.grpc], "bench", &[grant]).await?;
+        Ok(Token(security.access("bench")?.authorization().map(str::parse).transpose()?))
     }
 
     /// Stops the nodes gracefully.
@@ -146,10 +165,11 @@ impl Nodes {
 
     /// Opens `connections` connections to the leader.
     pub async fn clients(&self, connections: usize) -> Result<Vec<RegistryClient<Channel>>> {
-        let url = self.leader().await?.grpc;
+        let (url, access) = (self.leader().await?.grpc, self.cluster.security().root()?);
         let mut clients = Vec::with_capacity(connections);
         for _ in 0..connections {
-            clients.push(client(&url).await?);
+            let client = RegistryClient::new(connect_with(&access, &url).await?);
+            clients.push(client.max_decoding_message_size(MESSAGE_BYTES_MAX));
         }
         Ok(clients)
     }
@@ -257,10 +277,26 @@ pub(super) fn register(nth: u64, client: &str, seq: u64) -> pb::RegisterRequest 
     }
 }
 
+/// The `authorization` header of a secure registry's clients. The default is none.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Token(Option<AsciiMetadataValue>);
+
+impl Token {
+    /// Returns a request that carries the token.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        request
+    }
+}
+
 /// A caller that makes one unary `Register` call per write.
 #[derive(Clone, Debug)]
 pub(super) struct Unary {
     client: RegistryClient<Channel>,
+    token: Token,
     name: String,
     seq: u64,
 }
@@ -268,21 +304,31 @@ pub(super) struct Unary {
 impl Unary {
     /// Returns `count` callers, spread over the connections.
     pub fn callers(clients: &[RegistryClient<Channel>], count: usize) -> Vec<Self> {
-        let caller = |client: &RegistryClient<Channel>| Self { client: client.clone(), name: name(), seq: 0 };
+        Self::callers_with(&Token::default(), clients, count)
+    }
+
+    /// Like [`Unary::callers`], but the callers send `token`.
+    pub fn callers_with(token: &Token, clients: &[RegistryClient<Channel>], count: usize) -> Vec<Self> {
+        let caller = |client: &RegistryClient<Channel>| Self {
+            client: client.clone(),
+            token: token.clone(),
+            name: name(),
+            seq: 0,
+        };
         clients.iter().cycle().take(count).map(caller).collect()
     }
 
     /// Registers `instance` without a sequence number.
     pub async fn put(&mut self, instance: pb::Instance) -> Result<(), Status> {
         let request = pb::RegisterRequest { instance: Some(instance), ..pb::RegisterRequest::default() };
-        self.client.register(request).await.map(drop)
+        self.client.register(self.token.request(request)).await.map(drop)
     }
 }
 
 impl Caller for Unary {
     async fn call(&mut self, nth: u64) -> Result<(), Status> {
         self.seq += 1;
-        self.client.register(register(nth, &self.name, self.seq)).await.map(drop)
+        self.client.register(self.token.request(register(nth, &self.name, self.seq))).await.map(drop)
     }
 }
 

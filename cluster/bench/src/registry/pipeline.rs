@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use super::nodes::{name, register};
+use super::nodes::{Token, name, register};
 use crate::load::Caller;
 
 /// The capacity of the send queue. Each caller waits for its response, so the queue never exceeds the number of
@@ -37,10 +37,15 @@ struct Waiting {
 impl Pipeline {
     /// Opens a stream on each connection.
     pub async fn open(clients: &[RegistryClient<Channel>]) -> Result<Vec<Self>> {
+        Self::open_with(&Token::default(), clients).await
+    }
+
+    /// Like [`Pipeline::open`], but sends `token`.
+    pub async fn open_with(token: &Token, clients: &[RegistryClient<Channel>]) -> Result<Vec<Self>> {
         let mut pipelines = Vec::with_capacity(clients.len());
         for client in clients {
             let (requests, queue) = mpsc::channel(QUEUE);
-            let responses = client.clone().pipeline(ReceiverStream::new(queue)).await;
+            let responses = client.clone().pipeline(token.request(ReceiverStream::new(queue))).await;
             let responses = responses.context("cannot open a pipeline")?.into_inner();
             let waiting = Arc::<Mutex<Waiting>>::default();
             tokio::spawn(deliver(responses, waiting.clone()));

@@ -7,10 +7,13 @@ use std::{
 };
 
 use cluster::Options;
+use flux_tls::issue::{Authority, CA_LIFETIME, Request};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use regex::Regex;
+use serde_json::Value;
 use tokio::process::Command;
 
 use super::{
@@ -20,27 +23,56 @@ use super::{
 use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, get_json, only_nodes, rest_urls, with_cluster};
 
 #[test]
-fn yaml_examples_pass_balancer_check() {
+fn yaml_examples_pass_their_checks() {
     let dir = fresh_dir("docs_yaml");
-    write_certificate(&dir);
-    let (mut checked, mut rejected) = (0, Vec::new());
+    let (mut checked, mut rejected) = (Vec::new(), Vec::new());
     for page in pages() {
         for block in page.blocks("yaml") {
-            // This makes the paths relative to `dir`.
-            let config = block.text.replace("/etc/balancer/", "");
-            fs::write(dir.join("config.yaml"), config).expect("the directory is writable");
-            let mut check = std::process::Command::new(EXE);
-            check.args(["balancer", "check", "config.yaml"]).current_dir(&dir);
-            let output = check.output().expect("the binary runs");
-            checked += 1;
-            if !output.status.success() {
-                let error = String::from_utf8_lossy(&output.stderr);
+            let role = role_of(&block.text);
+            checked.push(role);
+            if let Err(error) = check(role, &block.text, &dir) {
                 rejected.push(format!("{}:{}: {error}", page.path.display(), block.line));
             }
         }
     }
-    assert!(checked > 20, "found only {checked} examples");
-    assert!(rejected.is_empty(), "`balancer check` rejected these examples:\n{}", rejected.join("\n"));
+    let count = |role| checked.iter().filter(|checked| **checked == Some(role)).count();
+    assert!(count("balancer") > 20 && count("node") > 2, "found too few examples: {checked:?}");
+    assert!(rejected.is_empty(), "these examples were rejected:\n{}", rejected.join("\n"));
+}
+
+/// Returns the server that an example configures, or `None` for another program. A comment in the first line names the
+/// file, and the default is the balancer's.
+fn role_of(example: &str) -> Option<&'static str> {
+    let comment = example.lines().next().filter(|line| line.starts_with('#')).unwrap_or_default();
+    if ["prometheus.yml", "alerts.yml", "compose.yaml"].iter().any(|file| comment.contains(file)) {
+        return None;
+    }
+    Some(if comment.contains("registry-node") { "node" } else { "balancer" })
+}
+
+/// Runs the `check` command of `role`, with files in `dir` in place of those that the example names.
+fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
+    let parsed: Value = serde_saphyr::from_str(example).map_err(|error| error.to_string())?;
+    let Some(role) = role else { return Ok(()) };
+    write_certificate(dir, parsed["id"].as_u64().unwrap_or(1));
+    fs::write(dir.join("token"), "0123456789abcdef".repeat(4)).expect("the directory is writable");
+    let mut config = example.replace("/etc/balancer/", "");
+    for (pattern, replacement) in [
+        (r"[\w/.-]*key[\w.-]*\.pem", "key.PEM"),
+        (r"[\w/.-]*\bca\b[\w.-]*\.pem", "ca.PEM"),
+        (r"[\w/.-]+\.pem", "cert.PEM"),
+        (r"\.PEM", ".pem"),
+        (r"TokenFile: *[\w/.-]+", "TokenFile: token"),
+        (r"auditLog: *[\w/.-]+", "auditLog: audit.log"),
+    ] {
+        config =
+            Regex::new(pattern).expect("the pattern is valid").replace_all(&config, replacement).into_owned();
+    }
+    fs::write(dir.join("config.yaml"), config).expect("the directory is writable");
+    let mut check = std::process::Command::new(EXE);
+    let output =
+        check.args([role, "check", "config.yaml"]).current_dir(dir).output().expect("the binary runs");
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
 /// Uses the service of docs/registering.md, and the first configuration and request of docs/routing.md.
@@ -56,7 +88,7 @@ fn python_service_is_served_through_the_tls_route() {
         let registry = &rest_urls(cluster)["node-1"];
         let [service_address, listener, admin] = free_addresses(host);
         let dir = fresh_dir("docs_python");
-        write_certificate(&dir);
+        write_certificate(&dir, 1);
         let config = first(&routing, "yaml")
             .text
             .replace("http://127.0.0.1:8081", registry)
@@ -113,12 +145,12 @@ fn first<'a>(page: &'a Page, language: &'a str) -> &'a Block {
     page.blocks(language).next().unwrap_or_else(|| panic!("{} has no {language} block", page.path.display()))
 }
 
-/// Writes `cert.pem` and `key.pem` for `localhost`.
-fn write_certificate(dir: &Path) {
-    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("the name is valid");
-    for (name, pem) in
-        [("cert.pem", generated.cert.pem()), ("key.pem", generated.signing_key.serialize_pem())]
-    {
+/// Writes `ca.pem`, and `cert.pem` and `key.pem` for `localhost` and the node `id`.
+fn write_certificate(dir: &Path, id: u64) {
+    let authority = Authority::open(dir).or_else(|_| Authority::create(dir, CA_LIFETIME)).expect("a CA");
+    let request = Request { hosts: vec!["localhost".into()], node_id: Some(id), ..Request::new("example") };
+    let issued = authority.issue(&request).expect("the request is valid");
+    for (name, pem) in [("cert.pem", issued.cert_pem), ("key.pem", issued.key_pem)] {
         fs::write(dir.join(name), pem).expect("the directory is writable");
     }
 }
