@@ -32,6 +32,13 @@ pub enum Command {
     /// Start a cluster from an earlier build and replace one process at a time with this build, under load. Check that
     /// no request fails and no acknowledged write is lost.
     Upgrade(UpgradeArgs),
+    /// Secure an open cluster node by node, and then rotate its CA and tokens, under load. Check that no request fails
+    /// and no acknowledged write is lost.
+    Secure {
+        /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
     /// Alternate between `run` with each profile and `proxy`, with consecutive seeds, until the time is up. Print a
     /// summary.
     Soak(SoakArgs),
@@ -71,6 +78,9 @@ pub struct RunArgs {
     /// Number of registry nodes, 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: u8,
+    /// Use TLS, mutual TLS between nodes, and tokens. Not for the profiles clocks, operations and everything.
+    #[arg(long)]
+    pub secure: bool,
     /// Maximum number of attempts. A run is repeated only if it was inconclusive: too little traffic, a skipped fault,
     /// or a missed deadline (C1, C2, E2, W12) while the machine stalled for at least 10% of the wait. Inconclusive runs
     /// keep their directories.

@@ -64,9 +64,12 @@ fn is_sled_panic(message: &str) -> bool {
     location.is_some_and(|(location, _)| location.contains("/sled-"))
 }
 
+/// The start of the message for a denied call. The clients of a run always have the grants that they need.
+pub(crate) const DENIED: &str = "a valid token was refused";
+
 /// Returns whether `error` can only be caused by a bug in the responding node.
 pub(crate) fn is_bug(error: &str) -> bool {
-    error.contains(PANICKED) || error.starts_with(UNREADABLE)
+    error.contains(PANICKED) || error.starts_with(UNREADABLE) || error.starts_with(DENIED)
 }
 
 /// The file that holds [`Observations`], next to the history.

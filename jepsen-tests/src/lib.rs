@@ -6,6 +6,8 @@
 //! ```text
 //! run          I/O: cluster, clients, watchers, nemesis, recorder; power-loss and proxy tests
 //! upgrade      a rolling upgrade from an earlier build, under load
+//! secure       a migration to TLS and tokens, and their rotation, under load
+//! steady_load  the clients of those two tests
 //! plan         pure generators: client operations and fault schedules, derived from one seed
 //! artifacts    reads the files of a run and passes them to the checkers
 //! checker      pure: turns a history and watch transcripts into violations
@@ -30,6 +32,8 @@ pub mod nodelog;
 pub mod plan;
 pub mod report;
 pub mod run;
+pub mod secure;
+mod steady_load;
 pub mod traffic;
 pub mod transcript;
 pub mod upgrade;

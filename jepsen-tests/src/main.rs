@@ -18,6 +18,7 @@ use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
 use jepsen_tests::run::{Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, temporary_dir};
+use jepsen_tests::upgrade::Totals;
 use tikv_jemallocator::Jemalloc;
 
 mod args;
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         Command::Deploys(args) => deploys_command(&args, std::env::args().collect()),
         Command::PowerCuts(args) => power_cuts_command(&args),
         Command::Upgrade(args) => upgrade_command(&args),
+        Command::Secure { dir } => secure_command(dir.as_deref()),
         Command::Soak(args) => soak_command(&args),
         Command::Replay { file } => replay_command(&file),
         Command::Check { file } => check_command(&file),
@@ -73,6 +75,7 @@ fn run_settings(args: &RunArgs, dir: &Path, argv: Vec<String>) -> Settings {
         time_limit: Duration::from_secs(args.time_limit_s),
         nodes: args.nodes.into(),
         profile: args.profile,
+        secure: args.secure,
         dir: dir.to_owned(),
         git: git_commit(),
         argv,
@@ -378,10 +381,23 @@ fn upgrade_command(args: &UpgradeArgs) -> anyhow::Result<bool> {
     log_to_stderr(false);
     let from =
         args.from.canonicalize().with_context(|| format!("cannot open --from {}", args.from.display()))?;
-    let dir = args.dir.clone().unwrap_or_else(|| temporary_dir(0));
-    match runtime()?.block_on(jepsen_tests::upgrade::run(&from, &dir)) {
+    under_load(args.dir.as_deref(), async |dir| jepsen_tests::upgrade::run(&from, dir).await)
+}
+
+fn secure_command(dir: Option<&Path>) -> anyhow::Result<bool> {
+    log_to_stderr(false);
+    under_load(dir, async |dir| jepsen_tests::secure::run(dir).await)
+}
+
+/// Runs `test` in the `given` directory or a temporary one, prints the result, and returns whether it passed.
+fn under_load(
+    given: Option<&Path>,
+    test: impl AsyncFnOnce(&Path) -> anyhow::Result<Totals>,
+) -> anyhow::Result<bool> {
+    let dir = given.map_or_else(|| temporary_dir(0), Path::to_owned);
+    match runtime()?.block_on(test(&dir)) {
         Ok(totals) => {
-            if args.dir.is_none() {
+            if given.is_none() {
                 std::fs::remove_dir_all(&dir)?;
             }
             println!("passed: {totals}");

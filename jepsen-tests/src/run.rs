@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context as _;
+use cluster::internal::{Access, Security};
 use cluster::{Cluster, Kind, Options, Ports, ProcessSpec};
 use futures_util::future::join_all;
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,6 +42,7 @@ mod recorder;
 mod recording_client;
 mod resource_leaks;
 mod rest;
+mod security;
 mod stall_detector;
 mod stdout_pipe;
 #[cfg(test)]
@@ -71,6 +73,8 @@ pub struct Settings {
     pub nodes: usize,
     /// The set of faults.
     pub profile: Profile,
+    /// Whether the cluster uses TLS and tokens.
+    pub secure: bool,
     /// An empty or new directory for everything that the run writes.
     pub dir: PathBuf,
     /// The commit that is tested, for the header.
@@ -130,6 +134,9 @@ const KILLS_MANY: usize = 6;
 /// Executes and checks a run. The files are always kept. A profile with network faults gets its own runtime and
 /// network, which are removed before this returns.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
+    if settings.secure {
+        security::check_profile(settings.profile)?;
+    }
     if !settings.profile.needs_network() {
         return Box::pin(until_interrupted(run_on(settings, None))).await;
     }
@@ -183,11 +190,15 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
     let (cluster, mut hosts) = launch(settings, network).await.context("the cluster did not start")?;
     let nodes = node_urls(&cluster)?;
+    let access = match settings.secure {
+        true => security::client_access(&cluster, &nodes).await?,
+        false => Access::default(),
+    };
     let faults = schedule(settings.profile, settings.seed, settings.nodes, settings.time_limit);
     let recorder = Recorder::begin(&settings.dir, &header(settings, &nodes, &faults))?;
 
     let stall_detector = StallDetector::begin(&settings.dir, &recorder)?;
-    let driven = drive(settings, &cluster, (network, &hosts), &nodes, &faults, &recorder).await;
+    let driven = drive(settings, &cluster, (network, &hosts), (&nodes, &access), &faults, &recorder).await;
     let stalls = stall_detector.end();
     recorder.flush()?;
     let specs = cluster.specs()?;
@@ -258,6 +269,10 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
     let options = settle(options, network);
     let mut specs = Cluster::plan(&options, &dir.join(CLUSTER))?;
     choose_log_stores(settings.seed, &mut specs);
+    let security = settings.secure.then(|| Security::of(&dir.join(CLUSTER)));
+    if let Some(security) = &security {
+        security.secure(&mut specs)?;
+    }
     let mut hosts = Hosts::make(&dir, &mut specs, settings.profile.needs_disks()).await?;
     let one_more = Options { nodes: settings.nodes + 1, ..options.clone() };
     let cluster = Cluster::launch_specs(options, specs).await?;
@@ -268,6 +283,9 @@ async fn launch(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
         let mut specs = Cluster::plan(&one_more, cluster.dir())?;
         choose_log_stores(settings.seed, &mut specs);
         hosts.extra_node = specs.pop();
+        if let Some((security, node)) = security.zip(hosts.extra_node.as_mut()) {
+            security.apply(node)?;
+        }
     }
     Ok((cluster, hosts))
 }
@@ -341,7 +359,7 @@ async fn drive(
     settings: &Settings,
     cluster: &Cluster,
     (network, hosts): (Option<&Network>, &Hosts),
-    nodes: &[(String, String)],
+    (nodes, access): (&[(String, String)], &Access),
     faults: &[Fault],
     recorder: &Recorder,
 ) -> anyhow::Result<Vec<anyhow::Result<()>>> {
@@ -349,9 +367,10 @@ async fn drive(
     let (stop_mixing, stop_acquiring, stop) =
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let (watcher_tasks, mut positions) =
-        start_watchers(settings.seed, nodes, recorder, &watching, &stop).await?;
-    let mut clients = start_mixed_clients(settings.seed, settings.profile, nodes, recorder, &stop_mixing)?;
-    clients.extend(start_lease_clients(settings.seed, nodes, recorder, (&stop_acquiring, &stop))?);
+        start_watchers(settings.seed, nodes, access, recorder, &watching, &stop).await?;
+    let mut clients =
+        start_mixed_clients(settings.seed, settings.profile, nodes, access, recorder, &stop_mixing)?;
+    clients.extend(start_lease_clients(settings.seed, nodes, access, recorder, (&stop_acquiring, &stop))?);
 
     info!("warming up");
     tokio::time::sleep(WARM_UP).await;
@@ -369,7 +388,7 @@ async fn drive(
 
     // Skip the final calls if a fault is still active or a node has not recovered.
     let last = match broken.is_ok() && settled.is_ok() {
-        true => final_calls(settings.seed, nodes, recorder).await,
+        true => final_calls(settings.seed, nodes, access, recorder).await,
         false => Ok(0),
     };
     if let Ok(revision) = last {
@@ -385,7 +404,7 @@ async fn drive(
     match broken.context("the nemesis failed") {
         Ok(()) => {
             outcomes.extend([settled.context("not all nodes recovered"), last.map(drop)]);
-            outcomes.push(check_alarms(nodes).await.map_err(Into::into));
+            outcomes.push(check_alarms(nodes, access).await.map_err(Into::into));
         }
         // A node that does not serve may still have an active fault.
         broken => outcomes.push(broken),

@@ -1,24 +1,18 @@
 //! The upgrade test: starts a cluster from an earlier build and replaces one process at a time with this build, under
 //! load. No request may fail and no acknowledged write may be lost.
 
-mod load;
-
 use std::{
-    net::Ipv4Addr,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use cluster::{Cluster, Kind, Options, Ports};
 use flux::Client;
 
-use self::load::Load;
-pub use self::load::Totals;
+pub use crate::steady_load::Totals;
+use crate::steady_load::{Load, POLL_INTERVAL, TIMEOUT, check_nodes_agree, own_address};
 
-/// Timeout of each wait and of each registry call. It allows for unoptimised builds on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for the leader to raise the feature level once all nodes are new. It checks every second.
 const FEATURE_LEVEL_TIME: Duration = Duration::from_secs(3);
 
@@ -33,28 +27,19 @@ pub async fn run(from: &Path, dir: &Path) -> Result<Totals> {
     let options = Options {
         dir: Some(dir.to_owned()),
         exe: Some(from.to_owned()),
-        // Outgoing connections take their ports on 127.0.0.1, so a stopped process finds its ports free here.
-        host: Ipv4Addr::new(127, fastrand::u8(128..255), fastrand::u8(..), fastrand::u8(1..255)),
+        host: own_address(),
         ports: Ports::Free,
         node_args: NODE_ARGS.map(String::from).to_vec(),
         ..Options::default()
     };
     let cluster = Cluster::launch(options).await.context("cannot start the earlier build")?;
-    let (mut nodes, mut balancers) = (Vec::new(), Vec::new());
-    for spec in cluster.specs()? {
-        match spec.kind {
-            Kind::Node { rest, .. } => nodes.push(rest),
-            Kind::Balancer { http, .. } => balancers.push((spec.name, http)),
-            Kind::Backend { .. } => {}
-        }
-    }
-    let load = Load::start(&nodes, balancers)?;
-    let admin = Client::builder(&nodes).call_timeout(TIMEOUT).build()?;
+    let load = Load::start(&cluster)?;
+    let admin = cluster.client_builder()?.call_timeout(TIMEOUT).build()?;
     let upgrade = Upgrade { cluster, load, admin, old: from.to_owned(), new: std::env::current_exe()? };
     upgrade.steps().await?;
     let Upgrade { cluster, load, .. } = upgrade;
-    let totals = load.finish(&nodes).await?;
-    check_nodes_agree(&nodes).await?;
+    let totals = load.finish().await?;
+    check_nodes_agree(&cluster).await?;
     cluster.shutdown().await?;
     Ok(totals)
 }
@@ -132,26 +117,5 @@ impl Upgrade {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.load.await_progress(10).await
-    }
-}
-
-/// Waits until all nodes have the same catalog, and fails if one has an alarm.
-async fn check_nodes_agree(nodes: &[String]) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let mut hashes = Vec::new();
-        for node in nodes {
-            let status = cluster::internal::http::get(&format!("{node}/v1/status"), TIMEOUT).await?;
-            let status = status.json().with_context(|| format!("the status of {node} is not JSON"))?;
-            if let Some(alarm) = status["alarm"].as_str().filter(|alarm| !alarm.is_empty()) {
-                bail!("{node} has an alarm: {alarm}");
-            }
-            hashes.push(status["catalogHash"].as_str().context("the status has no catalog hash")?.to_owned());
-        }
-        if hashes.iter().all(|hash| *hash == hashes[0]) {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "the nodes have different catalogs: {hashes:?}");
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

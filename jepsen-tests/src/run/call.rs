@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use flux::Instance;
+use flux::{ErrorKind, Instance};
 
+use crate::artifacts::DENIED;
 use crate::history::{Entry, VALUE, service_of};
 
 /// A result and its revision, if the response has one.
@@ -49,7 +50,10 @@ impl From<flux::Error> for CallError {
         Self {
             no_effect: error.had_no_effect(),
             code: error.code().as_str().into(),
-            message: error.to_string(),
+            message: match error.kind() {
+                ErrorKind::Unauthenticated | ErrorKind::PermissionDenied => format!("{DENIED}: {error}"),
+                _ => error.to_string(),
+            },
         }
     }
 }

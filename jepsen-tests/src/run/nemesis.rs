@@ -229,7 +229,8 @@ impl<'a> Nemesis<'a> {
     }
 
     async fn leads(&self, name: &str, rest: &str) -> Option<u64> {
-        let ask = async || Rest::new(rest, POLL_TIMEOUT).leads().await.ok().flatten();
+        let root = self.environment.cluster.security().root().ok()?;
+        let ask = async || Rest::with(&root, rest, POLL_TIMEOUT).leads().await.ok().flatten();
         match self.network.zip(self.host(name)) {
             None => ask().await,
             Some((network, host)) => tokio::task::block_in_place(|| {

@@ -7,7 +7,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, header};
+use cluster::internal::{Access, Connector};
+use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::json;
 
 use super::call::{CallError, Reply, Write, port_of, value_of};
-use crate::artifacts::UNREADABLE;
+use crate::artifacts::{DENIED, UNREADABLE};
 use crate::history::{Consistency, Entry, VALUE};
 use crate::transcript::{Change, Changed, Event};
 
@@ -31,7 +32,8 @@ const PAST_MAX: u32 = 20;
 pub(super) struct Rest {
     base: String,
     call_timeout: Duration,
-    http: Client<HttpConnector, Full<Bytes>>,
+    access: Access,
+    http: Client<Connector, Full<Bytes>>,
 }
 
 /// One update of a watch.
@@ -58,11 +60,16 @@ impl Update {
 impl Rest {
     /// Creates a client of the node at `base`, such as `http://127.0.0.1:8081`.
     pub(super) fn new(base: &str, call_timeout: Duration) -> Self {
+        Self::with(&Access::default(), base, call_timeout)
+    }
+
+    /// Like [`Rest::new`], with the CA and the token of `access`.
+    pub(super) fn with(access: &Access, base: &str, call_timeout: Duration) -> Self {
         let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
         connector.set_connect_timeout(Some(call_timeout));
+        let connector = access.connector(connector);
         let http = Client::builder(TokioExecutor::new()).retry_canceled_requests(false).build(connector);
-        Self { base: base.to_owned(), call_timeout, http }
+        Self { base: base.to_owned(), call_timeout, access: access.clone(), http }
     }
 
     pub(super) async fn put(&self, write: &Write<'_>) -> Result<Reply<Entry>, CallError> {
@@ -176,7 +183,9 @@ impl Rest {
     pub(super) async fn follow(&self, position: Option<(&str, u64)>) -> Result<EventStream, CallError> {
         let query = position
             .map_or(String::new(), |(cluster_id, since)| format!("?cluster_id={cluster_id}&since={since}"));
-        let request = Request::builder()
+        let request = self
+            .access
+            .request()
             .uri(format!("{}/v1/watch{query}", self.base))
             .header(header::ACCEPT, "text/event-stream")
             .body(Full::new(Bytes::new()))
@@ -215,7 +224,9 @@ impl Rest {
         body: Option<serde_json::Value>,
     ) -> Result<A, CallError> {
         let bytes = body.map_or(Bytes::new(), |body| Bytes::from(body.to_string()));
-        let request = Request::builder()
+        let request = self
+            .access
+            .request()
             .method(method)
             .uri(format!("{}{path}", self.base))
             .header(header::CONTENT_TYPE, "application/json")
@@ -290,6 +301,9 @@ fn problem(status: StatusCode, body: &[u8]) -> CallError {
         had_no_effect: bool,
     }
     match serde_json::from_slice::<Problem>(body) {
+        Ok(problem) if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+            CallError::refused(format!("{DENIED}: {}", problem.detail))
+        }
         Ok(problem) => CallError {
             no_effect: problem.had_no_effect,
             message: format!("{status} {}: {}", problem.code, problem.detail),

@@ -18,6 +18,7 @@ fn report(lines: &str) -> Report {
         time_limit: Duration::from_secs(60),
         nodes: 3,
         profile: Profile::Processes,
+        secure: false,
         dir: PathBuf::new(),
         git: "unknown".into(),
         argv: Vec::new(),

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use cluster::internal::Access;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -78,6 +79,7 @@ pub(super) async fn wait_for_revision(position: &mut PositionReceiver, revision:
 pub(super) async fn start_watchers(
     seed: u64,
     nodes: &[(String, String)],
+    access: &Access,
     recorder: &Recorder,
     tasks: &TaskTracker,
     stop: &CancellationToken,
@@ -88,7 +90,7 @@ pub(super) async fn start_watchers(
     for (number, (name, rest)) in nodes.iter().enumerate() {
         let transcript = recorder.transcript(name, None, vec![rest.clone()])?;
         let (position, seen) = watch::channel(None);
-        let (node, stop) = (Rest::new(rest, CALL_TIMEOUT), stop.clone());
+        let (node, stop) = (Rest::with(access, rest, CALL_TIMEOUT), stop.clone());
         // Alternate between server-sent events and long polls, which have the same guarantees.
         watcher_tasks.push(match number % 2 {
             0 => tasks.spawn(watchers::through_events(node, transcript, position, stop)),
@@ -100,7 +102,7 @@ pub(super) async fn start_watchers(
         let id = format!("{name}-leaps");
         let transcript = recorder.transcript(&id, None, vec![rest.clone()])?;
         let (position, seen) = watch::channel(None);
-        let (node, seeks) = (Rest::new(rest, CALL_TIMEOUT), plan::rng(seed, &id));
+        let (node, seeks) = (Rest::with(access, rest, CALL_TIMEOUT), plan::rng(seed, &id));
         watcher_tasks.push(tasks.spawn(watchers::through_node(
             node,
             transcript,
@@ -115,7 +117,7 @@ pub(super) async fn start_watchers(
         let id = format!("flux-{}", number + 1);
         let transcript = recorder.transcript(&id, service, urls.clone())?;
         let (position, seen) = watch::channel(None);
-        let client = flux::Client::builder(urls.clone()).name(&id).build()?;
+        let client = access.client(urls.clone()).name(&id).build()?;
         watcher_tasks.push(tasks.spawn(watchers::through_flux(
             client.watch(service),
             transcript,
@@ -140,6 +142,7 @@ pub(super) fn start_mixed_clients(
     seed: u64,
     profile: Profile,
     nodes: &[(String, String)],
+    access: &Access,
     recorder: &Recorder,
     stop: &CancellationToken,
 ) -> anyhow::Result<Vec<Worker>> {
@@ -155,14 +158,14 @@ pub(super) fn start_mixed_clients(
     };
     for (name, rest) in nodes {
         for _ in 0..MIXED_PER_NODE {
-            start(RegistryClient::Node(Rest::new(rest, CALL_TIMEOUT).into()), Some(name));
+            start(RegistryClient::Node(Rest::with(access, rest, CALL_TIMEOUT).into()), Some(name));
         }
     }
     for _ in 0..MIXED_PIPELINES {
-        start(pipeline_registry(nodes)?, None);
+        start(pipeline_registry(nodes, access)?, None);
     }
     for _ in MIXED_PIPELINES..MIXED_FLUX {
-        start(flux_registry(nodes, CALL_TIMEOUT)?, None);
+        start(flux_registry(nodes, access, CALL_TIMEOUT)?, None);
     }
     Ok(started)
 }
@@ -170,6 +173,7 @@ pub(super) fn start_mixed_clients(
 pub(super) fn start_lease_clients(
     seed: u64,
     nodes: &[(String, String)],
+    access: &Access,
     recorder: &Recorder,
     (stop_acquiring, stop): (&CancellationToken, &CancellationToken),
 ) -> anyhow::Result<Vec<Worker>> {
@@ -178,7 +182,8 @@ pub(super) fn start_lease_clients(
     let first = (nodes.len() * MIXED_PER_NODE + MIXED_FLUX) as u64 + 1;
     for number in (first..).take(KEEPERS) {
         let name = format!("keeper-{number}");
-        let client = RecordingClient::new(flux_registry(nodes, BEAT_TIMEOUT)?, recorder, name.clone(), None);
+        let client =
+            RecordingClient::new(flux_registry(nodes, access, BEAT_TIMEOUT)?, recorder, name.clone(), None);
         let plan = LeaseGenerator::new(seed, number);
         started.push(spawn_worker(
             name,
@@ -187,7 +192,8 @@ pub(super) fn start_lease_clients(
     }
     for number in (first + KEEPERS as u64..).take(LOCKERS) {
         let name = format!("locker-{number}");
-        let client = RecordingClient::new(flux_registry(nodes, BEAT_TIMEOUT)?, recorder, name.clone(), None);
+        let client =
+            RecordingClient::new(flux_registry(nodes, access, BEAT_TIMEOUT)?, recorder, name.clone(), None);
         let plan = LockGenerator::new(seed, number);
         started.push(spawn_worker(
             name,
@@ -203,11 +209,13 @@ pub(super) fn start_lease_clients(
 pub(super) async fn final_calls(
     seed: u64,
     nodes: &[(String, String)],
+    access: &Access,
     recorder: &Recorder,
 ) -> anyhow::Result<u64> {
-    let mut doors: Vec<(RegistryClient, Option<&str>)> = vec![(flux_registry(nodes, FINAL_TIMEOUT)?, None)];
+    let mut doors: Vec<(RegistryClient, Option<&str>)> =
+        vec![(flux_registry(nodes, access, FINAL_TIMEOUT)?, None)];
     doors.extend(nodes.iter().map(|(name, rest)| {
-        let registry = RegistryClient::Node(Rest::new(rest, FINAL_TIMEOUT).into());
+        let registry = RegistryClient::Node(Rest::with(access, rest, FINAL_TIMEOUT).into());
         (registry, Some(name.as_str()))
     }));
     info!(seed, "final calls");
@@ -250,10 +258,10 @@ async fn serves(client: &mut RecordingClient, number: u64) -> Option<()> {
 }
 
 /// Fails if a node's status has an alarm that indicates a violation. Its log may have missed it during a `mute` fault.
-pub(super) async fn check_alarms(nodes: &[(String, String)]) -> Result<(), RuleViolation> {
+pub(super) async fn check_alarms(nodes: &[(String, String)], access: &Access) -> Result<(), RuleViolation> {
     for (name, rest) in nodes {
         // An unresponsive node has already failed its final calls.
-        let alarm = Rest::new(rest, CALL_TIMEOUT).alarm().await.unwrap_or_default();
+        let alarm = Rest::with(access, rest, CALL_TIMEOUT).alarm().await.unwrap_or_default();
         if let Some(rule) = violated_rule_in(&alarm) {
             return Err(RuleViolation::new(
                 rule,
@@ -264,16 +272,24 @@ pub(super) async fn check_alarms(nodes: &[(String, String)]) -> Result<(), RuleV
     Ok(())
 }
 
-fn flux_registry(nodes: &[(String, String)], call_timeout: Duration) -> Result<RegistryClient, flux::Error> {
-    flux_client(nodes, call_timeout).map(RegistryClient::Flux)
+fn flux_registry(
+    nodes: &[(String, String)],
+    access: &Access,
+    call_timeout: Duration,
+) -> Result<RegistryClient, flux::Error> {
+    flux_client(nodes, access, call_timeout).map(RegistryClient::Flux)
 }
 
-fn pipeline_registry(nodes: &[(String, String)]) -> Result<RegistryClient, flux::Error> {
-    let writes = flux_client(nodes, PIPELINE_TIMEOUT)?.pipeline();
-    Ok(RegistryClient::Pipeline { client: flux_client(nodes, CALL_TIMEOUT)?, writes })
+fn pipeline_registry(nodes: &[(String, String)], access: &Access) -> Result<RegistryClient, flux::Error> {
+    let writes = flux_client(nodes, access, PIPELINE_TIMEOUT)?.pipeline();
+    Ok(RegistryClient::Pipeline { client: flux_client(nodes, access, CALL_TIMEOUT)?, writes })
 }
 
-fn flux_client(nodes: &[(String, String)], call_timeout: Duration) -> Result<flux::Client, flux::Error> {
+fn flux_client(
+    nodes: &[(String, String)],
+    access: &Access,
+    call_timeout: Duration,
+) -> Result<flux::Client, flux::Error> {
     let urls = nodes.iter().map(|(_, rest)| rest.clone());
-    flux::Client::builder(urls).call_timeout(call_timeout).name("jepsen").build()
+    access.client(urls).call_timeout(call_timeout).name("jepsen").build()
 }

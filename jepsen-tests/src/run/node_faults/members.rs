@@ -40,12 +40,13 @@ impl Environment<'_> {
         let client = self.operator(node)?;
         let mut successors = crate::run::node_urls_of(&self.cluster.specs()?);
         successors.retain(|(name, _)| name != node);
+        let root = self.cluster.security().root()?;
         retry(async || {
             if client.members().await?.value.iter().any(|it| it.id == id && it.role == Role::Leader) {
                 client.transfer_leadership(None).await?;
             }
             let responses =
-                successors.iter().map(async |(_, rest)| Rest::new(rest, CALL_TIMEOUT).leads().await);
+                successors.iter().map(async |(_, rest)| Rest::with(&root, rest, CALL_TIMEOUT).leads().await);
             Ok::<_, flux::Error>(join_all(responses).await.iter().any(|leads| matches!(leads, Ok(Some(_)))))
         })
         .await
@@ -53,7 +54,7 @@ impl Environment<'_> {
 
     /// Makes `node` take a snapshot and purge its log.
     pub(super) async fn snapshot(self, node: &str) -> anyhow::Result<()> {
-        let client = client([rest_of(&self.cluster.spec(node)?)?])?;
+        let client = self.client([rest_of(&self.cluster.spec(node)?)?])?;
         retry(async || client.take_snapshot().await.map(|_| true)).await
     }
 
@@ -104,9 +105,13 @@ impl Environment<'_> {
     /// Starts the new node, trying each other node as its join address, and returns the member record from its status.
     async fn introduce(self, old: &ProcessSpec, id: u64, specs: &[ProcessSpec]) -> anyhow::Result<Member> {
         let deadline = Instant::now() + GRANTED_WITHIN;
-        let itself = client([rest_of(old)?])?;
+        let itself = self.client([rest_of(old)?])?;
         for through in specs.iter().filter(|spec| spec.name != old.name).cycle() {
-            self.cluster.respecify(replacement_spec(old, id, through)?)?;
+            let mut spec = replacement_spec(old, id, through)?;
+            if self.cluster.security().covers(specs) {
+                self.cluster.security().apply(&mut spec)?;
+            }
+            self.cluster.respecify(spec)?;
             self.start(&old.name).await?;
             while !self.has_ended(&old.name)? {
                 if let Some(new) = itself.status().await.ok().and_then(|answer| answer.value.node) {
@@ -130,12 +135,12 @@ impl Environment<'_> {
     fn operator(self, node: &str) -> anyhow::Result<flux::Client> {
         let nodes = crate::run::node_urls_of(&self.cluster.specs()?);
         let others = nodes.into_iter().filter(|(name, _)| name != node).map(|(_, rest)| rest);
-        client(others)
+        self.client(others)
     }
-}
 
-fn client(urls: impl IntoIterator<Item = String>) -> anyhow::Result<flux::Client> {
-    Ok(flux::Client::builder(urls).call_timeout(CALL_TIMEOUT).name("jepsen").build()?)
+    fn client(self, urls: impl IntoIterator<Item = String>) -> anyhow::Result<flux::Client> {
+        Ok(self.cluster.security().root()?.client(urls).call_timeout(CALL_TIMEOUT).name("jepsen").build()?)
+    }
 }
 
 /// Retries `attempt` until the membership satisfies `is_done`.
@@ -197,7 +202,7 @@ fn replacement_spec(old: &ProcessSpec, id: u64, through: &ProcessSpec) -> anyhow
     let Kind::Node { peer: host, .. } = &through.kind else {
         anyhow::bail!("{} is not a registry node", through.name)
     };
-    let host = host.trim_start_matches("http://").to_owned();
+    let host = host.trim_start_matches("http://").trim_start_matches("https://").to_owned();
     let mut spec = ProcessSpec { kind: Kind::Node { id, rest, grpc, peer }, ..old.clone() };
     for at in 1..spec.argv.len() {
         let value = match spec.argv[at - 1].as_str() {

@@ -1,8 +1,11 @@
-//! The load during an upgrade: HTTP requests through the balancers, and registry writes. The first failure is kept.
+//! The load during an upgrade or a security migration: HTTP requests through the balancers, and registry writes. The
+//! first failure is kept.
 
 use std::{
     collections::BTreeMap,
     fmt,
+    net::Ipv4Addr,
+    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -12,6 +15,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use cluster::{Cluster, Kind, internal::http::get_with};
 use flux::{Client, Instance, Status, Transport, WriteOptions};
 use http::{Method, Request};
 use http_body_util::{BodyExt as _, Full};
@@ -20,14 +24,15 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use tokio::{
-    sync::{RwLock, RwLockWriteGuard},
+    sync::{RwLock, RwLockWriteGuard, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{POLL_INTERVAL, TIMEOUT};
-
+/// Timeout of each wait and of each registry call. It allows for unoptimised builds on a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay between two requests of one client.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The instances that each writer updates in turn. It reads each before it overwrites it, so every write is checked.
@@ -49,18 +54,36 @@ impl fmt::Display for Totals {
 }
 
 /// The running clients. Dropping it stops them.
-pub(super) struct Load {
+pub(crate) struct Load {
     shared: Arc<Shared>,
     /// Each writer returns its last acknowledged records.
     clients: JoinSet<Vec<Instance>>,
 }
 
 struct Shared {
+    registry: watch::Sender<Registry>,
     balancers: Vec<Balancer>,
     writes: AtomicU64,
     repeated: AtomicU64,
     failure: OnceLock<String>,
     stop: CancellationToken,
+}
+
+/// How the writers reach the registry.
+struct Registry {
+    nodes: Vec<String>,
+    /// The CA file and the token file.
+    credentials: Option<(PathBuf, PathBuf)>,
+}
+
+impl Registry {
+    fn client(&self, transport: Transport) -> Result<Client> {
+        let builder = Client::builder(&self.nodes).transport(transport).call_timeout(TIMEOUT);
+        Ok(match &self.credentials {
+            Some((ca, token)) => builder.ca_file(ca).token_file(token).build()?,
+            None => builder.build()?,
+        })
+    }
 }
 
 struct Balancer {
@@ -72,12 +95,17 @@ struct Balancer {
 }
 
 impl Load {
-    /// Starts a GET and a POST client for each balancer, given as name and URL, and a writer for each transport.
-    pub fn start(nodes: &[String], balancers: Vec<(String, String)>) -> Result<Load> {
-        let balancer =
-            |(name, url)| Balancer { name, url, in_service: RwLock::default(), requests: 0.into() };
+    /// Starts a GET and a POST client for each balancer, and a writer for each transport.
+    pub fn start(cluster: &Cluster) -> Result<Load> {
+        let balancers = cluster.specs()?.into_iter().filter_map(|spec| match spec.kind {
+            Kind::Balancer { http, .. } => {
+                Some(Balancer { name: spec.name, url: http, in_service: RwLock::default(), requests: 0.into() })
+            }
+            _ => None,
+        });
         let shared = Arc::new(Shared {
-            balancers: balancers.into_iter().map(balancer).collect(),
+            registry: watch::Sender::new(Registry { nodes: node_urls(cluster)?, credentials: None }),
+            balancers: balancers.collect(),
             writes: 0.into(),
             repeated: 0.into(),
             failure: OnceLock::new(),
@@ -93,12 +121,25 @@ impl Load {
                 });
             }
         }
-        for transport in [Transport::Grpc, Transport::Rest] {
-            let client = Client::builder(nodes).transport(transport).call_timeout(TIMEOUT).build()?;
-            let shared = shared.clone();
-            clients.spawn(async move { shared.record(shared.write(&client, transport).await) });
-        }
-        Ok(Load { shared, clients })
+        let mut load = Load { shared, clients };
+        load.add_writer(Transport::Grpc, false);
+        load.add_writer(Transport::Rest, false);
+        Ok(load)
+    }
+
+    /// Starts a writer that uses a new client, and therefore a new TLS handshake, for each write.
+    pub fn add_reconnecting_writer(&mut self) {
+        self.add_writer(Transport::Grpc, true);
+    }
+
+    fn add_writer(&mut self, transport: Transport, reconnects: bool) {
+        let shared = self.shared.clone();
+        self.clients.spawn(async move { shared.record(Box::pin(shared.write(transport, reconnects)).await) });
+    }
+
+    /// Makes the writers call `nodes` with the CA and the token in these files, starting with their next writes.
+    pub fn use_credentials(&self, nodes: Vec<String>, ca_file: PathBuf, token_file: PathBuf) {
+        self.shared.registry.send_replace(Registry { nodes, credentials: Some((ca_file, token_file)) });
     }
 
     /// If `name` is a balancer, waits for its requests to finish and sends it no more until the guard is dropped. In
@@ -127,14 +168,14 @@ impl Load {
     }
 
     /// Stops the clients, and checks that their last writes can be read.
-    pub async fn finish(self, nodes: &[String]) -> Result<Totals> {
+    pub async fn finish(self) -> Result<Totals> {
         let Load { shared, clients } = self;
         shared.stop.cancel();
         let acknowledged = clients.join_all().await.concat();
         if let Some(failure) = shared.failure.get() {
             bail!("{failure}");
         }
-        let client = Client::builder(nodes).call_timeout(TIMEOUT).build()?;
+        let client = shared.registry.borrow().client(Transport::Grpc)?;
         for record in &acknowledged {
             check_stored(&client, record).await?;
         }
@@ -183,21 +224,27 @@ impl Shared {
         Ok(())
     }
 
-    async fn write(&self, client: &Client, transport: Transport) -> Result<Vec<Instance>> {
+    async fn write(&self, transport: Transport, reconnects: bool) -> Result<Vec<Instance>> {
         let (mut acknowledged, mut number) = (BTreeMap::new(), 0);
+        let name = if reconnects { format!("new-{transport}") } else { transport.to_string() };
+        let mut registry = self.registry.subscribe();
+        let mut client = registry.borrow_and_update().client(transport)?;
         while !self.stop.is_cancelled() {
+            if reconnects || registry.has_changed()? {
+                client = registry.borrow_and_update().client(transport)?;
+            }
             let key = number % KEYS;
             if let Some(record) = acknowledged.get(&key) {
-                check_stored(client, record).await?;
+                check_stored(&client, record).await?;
             }
             // In maintenance, so that no balancer sends requests to it.
-            let instance = Instance::new("upgrade-writes", "127.0.0.1", 9)
-                .id(format!("{transport}-{key}"))
-                .url(format!("http://127.0.0.1:9/{transport}-{key}"))
+            let instance = Instance::new("steady-writes", "127.0.0.1", 9)
+                .id(format!("{name}-{key}"))
+                .url(format!("http://127.0.0.1:9/{name}-{key}"))
                 .status(Status::Maintenance)
                 .ttl(Duration::from_secs(3_600))
                 .version(number.to_string());
-            let written = self.put(client, &instance).await;
+            let written = self.put(&client, &instance).await;
             acknowledged.insert(key, written.with_context(|| format!("a write over {transport} failed"))?);
             self.writes.fetch_add(1, Ordering::Relaxed);
             number += 1;
@@ -230,4 +277,40 @@ async fn check_stored(client: &Client, record: &Instance) -> Result<()> {
         "an acknowledged write was lost: expected {record:?}, found {found:?}"
     );
     Ok(())
+}
+
+/// Returns a random loopback address. Outgoing connections take their ports on 127.0.0.1, so a stopped process finds
+/// its ports free there.
+pub(crate) fn own_address() -> Ipv4Addr {
+    Ipv4Addr::new(127, fastrand::u8(128..255), fastrand::u8(..), fastrand::u8(1..255))
+}
+
+/// Returns the REST URLs of the nodes.
+pub(crate) fn node_urls(cluster: &Cluster) -> Result<Vec<String>, cluster::Error> {
+    let urls = cluster.specs()?.into_iter().filter_map(|spec| match spec.kind {
+        Kind::Node { rest, .. } => Some(rest),
+        _ => None,
+    });
+    Ok(urls.collect())
+}
+
+/// Waits until all nodes have the same catalog, and fails if one has an alarm.
+pub(crate) async fn check_nodes_agree(cluster: &Cluster) -> Result<()> {
+    let (access, deadline) = (cluster.security().root()?, Instant::now() + TIMEOUT);
+    loop {
+        let mut hashes = Vec::new();
+        for node in node_urls(cluster)? {
+            let status = get_with(&access, &format!("{node}/v1/status"), TIMEOUT).await?;
+            let status = status.json().with_context(|| format!("the status of {node} is not JSON"))?;
+            if let Some(alarm) = status["alarm"].as_str().filter(|alarm| !alarm.is_empty()) {
+                bail!("{node} has an alarm: {alarm}");
+            }
+            hashes.push(status["catalogHash"].as_str().context("the status has no catalog hash")?.to_owned());
+        }
+        if hashes.iter().all(|hash| *hash == hashes[0]) {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "the nodes have different catalogs: {hashes:?}");
+        sleep(POLL_INTERVAL).await;
+    }
 }
