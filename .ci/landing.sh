@@ -57,5 +57,6 @@ step "web interfaces in Chromium, ESLint and tsc" registry-node/tests/ui/run.sh 
 step "Schemathesis and grpcurl" registry-node/tests/describe/run.sh "$bin/cluster"
 step "examples in Go, Python, Node.js and Java" flux/examples/languages/run.sh "$bin/cluster"
 step "fault runs of 20 s" short_fault_runs
+step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
 step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
 step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
