@@ -25,7 +25,7 @@ export function instanceActions(instance) {
   const { service, status } = instance;
   return [
     allows(session.identity, "status", service) && [
-      status === "UP" ? button("Drain", () => drain(instance)) : button("Set up", () => setUp(instance)),
+      status === "UP" ? button("Drain", () => drain(instance)) : button("Set to up", () => setUp(instance)),
       status !== "MAINTENANCE" && button("Maintenance", () => startMaintenance(instance)),
     ],
     allows(session.identity, "deregister", service) && button("Deregister", () => deregister(instance), "is-bad"),
@@ -37,7 +37,7 @@ function setUp({ id, regRev }) {
   confirmAction({
     title: ["Set ", text(id), " to up?"],
     effect: "The balancers send it requests again once it passes their health checks.",
-    verb: "Set up",
+    verb: "Set to up",
     async run(cause) {
       await call(path`instances/${id}/status`, { method: "PUT", body: { status: "UP", regRev, ...cause } });
       return { tone: "good", message: [text(id), " is up."] };

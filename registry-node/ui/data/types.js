@@ -2,7 +2,7 @@
 // with its default value is absent, and 64-bit integers are strings.
 
 /** @typedef {"UP" | "DRAINING" | "MAINTENANCE"} Status */
-/** @typedef {{ by?: string, why?: string, atMs?: string }} Provenance */
+/** @typedef {{ by?: string, why?: string, atMs?: string, identity?: string }} Provenance */
 /** @typedef {{ id: string, name?: string, rest?: string, role?: string }} Member */
 /** @typedef {{ clusterId?: string, nodeId?: string, term?: string, revision?: string, leader?: Member, ageMs?: string }} Header */
 /** @typedef {{ authenticationEnabled?: boolean, name?: string, grants?: string[] }} Identity */
@@ -16,7 +16,7 @@
  * }} Instance
  */
 /** @typedef {{ revision: string, kind: "PUT" | "DELETE" | "EXPIRE", instance: Instance, cause?: Provenance }} CatalogEvent */
-/** @typedef {{ event: CatalogEvent, previous?: Instance, identity?: string }} Change */
+/** @typedef {{ event: CatalogEvent, previous?: Instance }} Change */
 /** @typedef {{ changes?: Change[], more?: boolean }} History */
 /**
  * @typedef {{

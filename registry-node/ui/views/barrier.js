@@ -16,7 +16,7 @@ export function barrierTimeline(barriers) {
     const total = preciseDuration(toNumber(barrier.durationMs));
     return h("li", { key: id },
       h("div", { class: "title" },
-        h("b", {}, kind === "SETTINGS" ? `Apply settings revision ${revision}` : [kind === "READY" ? "Put in rotation " : "Drain ", link("instances", instanceId)]),
+        h("b", {}, kind === "SETTINGS" ? `Apply settings revision ${revision}` : [kind === "READY" ? "Put " : "Drain ", link("instances", instanceId), kind === "READY" && " in rotation"]),
         statePill(state),
         h("span", { class: "dim num push" }, clock(toNumber(barrier.startedAtMs)), inProgress(barrier) ? ` · ${total} so far` : ` · took ${total}`)),
       h("p", { class: "dim" }, joined(service && link("services", service), by && ["by ", text(by)], why && h("q", {}, text(why)), detail && text(detail))),

@@ -18,7 +18,7 @@ function describe({ event: { kind, instance }, previous }) {
   if (kind === "DELETE") return { state: pill("calm", "removed"), summary: "deregistered" };
   const state = statePill(instance.status);
   if (!previous) return { state, summary: "registered" };
-  if (previous.regRev === instance.regRev) return { state, summary: `changed from ${words(previous.status)}` };
+  if (previous.regRev === instance.regRev) return { state, summary: `status changed from ${words(previous.status)}` };
   /** @type {(value: unknown) => string | undefined} */
   const canonical = (value) => JSON.stringify(typeof value === "object" ? Object.entries(value ?? {}).sort() : value);
   const changed = COMPARED.filter((field) => canonical(previous[field]) !== canonical(instance[field]));
@@ -31,7 +31,7 @@ function describe({ event: { kind, instance }, previous }) {
  */
 export function changeLog(changes, { named }) {
   return h("ol", { class: "log" }, changes.map((change) => {
-    const { event: { revision, kind, instance, cause = {} }, identity } = change;
+    const { revision, kind, instance, cause = {} } = change.event;
     const { state, summary } = describe(change);
     return h("li", { key: `${revision} ${kind} ${instance.id}` },
       clock(toNumber(cause.atMs)),
@@ -40,6 +40,6 @@ export function changeLog(changes, { named }) {
         named && [link("instances", instance.id), " "],
         summary,
         cause.why && [": ", h("q", {}, text(cause.why))],
-        note(joined(cause.by && ["by ", text(cause.by)], identity && ["authenticated as ", text(identity)], `revision ${revision}`))));
+        note(joined(cause.by && ["by ", text(cause.by)], cause.identity && ["authenticated as ", text(cause.identity)], `revision ${revision}`))));
   }));
 }

@@ -62,8 +62,8 @@ function summary({ leader, term, revision }, nodes, silent, balancers) {
     { label: "Nodes", value: silent ? "unknown" : `${responding} of ${nodes.length}`, tone: !silent && responding < nodes.length && (spare < 0 ? "bad" : "warn"), detail: silent ? "responding" : tolerance },
     { label: "Balancers", value: balancers ? `${connected} of ${balancers.length}` : "–", tone: connected !== balancers?.length && "warn", detail: "connected" },
     { label: "Alarms", value: integer(alarms), tone: alarms > 0 && "bad", detail: alarms > 0 ? "see the nodes below" : "on responding nodes" },
-    { label: "Term", value: integer(term), detail: "rises with each election" },
-    { label: "Revision", value: integer(revision), detail: "rises with each change" },
+    { label: "Term", value: integer(term), detail: "Raft elections" },
+    { label: "Revision", value: integer(revision), detail: "catalog changes" },
   ]);
 }
 

@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# Lints and type-checks the JavaScript of both web pages, and drives Chromium through them against real clusters.
+#
+#   registry-node/tests/ui/run.sh PATH/TO/cluster [PLAYWRIGHT_ARGUMENT...]
+#   registry-node/tests/ui/run.sh PATH/TO/cluster --benchmark
+#
+# Playwright arguments, such as `-g drain`, select tests and skip the static checks. With SCREENSHOTS=DIR, each view
+# that is checked for accessibility is also saved to DIR. Installs missing tools with apt-get, which needs root, and
+# npm packages into a cached directory outside the checkout. Needs Node.js 20 or later.
+set -euo pipefail
+cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [--benchmark | PLAYWRIGHT_ARGUMENT...]}")
+shift
+here=$(cd "$(dirname "$0")" && pwd)
+[[ -x $cluster ]] || { echo "ui: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
+
+missing=()
+for tool in node:nodejs npm:npm chromium:chromium; do
+  command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+done
+if ((${#missing[@]})); then
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+fi
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+packages=${XDG_CACHE_HOME:-$HOME/.cache}/flux-ui-$(sha256sum <"$here/package-lock.json" | cut -c1-16)
+# Install under a temporary name, so that an incomplete directory is never used.
+if [[ ! -d $packages ]]; then
+  mkdir -p "$packages.$$"
+  cp "$here"/package{,-lock}.json "$packages.$$"
+  (cd "$packages.$$" && timeout 300 npm ci --ignore-scripts --no-audit --no-fund --loglevel error)
+  mv -T "$packages.$$" "$packages" 2>/dev/null || rm -rf "$packages.$$"
+fi
+
+# Node.js looks for packages beside the importing file, so the tools run on a copy of the sources.
+(cd "$here/../../.." && cp -r --parents registry-node/ui registry-node/tests/ui balancer/src/admin "$work")
+ln -s "$packages/node_modules" "$work/node_modules"
+[[ -z ${SCREENSHOTS:-} ]] || SCREENSHOTS=$(realpath -m "$SCREENSHOTS")
+cd "$work"
+tests=registry-node/tests/ui
+CHROMIUM=$(command -v chromium)
+export CHROMIUM CLUSTER=$cluster PATH=$work/node_modules/.bin:$PATH
+
+if [[ ${1:-} == --benchmark ]]; then
+  node "$tests/benchmark.js"
+  exit
+fi
+if (($# == 0)); then
+  tsc --project "$tests/tsconfig.json" &
+  types=$!
+  eslint --config "$tests/eslint.config.js" --max-warnings 0 registry-node balancer
+  wait "$types"
+fi
+playwright test --config "$tests/playwright.config.js" "$@"
