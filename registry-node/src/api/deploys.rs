@@ -1,13 +1,14 @@
 //! The deploy API: the roster, barriers and service settings. Each call is one function from a request message to a
-//! response message, which gRPC and REST share.
+//! response message, which gRPC and REST share. `overview` adds the views for operators.
 
+mod client;
 mod convert;
+mod overview;
 
 use std::time::Duration;
 
 use axum::{
-    Json, Router,
-    extract::{self, State},
+    Router, extract,
     routing::{get, post, put},
 };
 use proto::registry::v1::{
@@ -15,19 +16,16 @@ use proto::registry::v1::{
     deploys_server::{Deploys, DeploysServer},
 };
 use registry_catalog::{InstanceId, ServiceName, barriers::Barrier, check_label, check_name};
-use registry_core::{
-    consensus,
-    registry::{Caller, Error},
-};
-use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use registry_core::{consensus, registry::Error};
+use tonic::codec::CompressionEncoding::Gzip;
 use tower::util::MapRequest;
 
+use self::client::{Client, grpc, rest};
 pub use self::convert::settings;
 use super::{
     Api,
-    convert::{caller, header, reg_rev, service_filter},
-    request::{Connection, Input, RestConnection, default_by, within},
+    convert::{header, reg_rev, service_filter},
+    request::within,
 };
 
 /// Maximum duration of a long poll of the settings. A longer `wait_ms` is shortened.
@@ -35,16 +33,9 @@ const POLL_MAX: Duration = Duration::from_secs(60);
 
 /// Routes for the REST calls and the gRPC service.
 pub fn routes(api: &Api) -> Router<Api> {
-    /// Turns a call into a REST handler.
-    macro_rules! rest {
-        ($call:ident) => {
-            async |State(api): State<Api>, via: RestConnection, Input(request)| {
-                let response = $call(&api, request, Client::of("rest", via.0.as_ref())).await;
-                response.map(Json).map_err(|error| api.problem(error))
-            }
-        };
-    }
-    let service = DeploysServer::new(api.clone()).max_decoding_message_size(api.limits.message_bytes_max);
+    let service = DeploysServer::new(api.clone())
+        .max_decoding_message_size(api.limits.message_bytes_max)
+        .accept_compressed(Gzip);
     let limit = api.limits.body_timeout;
     let timed = move |request: extract::Request| request.map(|body| within(limit, body));
     Router::new()
@@ -57,6 +48,7 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/settings", get(rest!(list_settings)))
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
+        .merge(overview::routes(api))
 }
 
 /// Returns the operation label of a REST route or gRPC path of this API.
@@ -74,7 +66,7 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
         "GetServiceSettings" | "/v1/services/{service}/settings" => "get_settings",
         "ListServiceSettings" | "/v1/settings" => "list_settings",
         "WaitSettings" | "/v1/settings/wait" => "wait_settings",
-        _ => return None,
+        _ => overview::operation(path)?,
     })
 }
 
@@ -84,80 +76,59 @@ pub fn waits(operation: &str) -> bool {
     matches!(operation, "wait_ready" | "drain" | "list_settings" | "wait_settings")
 }
 
-/// The origin of a call.
-struct Client {
-    /// The actor for a request without a `by` field.
-    by: String,
-    /// Cancelled at shutdown.
-    stop: CancellationToken,
-}
-
-impl Client {
-    fn of(protocol: &str, connection: Option<&Connection>) -> Client {
-        let by = default_by(protocol, connection.map(|connection| connection.peer.ip()));
-        Client { by, stop: connection.map(|connection| connection.stop.clone()).unwrap_or_default() }
-    }
-
-    fn caller(&self, by: String, why: String) -> Result<Caller, Error> {
-        caller(by, why, String::new(), 0, self.by.clone())
-    }
-
-    /// Runs a read that waits. At shutdown it fails at once, so that the client continues on another node.
-    async fn until_shutdown<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let stopped = || Err(consensus::Error::NotReady { why: "shutdown is in progress".into() }.into());
-        self.stop.run_until_cancelled(wait).await.unwrap_or_else(stopped)
-    }
-}
-
-async fn join(api: &Api, request: pb::JoinRequest, client: Client) -> Result<pb::JoinResponse, Error> {
+async fn join(request: pb::JoinRequest, client: Client) -> Result<pb::JoinResponse, Error> {
     let pb::JoinRequest { id, name, service } = request;
     check_name("id", &id)?;
     check_label("name", &name)?;
     let name = if name.is_empty() { id.clone() } else { name };
     let caller = client.caller(String::new(), String::new())?;
-    let answer = api.registry.join(id, name, service_filter(service)?, caller).await?;
+    let answer = client.registry.join(id, name, service_filter(service)?, caller).await?;
     Ok(pb::JoinResponse { header: Some(header(&answer.header)) })
 }
 
-async fn leave(api: &Api, request: pb::LeaveRequest, client: Client) -> Result<pb::LeaveResponse, Error> {
+async fn leave(request: pb::LeaveRequest, client: Client) -> Result<pb::LeaveResponse, Error> {
     let pb::LeaveRequest { id, by, why } = request;
     check_name("id", &id)?;
-    let answer = api.registry.leave(id, client.caller(by, why)?).await?;
+    let answer = client.registry.leave(id, client.caller(by, why)?).await?;
     Ok(pb::LeaveResponse { header: Some(header(&answer.header)), found: answer.value })
 }
 
 async fn acknowledge(
-    api: &Api,
     mut request: pb::AcknowledgeRequest,
-    _: Client,
+    client: Client,
 ) -> Result<pb::AcknowledgeResponse, Error> {
     let cluster_id = std::mem::take(&mut request.cluster_id);
-    api.registry.acknowledge(&cluster_id, convert::acknowledgement(request)?).await.map(convert::receipt)
+    client.registry.acknowledge(&cluster_id, convert::acknowledgement(request)?).await.map(convert::receipt)
 }
 
 async fn list_participants(
-    api: &Api,
     _: pb::ListParticipantsRequest,
-    _: Client,
+    client: Client,
 ) -> Result<pb::ListParticipantsResponse, Error> {
-    api.registry.participants().await.map(convert::participants)
+    client.registry.participants().await.map(convert::participants)
 }
 
-async fn wait_ready(
-    api: &Api,
-    request: pb::WaitReadyRequest,
-    client: Client,
-) -> Result<pb::BarrierResponse, Error> {
+async fn wait_ready(request: pb::WaitReadyRequest, client: Client) -> Result<pb::BarrierResponse, Error> {
     let (id, reachable_only) = (InstanceId::new(request.id)?, request.reachable_only);
     let barrier = Barrier::Ready { id, reg_rev: reg_rev(request.reg_rev), reachable_only };
-    let wait = api.registry.wait_for(barrier, convert::deadline(request.deadline_ms)?);
+    wait_for(barrier, request.deadline_ms, request.by, client).await
+}
+
+async fn wait_for(
+    barrier: Barrier,
+    deadline_ms: Option<u32>,
+    by: String,
+    client: Client,
+) -> Result<pb::BarrierResponse, Error> {
+    let by = client.caller(by, String::new())?.by;
+    let wait = client.registry.wait_for(barrier, convert::deadline(deadline_ms)?, by);
     client.until_shutdown(Box::pin(wait)).await.map(convert::verdict)
 }
 
-async fn drain(api: &Api, request: pb::DrainRequest, client: Client) -> Result<pb::BarrierResponse, Error> {
+async fn drain(request: pb::DrainRequest, client: Client) -> Result<pb::BarrierResponse, Error> {
     let (id, timeout) = (InstanceId::new(request.id)?, convert::deadline(request.deadline_ms)?);
     let caller = client.caller(request.by, request.why)?;
-    let drain = api.registry.drain(id, reg_rev(request.reg_rev), request.force, timeout, caller);
+    let drain = client.registry.drain(id, reg_rev(request.reg_rev), request.force, timeout, caller);
     let stopped = || {
         let why =
             "this node is shutting down; the instance may be draining, so repeat the call on another node";
@@ -167,33 +138,30 @@ async fn drain(api: &Api, request: pb::DrainRequest, client: Client) -> Result<p
 }
 
 async fn set_settings(
-    api: &Api,
     request: pb::SetServiceSettingsRequest,
     client: Client,
 ) -> Result<pb::ServiceSettingsResponse, Error> {
     let pb::SetServiceSettingsRequest { service, min_ready, traffic, clear_traffic, by, why } = request;
     let service = ServiceName::new(service)?;
     let change = convert::settings_change(min_ready, traffic, clear_traffic)?;
-    let answer = api.registry.set_settings(service.clone(), change, client.caller(by, why)?).await?;
+    let answer = client.registry.set_settings(service.clone(), change, client.caller(by, why)?).await?;
     Ok(convert::service_settings(&service, &answer))
 }
 
 async fn get_settings(
-    api: &Api,
     request: pb::GetServiceSettingsRequest,
-    _: Client,
+    client: Client,
 ) -> Result<pb::ServiceSettingsResponse, Error> {
     let service = ServiceName::new(request.service)?;
-    Ok(convert::service_settings(&service, &api.registry.settings(&service).await?))
+    Ok(convert::service_settings(&service, &client.registry.settings(&service).await?))
 }
 
 async fn list_settings(
-    api: &Api,
     request: pb::ListServiceSettingsRequest,
     client: Client,
 ) -> Result<pb::ListServiceSettingsResponse, Error> {
     let wait = Duration::from_millis(request.wait_ms.into()).min(POLL_MAX);
-    let answer = client.until_shutdown(api.registry.all_settings(request.after_revision, wait)).await?;
+    let answer = client.until_shutdown(client.registry.all_settings(request.after_revision, wait)).await?;
     Ok(pb::ListServiceSettingsResponse {
         header: Some(header(&answer.header)),
         settings: answer.value.settings.iter().map(|(service, of)| settings(service, of)).collect(),
@@ -202,30 +170,15 @@ async fn list_settings(
 }
 
 async fn wait_settings(
-    api: &Api,
     request: pb::WaitSettingsRequest,
     client: Client,
 ) -> Result<pb::BarrierResponse, Error> {
     let barrier = Barrier::Settings { revision: request.settings_revision };
-    let wait = api.registry.wait_for(barrier, convert::deadline(request.deadline_ms)?);
-    client.until_shutdown(Box::pin(wait)).await.map(convert::verdict)
-}
-
-/// Implements each gRPC method with a call.
-macro_rules! grpc {
-    ($($method:ident: $call:ident($request:ident) -> $response:ident,)+) => {
-        #[tonic::async_trait]
-        impl Deploys for Api {
-            $(async fn $method(&self, request: Request<pb::$request>) -> Result<Response<pb::$response>, Status> {
-                let client = Client::of("grpc", Connection::of(request.extensions()));
-                let response = $call(self, request.into_inner(), client).await;
-                response.map(Response::new).map_err(|error| self.status(error))
-            })+
-        }
-    };
+    wait_for(barrier, request.deadline_ms, request.by, client).await
 }
 
 grpc! {
+    Deploys:
     join: join(JoinRequest) -> JoinResponse,
     leave: leave(LeaveRequest) -> LeaveResponse,
     acknowledge: acknowledge(AcknowledgeRequest) -> AcknowledgeResponse,

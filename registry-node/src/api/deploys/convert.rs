@@ -6,8 +6,8 @@ use proto::registry::v1::{self as pb, barrier_response::Outcome};
 use registry_catalog::{
     InstanceId, Invalid, NAME_BYTES_MAX, ServiceName, Settings, SettingsChange, Traffic,
     barriers::{
-        Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, State, Unconfirmed,
-        Verdict,
+        Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, SELECTOR_BYTES_MAX,
+        Selectors, State, Unconfirmed, Verdict,
     },
     check_name,
 };
@@ -31,8 +31,17 @@ pub fn deadline(ms: Option<u32>) -> Result<Duration, Error> {
 
 /// Converts and validates an acknowledgement, except for its cluster id.
 pub fn acknowledgement(request: pb::AcknowledgeRequest) -> Result<Acknowledgement, Error> {
-    let pb::AcknowledgeRequest { id, revision, settings_revision, seq, base_seq, obstacles, cleared, .. } =
-        request;
+    let pb::AcknowledgeRequest {
+        id,
+        revision,
+        settings_revision,
+        seq,
+        base_seq,
+        obstacles,
+        cleared,
+        selectors,
+        ..
+    } = request;
     check_name("id", &id)?;
     if seq <= base_seq {
         return Err(invalid("seq", format!("is {seq}; it must start at 1 and be greater than base_seq")));
@@ -46,7 +55,20 @@ pub fn acknowledgement(request: pb::AcknowledgeRequest) -> Result<Acknowledgemen
         base_seq,
         obstacles: obstacles.into_iter().map(obstacle).collect::<Result<_, _>>()?,
         cleared: cleared.collect::<Result<_, _>>()?,
+        selectors: selectors.map(self::selectors).transpose()?,
     })
+}
+
+fn selectors(list: pb::Selectors) -> Result<Selectors, Error> {
+    let selectors: Selectors = list.selectors.into_iter().map(|one| (one.service, one.version)).collect();
+    match selectors.bytes() {
+        ..=SELECTOR_BYTES_MAX => Ok(selectors),
+        bytes => {
+            let why =
+                format!("has {bytes} bytes; the maximum is {SELECTOR_BYTES_MAX}, so leave the field out");
+            Err(invalid("selectors", why))
+        }
+    }
 }
 
 fn obstacle(obstacle: pb::Obstacle) -> Result<(InstanceId, Obstacle), Error> {
