@@ -1,4 +1,5 @@
 mod level_1;
+mod level_2;
 
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
