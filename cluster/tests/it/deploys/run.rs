@@ -1,5 +1,7 @@
 //! `registryctl run` with a Python server that has no shutdown handling.
 
+mod interrupted;
+
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
