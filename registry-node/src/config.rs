@@ -80,6 +80,7 @@ pub fn check(CheckArgs { file, flags }: &CheckArgs) -> ExitCode {
     let mut config = OsString::from("--config=");
     config.push(file);
     let given = Args::parse_from(["registry-node".into(), config].into_iter().chain(flags.iter().cloned()));
+    flux_runtime::log_to_stderr(given.log_format);
     match Setup::load(&given, Streams::Allow) {
         Ok(setup) => {
             for warning in setup.warnings() {

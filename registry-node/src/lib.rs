@@ -11,5 +11,7 @@ mod run;
 #[cfg(test)]
 mod tidy;
 
+#[doc(hidden)]
+pub use api::router;
 pub use cli::Args;
 pub use run::main;

@@ -100,7 +100,10 @@ impl File {
                 None => word.to_owned(),
             }
         });
-        let message = words.collect::<Vec<_>>().join(" ");
+        // Some messages name the flag and then the key in parentheses.
+        let mut words: Vec<String> = words.collect();
+        words.dedup_by(|next, word| *next == format!("({word})"));
+        let message = words.join(" ");
         if at.is_some() { self.locate(&Problem { at, message }) } else { message }
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT};
+use super::node::{Cluster, Node, TEST_TIMEOUT, until};
 use super::wire::{call, grpc, try_call};
 
 async fn roles(node: &str) -> Vec<(String, String)> {
@@ -112,14 +112,6 @@ async fn failed_join_exits_with_a_restartable_code() {
 }
 
 /// Polls until `done` holds. Panics with the description `what` on timeout.
-async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !done().await {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
 /// Sends a membership request to each running node until the leader handles it.
 async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
     let deadline = Instant::now() + TEST_TIMEOUT;

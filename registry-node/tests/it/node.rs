@@ -35,6 +35,8 @@ pub struct Node {
     pub rest: String,
     /// `http://HOST:PORT`.
     pub grpc: String,
+    /// Environment variables for the next start.
+    pub variables: Vec<(&'static str, String)>,
     args: Vec<String>,
     log: PathBuf,
     process: Option<Child>,
@@ -72,7 +74,23 @@ impl Cluster {
         (cluster, links)
     }
 
+    /// Returns `count` nodes that are not started yet. `flags` receives each node's id.
+    pub fn prepare(count: usize, mut flags: impl FnMut(u64) -> Vec<String>) -> Cluster {
+        Self::prepare_with(None, count, |index, _| flags(index as u64 + 1))
+    }
+
     async fn start_with(
+        data: Option<&Path>,
+        count: usize,
+        flags: impl FnMut(usize, &[String]) -> Vec<String>,
+    ) -> Cluster {
+        let mut cluster = Self::prepare_with(data, count, flags);
+        cluster.nodes.iter_mut().for_each(Node::spawn);
+        cluster.wait_ready().await;
+        cluster
+    }
+
+    fn prepare_with(
         data: Option<&Path>,
         count: usize,
         mut flags: impl FnMut(usize, &[String]) -> Vec<String>,
@@ -98,12 +116,9 @@ impl Cluster {
             args.extend(flags(index, &peers));
             let log = dir.path().join(format!("node-{}.log", index + 1));
             let (rest, grpc) = (format!("http://{host}:{rest}"), format!("http://{host}:{grpc}"));
-            Node { rest, grpc, args, log, process: None }
+            Node { rest, grpc, variables: Vec::new(), args, log, process: None }
         };
-        let mut cluster = Cluster { nodes: (0..count).map(node).collect(), _dir: dir };
-        cluster.nodes.iter_mut().for_each(Node::spawn);
-        cluster.wait_ready().await;
-        cluster
+        Cluster { nodes: (0..count).map(node).collect(), _dir: dir }
     }
 
     /// Starts another node with `--join` and returns its index. The node is not yet a member.
@@ -113,16 +128,32 @@ impl Cluster {
 
     /// Like [`Cluster::join`], through the running node at index `through`.
     pub fn join_through(&mut self, through: usize, id: u64) -> usize {
+        self.add(through, id, &[])
+    }
+
+    /// Like [`Cluster::join`], with the extra `flags`.
+    pub fn join_with(&mut self, id: u64, flags: &[String]) -> usize {
+        self.add(0, id, flags)
+    }
+
+    fn add(&mut self, through: usize, id: u64, flags: &[String]) -> usize {
         let ports = free_ports(3);
         let [rest, grpc, peer] = [0, 1, 2].map(|index| format!("{}:{}", host(), ports[index]));
         let path = self._dir.path().join(format!("node-{id}"));
         let through = self.nodes[through].peer().trim_start_matches("http://").to_owned();
         let args =
             ["--id", &id.to_string(), "--dir", &path.display().to_string(), "--rest", &rest, "--grpc", &grpc];
-        let args = args.into_iter().chain(["--peer", &peer, "--join", &through]).map(str::to_owned).collect();
+        let args = args.into_iter().chain(["--peer", &peer, "--join", &through]).map(str::to_owned);
+        let args = args.chain(flags.iter().cloned()).collect();
         let log = path.with_extension("log");
-        let mut node =
-            Node { rest: format!("http://{rest}"), grpc: format!("http://{grpc}"), args, log, process: None };
+        let mut node = Node {
+            rest: format!("http://{rest}"),
+            grpc: format!("http://{grpc}"),
+            variables: Vec::new(),
+            args,
+            log,
+            process: None,
+        };
         node.spawn();
         self.nodes.push(node);
         self.nodes.len() - 1
@@ -176,7 +207,12 @@ impl Node {
     /// Starts the process with `log` as its stderr.
     pub fn spawn_logging_to(&mut self, log: impl Into<Stdio>) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_registry-node"));
-        command.args(&self.args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        command
+            .args(&self.args)
+            .envs(self.variables.clone())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log);
         self.process = Some(command.spawn().expect("the binary starts"));
     }
 
@@ -193,6 +229,11 @@ impl Node {
         self.signal(Signal::SIGTERM);
     }
 
+    /// Sends SIGHUP.
+    pub fn hang_up(&self) {
+        self.signal(Signal::SIGHUP);
+    }
+
     /// Suspends the process with SIGSTOP. Its sockets stay open.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
@@ -203,7 +244,8 @@ impl Node {
         self.signal(Signal::SIGCONT);
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends `signal`.
+    pub fn signal(&self, signal: Signal) {
         let pid = self.process.as_ref().expect("the node should be running").id();
         let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).expect("a pid"));
         nix::sys::signal::kill(pid, signal).expect("the process is our child");
@@ -299,6 +341,11 @@ impl Node {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits until the log contains `text`.
+    pub async fn until_logged(&self, text: &str) {
+        until(text, async || self.log().contains(text)).await;
+    }
+
     /// Returns the resident set size in bytes.
     pub fn resident_bytes(&self) -> usize {
         let pid = self.process.as_ref().expect("the node should be running").id();
@@ -337,6 +384,15 @@ impl Drop for Node {
     }
 }
 
+/// Waits until `holds` returns true. `what` describes the condition.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Returns a full pipe, so that writes block until it is read.
 pub fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
@@ -347,7 +403,7 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
 
 /// Returns a loopback address that is unique to this test process. Outgoing connections use ports of 127.0.0.1 and
 /// other test processes use other addresses, so a stopped node's ports are still free when it restarts.
-fn host() -> Ipv4Addr {
+pub fn host() -> Ipv4Addr {
     let [_, high, middle, low] = std::process::id().to_be_bytes(); // a PID has at most 22 bits
     Ipv4Addr::new(127, 64 + high, middle, low)
 }

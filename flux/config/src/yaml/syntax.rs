@@ -102,7 +102,8 @@ pub fn separator_hint(text: &str) -> Option<String> {
 
 /// Whether `text` must stay out of error messages, which are logged.
 pub fn is_secret(text: &str) -> bool {
-    text.to_ascii_lowercase().contains("secret")
+    let text = text.to_ascii_lowercase();
+    text.contains("secret") || text.replace("tokenfile", "").contains("token")
 }
 
 fn split_at_column(line: &str, column: usize) -> (&str, &str) {
