@@ -1,5 +1,6 @@
 //! Waits for a deploy barrier, as a series of short calls that can each go to another node.
 
+mod budget_wait;
 mod report;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
+use self::budget_wait::BudgetWait;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
 use crate::Error;
 use crate::failover::{Dispatcher, final_error};
@@ -71,7 +73,7 @@ impl Barrier {
     /// Sets how long to wait, at most one day. The default is [`DEADLINE_DEFAULT`].
     ///
     /// A drain gets this time to wait for `min_ready`, and again whenever another instance of the service becomes
-    /// ready. It then gets the same time to wait for the balancers.
+    /// ready for the first time, within the first hour. It then gets the same time to wait for the balancers.
     pub fn deadline(mut self, deadline: Duration) -> Barrier {
         self.deadline = deadline.min(DEADLINE_MAX);
         self
@@ -115,7 +117,7 @@ impl Barrier {
     ) -> Result<BarrierReport, Error> {
         self.pin_registration().await?;
         let (mut end, mut last_response) = (Instant::now() + self.deadline, Instant::now());
-        let mut previous: Option<BarrierReport> = None;
+        let mut budget_wait = BudgetWait::new(last_response);
         let mut may_have_drained = false;
         loop {
             let sent_at = Instant::now();
@@ -124,14 +126,16 @@ impl Barrier {
                 Ok(report) => {
                     last_response = Instant::now();
                     may_have_drained = report.outcome != BarrierOutcome::BudgetNotMet;
-                    if previous.as_ref().is_some_and(|previous| restarts_deadline(previous, &report)) {
+                    if budget_wait.restarts_deadline(
+                        report.budget.as_ref().map(|budget| &budget.ready[..]),
+                        last_response,
+                    ) {
                         end = last_response + self.deadline;
                     }
                     if last_response >= end {
                         return Ok(report);
                     }
                     progress(&report);
-                    previous = Some(report);
                 }
                 Err(error) => {
                     may_have_drained |= !error.had_no_effect();
@@ -181,15 +185,5 @@ impl Barrier {
     ) -> Result<BarrierReport, Error> {
         let limit = left.min(self.dispatcher.limit).max(CALL_TIMEOUT_MIN);
         Ok(self.dispatcher.call_with_timeout(request, limit).await?.value.into())
-    }
-}
-
-/// Returns whether a drain that was waiting for `min_ready` has since started, or has seen another instance become
-/// ready.
-fn restarts_deadline(previous: &BarrierReport, now: &BarrierReport) -> bool {
-    match (&previous.budget, &now.budget) {
-        (Some(before), Some(now)) => now.ready.iter().any(|id| !before.ready.contains(id)),
-        (Some(_), None) => true,
-        (None, _) => false,
     }
 }

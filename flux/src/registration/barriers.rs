@@ -14,6 +14,9 @@ use crate::{Barrier, BarrierOutcome, BarrierReport, Code, DEADLINE_DEFAULT, Erro
 /// The pause before the ready barrier is tried again, while the instance is being registered again.
 const REREGISTRATION_PAUSE: Duration = Duration::from_millis(200);
 
+/// How often a drain is repeated because an operator has set the instance to up again.
+const REDRAINS_MAX: usize = 3;
+
 impl Registration {
     /// Waits up to 30 s until the instance is in rotation at every balancer that routes to it.
     ///
@@ -77,8 +80,15 @@ impl Registration {
         if let Ok(unmet @ BarrierReport { outcome: BarrierOutcome::BudgetNotMet, .. }) = &result {
             let warning = format!("drained regardless of minReady after {deadline:?} of {unmet}");
             warn!(id, "{warning}");
-            result = barrier.force().wait_with_progress(&mut observe).await;
+            result = barrier.clone().force().wait_with_progress(&mut observe).await;
             result.iter_mut().for_each(|report| report.warnings.push(warning.clone()));
+        }
+        // An operator may set the instance to up again, but the server is about to stop.
+        for _ in 0..REDRAINS_MAX {
+            if !result.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
+                break;
+            }
+            result = barrier.clone().force().wait_with_progress(&mut observe).await;
         }
         if let Err(error) = &result
             && !cannot_serve(error)

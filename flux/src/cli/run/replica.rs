@@ -317,6 +317,15 @@ impl Entry<'_, '_> {
                 self.log(&format!("warning: stopping although it is not drained after {deadline}: {report}"));
             }
             Ok(report) => self.log(&format!("drained: {report}")),
+            // The balancers send no new requests, but the registry cannot tell when the current ones end.
+            Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
+                let wait = humantime::format_duration(grace);
+                self.log(&format!("{error}; waiting {wait} (--grace) for requests in flight"));
+                if last {
+                    systemd::stopping(drain + grace * 2 + DEREGISTRATION_TIME * 2);
+                }
+                sleep(grace).await;
+            }
             Err(error) => self.log(&format!("warning: stopping without a confirmed drain: {error}")),
         }
         sleep(drain.saturating_sub(crate::DRAIN_MIN)).await;
