@@ -2,6 +2,7 @@
 //! tests against real nodes are in `registry-node` and `cluster`.
 
 mod cli;
+mod credentials;
 mod fake;
 mod middlebox;
 mod misreads;
