@@ -43,7 +43,7 @@ pub struct Document<T> {
 
 /// Parses `text`, which may hold at most one YAML document.
 pub fn read<T: DeserializeOwned>(text: &str, policy: Policy) -> Result<Document<T>, Problem> {
-    let Some(root) = tree::parse(text)? else { return Ok(Document { value: None, warnings: Vec::new() }) };
+    let Some(root) = parse(text)? else { return Ok(Document { value: None, warnings: Vec::new() }) };
     let (value, warnings) = reader::read(&root, policy)?;
     Ok(Document { value: Some(value), warnings })
 }

@@ -1,5 +1,7 @@
 //! The roster, the barriers, guarded drains and service settings. The tests play the balancers.
 
+mod overview;
+
 use std::time::{Duration, Instant};
 
 use proto::registry::v1::{self as pb, barrier_response::Outcome, deploys_client::DeploysClient};

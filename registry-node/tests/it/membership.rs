@@ -111,7 +111,6 @@ async fn failed_join_exits_with_a_restartable_code() {
     assert!(cluster.nodes[second].log().contains("cannot join through"), "{}", cluster.nodes[second].log());
 }
 
-/// Polls until `done` holds. Panics with the description `what` on timeout.
 /// Sends a membership request to each running node until the leader handles it.
 async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
     let deadline = Instant::now() + TEST_TIMEOUT;
