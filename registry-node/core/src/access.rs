@@ -6,6 +6,8 @@
 
 mod config;
 mod identity;
+#[cfg(test)]
+mod tests;
 
 use std::{
     net::IpAddr,

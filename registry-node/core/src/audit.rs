@@ -3,6 +3,9 @@
 //! Callers append to a bounded buffer, and a thread writes it to the file, so a slow disk never delays a call. Lines
 //! that do not fit or cannot be written are counted, and the log reports their number once it can.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     fs::File,
     io::{self, Write},

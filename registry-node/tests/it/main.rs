@@ -1,10 +1,13 @@
 //! Integration tests of the wire contract. They run real node processes over real sockets.
 
+mod access;
+mod config_file;
 mod contract;
 mod corruption;
 mod damage;
 mod data_directory;
 mod deploys;
+mod describe;
 mod disk;
 mod divergence;
 mod failover;
@@ -20,12 +23,17 @@ mod membership;
 mod node;
 mod offline;
 mod original;
+mod peer_tls;
 mod pipeline;
+mod pki;
 mod reads;
 mod registryctl;
 mod released;
 mod requests;
 mod server_sent;
 mod startup;
+mod systemd;
+mod tls;
+mod tokens;
 mod watches;
 mod wire;

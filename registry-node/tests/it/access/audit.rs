@@ -1,0 +1,86 @@
+//! The audit log, and the absence of secrets from everything that a node writes.
+
+use std::{fs, os::unix::fs::PermissionsExt, path::Path};
+
+use expect_test::expect;
+use serde_json::Value;
+
+use super::{ROOT, Secured, eventually, text};
+
+#[tokio::test]
+async fn changes_and_denials_are_logged_without_secrets() {
+    let mut secured = Secured::start(1, &["--ttl-min-ms=1000"]).await;
+    let (path, rotated) = (secured.file("audit.log"), secured.file("audit.log.1"));
+    let web = secured.token("web", &["register:web"]).await;
+    let (node, wrong) = (&secured.leader, "flux_0123456789abcdef0123456789abcdef");
+    let client = flux::Client::builder([&node.base]).token(&*web).build().expect("a client");
+    let instance = flux::Instance { id: "web-1".into(), ..flux::Instance::new("web", "127.0.0.1", 1) };
+    client.pipeline().register(&instance, flux::WriteOptions::default()).await.expect("allowed");
+    let mut responses = Vec::new();
+    for (token, request, body) in [
+        (&*web, "POST /v1/instances/web-1/heartbeat", ""),
+        (&web, "GET /v1/instances", ""),
+        (&web, "PUT /v1/instances/web-1/status", r#"{"status":"UP","by":"ann","why":"a \"b\"\nc"}"#),
+        (&web, "POST /v1/instances/web-1/drain?by=ann", ""),
+        (&web, "DELETE /v1/instances/web-1?reg_rev=9&by=ann", ""),
+        (&web, "PATCH /v1/services/web/settings", r#"{"minReady":1}"#),
+        (ROOT, "PATCH /v1/services/web/settings?by=ann", r#"{"minReady":1}"#),
+        ("", "GET /metrics", ""),
+        (wrong, "DELETE /v1/instances/web-1", ""),
+        (ROOT, "POST /v1/members/9/promote", ""),
+        (ROOT, "GET /v1/snapshot", ""),
+        (ROOT, "POST /v1/snapshot", ""),
+        (
+            &web,
+            "PUT /v1/instances/web-2?by=ann",
+            r#"{"service":"web","url":"http://127.0.0.1:1","ttlMs":1000}"#,
+        ),
+    ] {
+        responses.push(text(&node.call(token, request, body).await));
+    }
+    eventually("the lease has expired", async || lines(&path).contains("\"expire\"")).await;
+    expect![[r#""#]].assert_eq(&lines(&path));
+    assert_eq!(fs::metadata(&path).expect("the log exists").permissions().mode() & 0o777, 0o600);
+
+    // A rotation loses no line, and neither does a shutdown.
+    fs::rename(&path, &rotated).expect("writable");
+    secured.cluster.nodes[0].hang_up();
+    eventually("the node has reloaded", async || secured.cluster.nodes[0].log().contains("reloaded")).await;
+    responses.push(text(&node.call(ROOT, "GET /metrics", "").await));
+    secured.revoke("web").await;
+    assert_eq!(secured.cluster.nodes[0].stop().await, Some(0));
+    assert!(lines(&path).contains("revoke_token"), "{}", lines(&path));
+
+    let mut written = vec![responses.concat().into_bytes(), secured.cluster.nodes[0].log().into_bytes()];
+    for path in [path, rotated, secured.cluster.nodes[0].dir()] {
+        read_all(&path, &mut written);
+    }
+    for bytes in written {
+        let text = String::from_utf8_lossy(&bytes);
+        assert!([ROOT, &web, wrong].iter().all(|secret| !text.contains(&secret[5..])));
+    }
+}
+
+/// Returns the complete lines of the log with sorted keys, and without the fields that vary.
+fn lines(path: &Path) -> String {
+    let text = fs::read_to_string(path).expect("the log exists");
+    let line = |line: &str| {
+        let mut fields: std::collections::BTreeMap<String, Value> =
+            serde_json::from_str(line).expect("a JSON object");
+        humantime::parse_rfc3339(fields.remove("time").expect("a time").as_str().expect("text"))
+            .expect("RFC 3339");
+        if fields.get("operation").is_some_and(|operation| operation == "register") {
+            fields.remove("by"); // the SDK's default names this process
+        }
+        serde_json::to_string(&fields).expect("JSON") + "\n"
+    };
+    text.split_inclusive('\n').filter(|line| line.ends_with('\n')).map(line).collect()
+}
+
+fn read_all(path: &Path, into: &mut Vec<Vec<u8>>) {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.for_each(|entry| read_all(&entry.expect("readable").path(), into)),
+        Err(_) if path.ends_with("ballast") => {}
+        Err(_) => into.push(fs::read(path).expect("readable")),
+    }
+}

@@ -1,0 +1,326 @@
+//! Checks every gRPC method and REST route against every role, through a leader and a follower. The calls come from the
+//! proto descriptors and the router, so a new call fails the test until it has a row in [`RULES`].
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use axum::body::Body;
+use http_body_util::BodyExt;
+use hyper::Request;
+use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, Value};
+use proto::registry::v1::{PipelineResponse, pipeline_response};
+use registry_core::{
+    access::Access,
+    config::Config,
+    consensus::test_support::SingleNode,
+    lease::LeaseKeeper,
+    registry::{Gate, Registry},
+};
+use serde_json::json;
+use tower::ServiceExt;
+
+use super::{Http, ROOT, Secured};
+
+/// The grant of each token. Every request is about the service `web`.
+const GRANTS: [&str; 12] = [
+    "read",
+    "read:we*",
+    "read:other",
+    "register:web",
+    "register:other",
+    "balance",
+    "balance:web",
+    "operate",
+    "operate:web",
+    "operate:other",
+    "admin:web",
+    "admin",
+];
+
+/// Who may make a call. Root tokens and `admin` may make all.
+#[derive(Clone, Copy, PartialEq)]
+enum Allowed {
+    /// No token is needed.
+    Everyone,
+    AnyToken,
+    Only(&'static [&'static str]),
+    AllBut(&'static [&'static str]),
+}
+use Allowed::{AllBut, AnyToken, Everyone, Only};
+
+const READ: Allowed = AllBut(&["read:other", "register:other", "operate:other"]);
+const MONITOR: Allowed = AllBut(&["register:web", "register:other"]);
+const REGISTER: Allowed = Only(&["register:web", "admin:web"]);
+const STATUS: Allowed = Only(&["register:web", "operate", "operate:web", "admin:web"]);
+const OPERATE: Allowed = Only(&["operate", "operate:web", "admin:web"]);
+const BALANCE: Allowed = Only(&["balance", "balance:web", "admin:web"]);
+/// For an id that is not on the roster. `scopes` checks who may remove an actual participant.
+const LEAVE: Allowed =
+    Only(&["balance", "balance:web", "operate", "operate:web", "operate:other", "admin:web"]);
+const ADMIN: Allowed = Only(&[]);
+
+#[rustfmt::skip]
+const RULES: &[(Allowed, &[&str])] = &[
+    (Everyone, &["GET /livez", "GET /healthz", "GET /readyz", "GET /actuator/health", "Health/Check", "Health/Watch"]),
+    (Everyone, &["GET /", "GET /ui", "GET /ui/", "GET /ui/{*file}", "GET /openapi.json"]),
+    (AnyToken, &["GET /actuator/info", "ServerReflection/ServerReflectionInfo"]),
+    (AnyToken, &["GET /v1/members", "Admin/Members", "GET /v1/whoami", "Auth/WhoAmI"]),
+    // These show each token only its own services.
+    (AnyToken, &["GET /v1/instances", "GET /v1/services", "Registry/ListServices"]),
+    (AnyToken, &["GET /api/v1/services", "GET /api/v1/services/", "GET /v1/rotation", "GET /v1/barriers"]),
+    (AnyToken, &["GET /v1/balancers", "Deploys/ListParticipants", "GET /v1/settings", "Deploys/ListServiceSettings"]),
+    (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),
+    (MONITOR, &["GET /metrics", "GET /actuator/prometheus", "GET /v1/status", "Admin/Status"]),
+    (MONITOR, &["GET /v1/cluster", "Overview/ListNodes"]),
+    (READ, &["GET /v1/services/{service}", "Registry/List", "Catalog/ListInstances"]),
+    (READ, &["GET /api/v1/services/{service}/healthy", "ServiceRegistry/GetHealthyServices"]),
+    (READ, &["GET /v1/instances/{id}", "Registry/Get", "GET /v1/watch", "Registry/Watch"]),
+    (READ, &["GET /v1/instances/{id}/history", "Registry/History", "Catalog/InstanceHistory"]),
+    (READ, &["GET /v1/services/{service}/settings", "Deploys/GetServiceSettings"]),
+    (READ, &["POST /v1/instances/{id}/wait", "Deploys/WaitReady"]),
+    (READ, &["GET /v1/instances/{id}/rotation", "Overview/GetRotation", "Overview/ListRotation", "Overview/ListBarriers"]),
+    (REGISTER, &["PUT /v1/instances/{id}", "Registry/Register", "Registry/Pipeline"]),
+    (REGISTER, &["POST /v1/instances/{id}/heartbeat", "Registry/Heartbeat"]),
+    (REGISTER, &["DELETE /v1/instances/{id}", "Registry/Deregister"]),
+    (REGISTER, &["POST /api/v1/services/register", "ServiceRegistry/RegisterService"]),
+    (REGISTER, &["POST /api/v1/services/heartbeat/{id}", "ServiceRegistry/SendHeartbeat"]),
+    (REGISTER, &["DELETE /api/v1/services/deregister/{id}", "ServiceRegistry/DeregisterService"]),
+    (STATUS, &["PUT /v1/instances/{id}/status", "Registry/SetStatus", "POST /v1/instances/{id}/drain", "Deploys/Drain"]),
+    (OPERATE, &["PATCH /v1/services/{service}/settings", "Deploys/SetServiceSettings"]),
+    (BALANCE, &["PUT /v1/balancers/{id}", "Deploys/Join", "POST /v1/balancers/{id}/acknowledge", "Deploys/Acknowledge"]),
+    (LEAVE, &["DELETE /v1/balancers/{id}", "Deploys/Leave"]),
+    (ADMIN, &["POST /v1/members", "Admin/AddLearner", "POST /v1/members/{id}/promote", "Admin/Promote"]),
+    (ADMIN, &["DELETE /v1/members/{id}", "Admin/RemoveMember", "POST /v1/leases/release", "Admin/ReleaseLeases"]),
+    (ADMIN, &["POST /v1/leader/transfer", "Admin/TransferLeadership", "POST /v1/cluster/leader", "Overview/MoveLeader"]),
+    (ADMIN, &["GET /v1/snapshot", "Admin/Backup", "POST /v1/snapshot", "Admin/Snapshot"]),
+    (ADMIN, &["POST /v1/snapshot/restore", "Admin/Restore", "POST /v1/admin/restore-tokens", "Auth/RestoreTokens"]),
+    (ADMIN, &["POST /v1/tokens", "Auth/CreateToken", "GET /v1/tokens", "Auth/ListTokens"]),
+    (ADMIN, &["DELETE /v1/tokens/{name}", "Auth/RevokeToken"]),
+];
+
+/// A node id that is no member, so that the calls of administrators change nothing.
+const NO_NODE: u64 = 99;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Verdict {
+    Served,
+    Unauthenticated,
+    Denied,
+}
+
+enum Call {
+    /// A method and a route pattern.
+    Rest(String),
+    Grpc(MethodDescriptor),
+}
+
+impl Call {
+    fn name(&self) -> String {
+        match self {
+            Call::Rest(route) => route.clone(),
+            Call::Grpc(method) => format!("{}/{}", method.parent_service().name(), method.name()),
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_call_follows_its_rule_for_every_role() {
+    let calls = all_calls().await;
+    let named: BTreeSet<String> = calls.iter().map(Call::name).collect();
+    let ruled: BTreeSet<String> =
+        RULES.iter().flat_map(|(_, calls)| *calls).map(|&call| call.into()).collect();
+    let differing: Vec<_> = named.symmetric_difference(&ruled).collect();
+    assert!(differing.is_empty(), "calls without a rule, or rules without a call: {differing:?}");
+
+    let secured = Secured::start(3, &[]).await;
+    let mut callers = vec![("none", String::new()), ("revoked", secured.token("gone", &["admin"]).await)];
+    secured.revoke("gone").await;
+    for (number, grant) in GRANTS.into_iter().enumerate() {
+        callers.push((grant, secured.token(&format!("token-{number}"), &[grant]).await));
+    }
+    callers.push(("root", ROOT.to_owned()));
+    let peer = secured.cluster.nodes[0].peer();
+
+    let mut wrong = Vec::new();
+    for (role, node) in [("leader", &secured.leader), ("follower", &secured.follower)] {
+        for call in &calls {
+            let name = call.name();
+            let (allowed, _) =
+                RULES.iter().find(|(_, calls)| calls.contains(&&*name)).expect("checked above");
+            let mut is_prepared = false;
+            for (grant, token) in &callers {
+                if !is_prepared {
+                    prepare(node, *allowed).await;
+                }
+                let (verdict, response) = match call {
+                    Call::Rest(route) => rest(node, token, route, &peer).await,
+                    Call::Grpc(method) => grpc(node, token, method, &peer).await,
+                };
+                is_prepared = verdict != Verdict::Served;
+                if verdict != expected(*allowed, grant) {
+                    wrong.push(format!("{name} on the {role} with {grant}: {verdict:?}, {response}"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+fn expected(allowed: Allowed, grant: &str) -> Verdict {
+    match (allowed, grant) {
+        (Everyone, _) => Verdict::Served,
+        (_, "none" | "revoked") => Verdict::Unauthenticated,
+        (AnyToken, _) | (_, "root" | "admin") => Verdict::Served,
+        (Only(grants), _) if grants.contains(&grant) => Verdict::Served,
+        (AllBut(grants), _) if !grants.contains(&grant) => Verdict::Served,
+        _ => Verdict::Denied,
+    }
+}
+
+/// Undoes what an earlier call may have changed.
+async fn prepare(node: &Http, allowed: Allowed) {
+    if [BALANCE, LEAVE].contains(&allowed) {
+        assert_eq!(node.call(ROOT, "DELETE /v1/balancers/web-1", "").await.status, 200);
+    } else if [READ, REGISTER, STATUS].contains(&allowed)
+        && node.call(ROOT, "GET /v1/instances/web-1", "").await.status != 200
+    {
+        assert_eq!(node.register(ROOT, "web-1", "web").await.status, 201);
+    }
+}
+
+async fn all_calls() -> Vec<Call> {
+    let mut pool = DescriptorPool::new();
+    for descriptors in [
+        proto::FILE_DESCRIPTOR_SET,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ] {
+        pool.decode_file_descriptor_set(descriptors).expect("valid descriptors");
+    }
+    // The package `raft.v1` is served on the peer port.
+    let services: Vec<_> = pool.services().filter(|service| service.package_name() != "raft.v1").collect();
+    let mut calls: Vec<Call> =
+        services.iter().flat_map(|service| service.methods().map(Call::Grpc)).collect();
+
+    let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
+        SingleNode::start(Config::default()).await;
+    let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
+    let limits = Arc::new(config.limits);
+    let registry = Registry::new(consensus, watchable, keeper, limits.clone());
+    let router =
+        registry_node::router(Gate::start(registry, Access::disabled(metrics.clone())), metrics, limits);
+    // axum lists its routes only in its debug output, and their methods in the `Allow` header.
+    let debug = format!("{router:?}");
+    let paths = debug.split('"').filter(|text| text.starts_with('/') && !text.contains("__private__"));
+    for path in paths.collect::<BTreeSet<_>>() {
+        if services.iter().any(|service| path.starts_with(&format!("/{}/", service.full_name()))) {
+            continue;
+        }
+        let request = Request::trace(fill(path)).body(Body::empty()).expect("valid");
+        let response = router.clone().oneshot(request).await.expect("a response");
+        let allow = response.headers().get("allow").and_then(|allow| allow.to_str().ok());
+        let methods = allow.unwrap_or_else(|| panic!("{path} has no list of methods")).split(',');
+        calls.extend(
+            methods.filter(|method| *method != "HEAD").map(|method| Call::Rest(format!("{method} {path}"))),
+        );
+    }
+    calls
+}
+
+/// Replaces the parameters of a route pattern.
+fn fill(route: &str) -> String {
+    let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", "web-1");
+    route.replace("{service}", "web").replace("{name}", "absent").replace("{*file}", "index.html")
+}
+
+async fn rest(node: &Http, token: &str, route: &str, peer: &str) -> (Verdict, String) {
+    let url = "http://127.0.0.1:1";
+    let body = match route {
+        "PUT /v1/instances/{id}" => json!({ "service": "web", "url": url, "ttlMs": 600_000 }),
+        "POST /api/v1/services/register" => {
+            json!({ "id": "web-1", "serviceName": "web", "url": url, "healthPath": "/" })
+        }
+        "PUT /v1/instances/{id}/status" => json!({ "status": "UP" }),
+        "PUT /v1/balancers/{id}" => json!({ "service": "web" }),
+        "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
+        "POST /v1/members" => {
+            json!({ "id": NO_NODE, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
+        }
+        "POST /v1/leader/transfer" | "POST /v1/cluster/leader" => json!({ "to": NO_NODE }),
+        "POST /v1/snapshot/restore" => json!({ "mode": "KEEP" }),
+        "POST /v1/tokens" => json!({ "name": "spare", "grants": ["read"] }),
+        _ if route.ends_with("/wait") || route.ends_with("/drain") => json!({ "deadlineMs": 0 }),
+        _ => json!({}),
+    };
+    let body = if route.starts_with("GET") { String::new() } else { body.to_string() };
+    let query = if route == "GET /v1/watch" { "?service=web" } else { "" };
+    let reply = node.call(token, &(fill(route) + query), &body).await;
+    let verdict = match reply.status {
+        401 if reply.header("www-authenticate").starts_with("Bearer") => Verdict::Unauthenticated,
+        403 => Verdict::Denied,
+        400 | 401 | 404 | 405 | 500 => panic!("{route}: {reply:?}"),
+        _ => Verdict::Served,
+    };
+    (verdict, format!("{} {}", reply.status, reply.json()["detail"]))
+}
+
+async fn grpc(node: &Http, token: &str, method: &MethodDescriptor, peer: &str) -> (Verdict, String) {
+    let path = format!("{}/{}", method.parent_service().full_name(), method.name());
+    let is_health = method.parent_service().name() == "Health";
+    let message = if is_health { Vec::new() } else { sample(method.input(), peer).encode_to_vec() };
+    let (head, mut body) = node.grpc(token, &path, &[], &message).await.into_parts();
+    let mut headers = head.headers;
+    // A stream may never end, so its first message counts as success.
+    match body.frame().await.map(|frame| frame.expect("a frame").into_data()) {
+        Some(Ok(data)) if method.name() == "Pipeline" && !data.is_empty() => {
+            let response = PipelineResponse::decode(&data[5..]).expect("a response");
+            return match response.result.expect("a result") {
+                pipeline_response::Result::Error(error) if error.code == "PERMISSION_DENIED" => {
+                    (Verdict::Denied, error.message)
+                }
+                other => (Verdict::Served, format!("{other:?}")),
+            };
+        }
+        Some(Err(trailers)) => headers.extend(trailers.into_trailers().expect("trailers")),
+        _ => {}
+    }
+    let status = tonic::Status::from_header_map(&headers).unwrap_or_else(|| tonic::Status::ok(""));
+    let verdict = match status.code() {
+        tonic::Code::Unauthenticated => Verdict::Unauthenticated,
+        tonic::Code::PermissionDenied => Verdict::Denied,
+        tonic::Code::InvalidArgument | tonic::Code::Unimplemented | tonic::Code::Internal => {
+            panic!("{path}: {status}")
+        }
+        _ => Verdict::Served,
+    };
+    (verdict, status.message().to_owned())
+}
+
+/// Builds a valid request about the instance `web-1` from the names of its fields.
+fn sample(descriptor: MessageDescriptor, peer: &str) -> DynamicMessage {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for field in descriptor.fields() {
+        let text = |text: &str| Value::String(text.to_owned());
+        let value = match (field.name(), field.kind()) {
+            ("id" | "instanceId", Kind::String) => text("web-1"),
+            ("id" | "to", _) => Value::U64(NO_NODE),
+            ("service" | "serviceName" | "instanceName", _) => text("web"),
+            ("url", _) => text("http://127.0.0.1:1"),
+            ("healthPath", _) => text("/"),
+            ("name", _) => text("spare"),
+            ("grants", _) => text("read"),
+            ("list_services", _) => text("*"),
+            ("peer" | "grpc" | "rest", _) => text(peer),
+            ("seq", _) => Value::U64(1),
+            ("deadline_ms", _) => Value::U32(0),
+            ("status" | "mode", _) => Value::EnumNumber(1),
+            ("instance" | "member" | "beats" | "open" | "register", Kind::Message(inner)) => {
+                Value::Message(sample(inner, peer))
+            }
+            _ => continue,
+        };
+        message.set_field(&field, if field.is_list() { Value::List(vec![value]) } else { value });
+    }
+    message
+}
