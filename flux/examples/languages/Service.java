@@ -1,0 +1,149 @@
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
+
+/** A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM. */
+public final class Service {
+  private static final String[] ENDPOINTS = env("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081").split(",");
+  private static final String TOKEN = env("REGISTRY_TOKEN", "");
+  private static final String ADDRESS = env("ADDRESS", "127.0.0.1");
+  private static final String SERVICE = "example";
+  private static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+
+  private final HttpServer server;
+  private final String path;
+  private volatile String regRev;
+  private volatile boolean draining;
+  private String position = "";
+
+  private Service(HttpServer server) {
+    this.server = server;
+    path = "/v1/instances/java-" + ADDRESS + "-" + server.getAddress().getPort();
+  }
+
+  public static void main(String[] args) throws Exception {
+    HttpServer server = HttpServer.create(new InetSocketAddress(ADDRESS, 0), 0);
+    // The server responds to every path, including the balancers' check of /health.
+    server.createContext("/", exchange -> {
+      exchange.sendResponseHeaders(200, 0);
+      exchange.getResponseBody().write("hello from Java\n".getBytes(StandardCharsets.UTF_8));
+      exchange.close();
+    });
+    Service service = new Service(server);
+    service.register();
+    server.start();
+    Runtime.getRuntime().addShutdownHook(new Thread(logged("shutdown", service::shutDown)));
+    var timer = Executors.newScheduledThreadPool(2);
+    timer.scheduleWithFixedDelay(logged("heartbeat", service::sendHeartbeat), 3, 3, TimeUnit.SECONDS);
+    timer.scheduleWithFixedDelay(logged("watch", service::watch), 0, 1, TimeUnit.SECONDS);
+  }
+
+  private void register() throws IOException, InterruptedException {
+    String url = "http://" + ADDRESS + ":" + server.getAddress().getPort();
+    String body = "{\"service\": \"%s\", \"url\": \"%s\", \"ttlMs\": 10000}".formatted(SERVICE, url);
+    regRev = field(call("PUT", path, body, 5), "regRev");
+    System.out.println("registered " + url);
+  }
+
+  private void sendHeartbeat() throws IOException, InterruptedException {
+    try {
+      call("POST", path + "/heartbeat?regRev=" + regRev, "", 2);
+    } catch (IOException error) {
+      if (draining || !error.getMessage().contains("LEASE_LOST")) {
+        throw error;
+      }
+      register();
+    }
+  }
+
+  /** Prints the service's instances and then each change, as JSON. */
+  private void watch() throws IOException, InterruptedException {
+    while (true) {
+      String updates = call("GET", "/v1/watch?service=" + SERVICE + position, "", 40);
+      String header = lastMatch(updates, "\"header\":\\{(\"clusterId\"[^{}]*)");
+      position = "&clusterId=" + field(header, "clusterId") + "&since=" + field(header, "revision");
+      if (updates.contains("\"reset\":") || updates.contains("\"events\":")) {
+        System.out.println("changed: " + updates);
+      }
+    }
+  }
+
+  /** Waits until no balancer has a request, and then stops. Ignores minReady after 30 s. */
+  private void shutDown() throws IOException, InterruptedException {
+    draining = true;
+    String drain = path + "/drain?regRev=" + regRev;
+    String outcome = field(call("POST", drain, "", 70), "outcome");
+    if (outcome.equals("BUDGET_NOT_MET")) {
+      outcome = field(call("POST", drain + "&force=true", "", 70), "outcome");
+    }
+    System.out.println("drain: " + outcome);
+    server.stop(0);
+    call("DELETE", path + "?regRev=" + regRev, "", 2);
+  }
+
+  /** Sends a call to the first node that can serve it. */
+  private static String call(String method, String target, String body, int timeoutSeconds)
+      throws IOException, InterruptedException {
+    String failure = "";
+    for (String endpoint : ENDPOINTS) {
+      var request = HttpRequest.newBuilder(URI.create(endpoint + target))
+          .method(method, BodyPublishers.ofString(body))
+          .header("Content-Type", "application/json")
+          .timeout(Duration.ofSeconds(timeoutSeconds));
+      if (!TOKEN.isEmpty()) {
+        request.header("Authorization", "Bearer " + TOKEN);
+      }
+      try {
+        var response = HTTP.send(request.build(), BodyHandlers.ofString());
+        if (response.statusCode() < 300) {
+          return response.body();
+        }
+        failure = response.body();
+        if (response.statusCode() < 500) {
+          break;
+        }
+      } catch (IOException error) {
+        failure = endpoint + ": " + error;
+      }
+    }
+    throw new IOException(failure);
+  }
+
+  /** Returns a string field. Use a JSON library in a real program: the JDK has none. */
+  private static String field(String json, String name) throws IOException {
+    return lastMatch(json, "\"" + name + "\":\"([^\"]*)\"");
+  }
+
+  private static String lastMatch(String json, String pattern) throws IOException {
+    var matches = Pattern.compile(pattern).matcher(json).results().map(match -> match.group(1));
+    return matches.reduce((first, second) -> second).orElseThrow(() -> new IOException("unexpected: " + json));
+  }
+
+  private interface Task {
+    void run() throws IOException, InterruptedException;
+  }
+
+  private static Runnable logged(String name, Task task) {
+    return () -> {
+      try {
+        task.run();
+      } catch (IOException | InterruptedException error) {
+        System.err.println(name + " failed: " + error.getMessage());
+      }
+    };
+  }
+
+  private static String env(String name, String fallback) {
+    return System.getenv().getOrDefault(name, fallback);
+  }
+}

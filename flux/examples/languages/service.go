@@ -1,0 +1,193 @@
+// A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM.
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sort"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const service = "example"
+
+type instance struct{ ID, URL, Status, RegRev string }
+
+func env(name, fallback string) string {
+	if value := os.Getenv(name); value != "" {
+		return value
+	}
+	return fallback
+}
+
+// call sends a call to the first node that can serve it, and decodes the response into result.
+func call(method, path string, body []byte, timeout time.Duration, result any) (failure error) {
+	for _, endpoint := range strings.Split(env("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081"), ",") {
+		request, err := http.NewRequest(method, endpoint+path, bytes.NewReader(body))
+		if err != nil {
+			return err
+		}
+		request.Header.Set("Content-Type", "application/json")
+		if token := os.Getenv("REGISTRY_TOKEN"); token != "" {
+			request.Header.Set("Authorization", "Bearer "+token)
+		}
+		response, err := (&http.Client{Timeout: timeout}).Do(request)
+		if err != nil {
+			failure = err
+			continue
+		}
+		text, err := io.ReadAll(response.Body)
+		response.Body.Close()
+		switch {
+		case err != nil:
+			failure = err
+		case response.StatusCode < 300:
+			return json.Unmarshal(text, &result)
+		case response.StatusCode < 500:
+			return errors.New(string(text))
+		default:
+			failure = errors.New(string(text))
+		}
+	}
+	return failure
+}
+
+// registration keeps one instance registered.
+type registration struct {
+	path, url string
+	regRev    atomic.Value
+}
+
+func (r *registration) register() error {
+	body, _ := json.Marshal(map[string]any{"service": service, "url": r.url, "ttlMs": 10_000})
+	var response struct{ Instance instance }
+	if err := call("PUT", r.path, body, 2*time.Second, &response); err != nil {
+		return err
+	}
+	r.regRev.Store(response.Instance.RegRev)
+	fmt.Println("registered", r.url)
+	return nil
+}
+
+// fenced returns the path of an action that affects only this registration.
+func (r *registration) fenced(action string) string {
+	return fmt.Sprintf("%s%s?regRev=%s", r.path, action, r.regRev.Load())
+}
+
+func (r *registration) sendHeartbeats(running context.Context) {
+	for range time.Tick(3 * time.Second) {
+		err := call("POST", r.fenced("/heartbeat"), nil, 2*time.Second, nil)
+		if err != nil && strings.Contains(err.Error(), "LEASE_LOST") && running.Err() == nil {
+			err = r.register()
+		}
+		if err != nil {
+			log.Println("heartbeat failed:", err)
+		}
+	}
+}
+
+// drain waits until no balancer has a request. It ignores minReady after 30 s.
+func (r *registration) drain() (outcome string, err error) {
+	var response struct{ Outcome string }
+	err = call("POST", r.fenced("/drain"), nil, 70*time.Second, &response)
+	if response.Outcome == "BUDGET_NOT_MET" {
+		err = call("POST", r.fenced("/drain")+"&force=true", nil, 70*time.Second, &response)
+	}
+	return response.Outcome, err
+}
+
+type update struct {
+	Header struct{ ClusterID, Revision string }
+	Reset  struct {
+		First     bool
+		Instances []instance
+	}
+	Events struct {
+		Events []struct {
+			Kind     string
+			Instance instance
+		}
+	}
+	Progress *struct{}
+}
+
+// watch prints the URLs of the instances that are up, after each change.
+func watch() {
+	instances, position := map[string]instance{}, ""
+	for {
+		var response struct{ Updates []update }
+		if err := call("GET", "/v1/watch?service="+service+position, nil, 40*time.Second, &response); err != nil {
+			log.Println("watch failed:", err)
+			time.Sleep(time.Second)
+			continue
+		}
+		for _, update := range response.Updates {
+			if update.Reset.First {
+				instances = map[string]instance{}
+			}
+			for _, one := range update.Reset.Instances {
+				instances[one.ID] = one
+			}
+			for _, event := range update.Events.Events {
+				instances[event.Instance.ID] = event.Instance
+				if event.Kind != "PUT" {
+					delete(instances, event.Instance.ID)
+				}
+			}
+			position = "&clusterId=" + update.Header.ClusterID + "&since=" + update.Header.Revision
+			if update.Progress == nil {
+				printUp(instances)
+			}
+		}
+	}
+}
+
+func printUp(instances map[string]instance) {
+	var up []string
+	for _, one := range instances {
+		if one.Status == "UP" {
+			up = append(up, one.URL)
+		}
+	}
+	sort.Strings(up)
+	fmt.Println("up:", strings.Join(up, " "))
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func main() {
+	running, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	listener, err := net.Listen("tcp", env("ADDRESS", "127.0.0.1")+":0")
+	check(err)
+	// The server responds to every path, including the balancers' check of /health.
+	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hello from Go") })
+	go http.Serve(listener, nil)
+	address := listener.Addr().String()
+	r := &registration{path: "/v1/instances/go-" + strings.ReplaceAll(address, ":", "-"), url: "http://" + address}
+	check(r.register())
+	go r.sendHeartbeats(running)
+	go watch()
+
+	<-running.Done()
+	outcome, err := r.drain()
+	check(err)
+	fmt.Println("drain:", outcome)
+	check(listener.Close())
+	check(call("DELETE", r.fenced(""), nil, 2*time.Second, nil))
+}

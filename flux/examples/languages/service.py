@@ -1,0 +1,138 @@
+"""A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM."""
+
+import http.client
+import json
+import os
+import signal
+import sys
+import threading
+import time
+import urllib.error
+import urllib.request
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+ENDPOINTS = os.environ.get("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081").split(",")
+TOKEN = os.environ.get("REGISTRY_TOKEN", "")
+ADDRESS = os.environ.get("ADDRESS", "127.0.0.1")
+SERVICE = "example"
+
+
+class RegistryError(Exception):
+    """The registry rejected a call, or no node responded."""
+
+
+def call(method: str, path: str, body: object = None, timeout: float = 2) -> Any:
+    """Sends a call to the first node that can serve it."""
+    headers = {"Authorization": f"Bearer {TOKEN}"} if TOKEN else {}
+    headers["Content-Type"] = "application/json"
+    data = None if body is None else json.dumps(body).encode()
+    failure = ""
+    for endpoint in ENDPOINTS:
+        request = urllib.request.Request(endpoint + path, data, headers, method=method)
+        try:
+            with urllib.request.urlopen(request, timeout=timeout) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            failure = error.read().decode()
+            if error.code < 500:
+                break
+        except (OSError, http.client.HTTPException) as error:
+            failure = f"{endpoint}: {error}"
+    raise RegistryError(failure)
+
+
+class Registration:
+    """Keeps one instance registered."""
+
+    def __init__(self, port: int) -> None:
+        self.path = f"/v1/instances/python-{ADDRESS}-{port}"
+        self.url = f"http://{ADDRESS}:{port}"
+        self.draining = False
+        self.register()
+
+    def register(self) -> None:
+        instance = {"service": SERVICE, "url": self.url, "ttlMs": 10_000}
+        self.reg_rev = call("PUT", self.path, instance)["instance"]["regRev"]
+        print("registered", self.url, flush=True)
+
+    def send_heartbeats(self) -> None:
+        while True:
+            time.sleep(3)
+            try:
+                try:
+                    call("POST", f"{self.path}/heartbeat?regRev={self.reg_rev}")
+                except RegistryError as error:
+                    if "LEASE_LOST" not in str(error) or self.draining:
+                        raise
+                    self.register()
+            except RegistryError as error:
+                print("heartbeat failed:", error, file=sys.stderr)
+
+    def drain(self) -> None:
+        """Waits until no balancer has a request. Ignores minReady after 30 s."""
+        self.draining = True
+        path = f"{self.path}/drain?regRev={self.reg_rev}"
+        outcome = call("POST", path, timeout=70)["outcome"]
+        if outcome == "BUDGET_NOT_MET":
+            outcome = call("POST", f"{path}&force=true", timeout=70)["outcome"]
+        print("drain:", outcome, flush=True)
+
+    def deregister(self) -> None:
+        call("DELETE", f"{self.path}?regRev={self.reg_rev}")
+
+
+def watch() -> None:
+    """Prints the URLs of the instances that are up, after each change."""
+    instances: dict[str, Any] = {}
+    position = ""
+    while True:
+        try:
+            response = call("GET", f"/v1/watch?service={SERVICE}{position}", timeout=40)
+        except RegistryError as error:
+            print("watch failed:", error, file=sys.stderr)
+            time.sleep(1)
+            continue
+        before = dict(instances)
+        for update in response["updates"]:
+            if update.get("reset", {}).get("first"):
+                instances.clear()
+            for instance in update.get("reset", {}).get("instances", []):
+                instances[instance["id"]] = instance
+            for event in update.get("events", {}).get("events", []):
+                instances[event["instance"]["id"]] = event["instance"]
+                if event["kind"] != "PUT":
+                    del instances[event["instance"]["id"]]
+            header = update["header"]
+            position = f"&clusterId={header['clusterId']}&since={header['revision']}"
+        if instances != before:
+            up = [one["url"] for one in instances.values() if one["status"] == "UP"]
+            print("up:", *sorted(up), flush=True)
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Responds to every path, including the balancers' check of /health."""
+
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"hello from Python\n")
+
+
+def main() -> None:
+    signals = {signal.SIGTERM, signal.SIGINT}
+    signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+    server = ThreadingHTTPServer((ADDRESS, 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    registration = Registration(server.server_port)
+    threading.Thread(target=registration.send_heartbeats, daemon=True).start()
+    threading.Thread(target=watch, daemon=True).start()
+
+    signal.sigwait(signals)
+    registration.drain()
+    server.shutdown()
+    registration.deregister()
+
+
+if __name__ == "__main__":
+    main()
