@@ -129,7 +129,7 @@ fn a_record_shows_when_each_participant_confirmed() {
 #[test]
 fn the_list_is_bounded() {
     let names: Vec<String> = (0..40).map(|number| format!("p{number}")).collect();
-    let mut leader = Leader::new(0, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    let leader = Leader::new(0, &names.iter().map(String::as_str).collect::<Vec<_>>());
     let mut log = BarrierLog::new(1);
     for _ in 0..300 {
         leader.begin(&mut log, &ready("a"));
