@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints and type-checks the JavaScript of both web pages, and drives Chromium through them against real clusters.
+# Lints and type-checks both web pages and the Node.js example, and drives Chromium through the pages against real clusters.
 #
 #   registry-node/tests/ui/run.sh PATH/TO/cluster [PLAYWRIGHT_ARGUMENT...]
 #   registry-node/tests/ui/run.sh PATH/TO/cluster --benchmark
@@ -35,7 +35,8 @@ if [[ ! -d $packages ]]; then
 fi
 
 # Node.js looks for packages beside the importing file, so the tools run on a copy of the sources.
-(cd "$here/../../.." && cp -r --parents registry-node/ui registry-node/tests/ui balancer/src/admin "$work")
+example=flux/examples/languages/service.mjs
+(cd "$here/../../.." && cp -r --parents registry-node/ui registry-node/tests/ui balancer/src/admin "$example" "$work")
 ln -s "$packages/node_modules" "$work/node_modules"
 [[ -z ${SCREENSHOTS:-} ]] || SCREENSHOTS=$(realpath -m "$SCREENSHOTS")
 cd "$work"
@@ -50,7 +51,8 @@ fi
 if (($# == 0)); then
   tsc --project "$tests/tsconfig.json" &
   types=$!
-  eslint --config "$tests/eslint.config.js" --max-warnings 0 registry-node balancer
+  eslint --config "$tests/eslint.config.js" --max-warnings 0 registry-node balancer "$example"
+  tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2023 --lib es2023 --module nodenext "$example"
   wait "$types"
 fi
 playwright test --config "$tests/playwright.config.js" "$@"
