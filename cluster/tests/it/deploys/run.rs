@@ -1,6 +1,7 @@
 //! `registryctl run` with a Python server that has no shutdown handling.
 
 mod interrupted;
+mod upgrade;
 
 use std::{
     fs::{self, File},
