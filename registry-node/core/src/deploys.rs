@@ -10,7 +10,7 @@ mod message;
 mod nodes;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
@@ -23,6 +23,7 @@ use registry_catalog::{
     },
 };
 use registry_envelope as envelope;
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
@@ -30,6 +31,7 @@ use self::latency::Observed;
 pub(crate) use self::message::{Call, Cause, Reply, Response};
 pub use self::nodes::NodeReport;
 use crate::{
+    audit::AuditLog,
     consensus::{self, Consensus, Error, LeaderState},
     metrics::Metrics,
     ordered_watch,
@@ -53,6 +55,7 @@ struct Inner {
     consensus: Consensus,
     watchable: WatchableStore,
     metrics: Arc<Metrics>,
+    audit: OnceLock<AuditLog>,
     lost_after: Duration,
     /// `None` unless this node is the leader.
     memory: Mutex<Option<Term>>,
@@ -99,7 +102,13 @@ impl Coordinator {
         lost_after: Duration,
     ) -> Self {
         let (changed, _) = ordered_watch::channel(());
-        Self(Arc::new(Inner { consensus, watchable, metrics, lost_after, memory: Mutex::default(), changed }))
+        let (audit, memory) = (OnceLock::new(), Mutex::default());
+        Self(Arc::new(Inner { consensus, watchable, metrics, audit, lost_after, memory, changed }))
+    }
+
+    /// Sets the log that records the removal of lost participants.
+    pub fn set_audit_log(&self, audit: AuditLog) {
+        self.0.audit.get_or_init(|| audit);
     }
 
     /// Serves a call on the leader, which may be this node. Makes one attempt, which ends by `deadline`.
@@ -354,10 +363,17 @@ impl Inner {
         let Some(term) = self.consensus.confirmed_term() else { return };
         let overdue = self.look(term, |term, _| term.tracker.overdue(Instant::now().into_std()));
         let remove = async |id: String| {
-            let cause = consensus::provenance("registry".into(), "the participant is lost".into());
+            let why = "the participant is lost";
+            let cause = consensus::provenance("registry".into(), why.into());
             let proposal = Proposal::new(Command::Leave { id: id.clone() }, cause);
             match self.consensus.propose_here(proposal).await {
-                Ok(_) => info!(participant = id, "removed a lost participant from the roster"),
+                Ok(_) => {
+                    info!(participant = id, "removed a lost participant from the roster");
+                    let line = || json!({ "operation": "leave", "identity": "registry", "participant": id, "why": why });
+                    if let Some(audit) = self.audit.get() {
+                        audit.change(line).finish_as("ok");
+                    }
+                }
                 Err(error) => {
                     warn!(participant = id, %error, "failed to remove a lost participant, will retry")
                 }

@@ -45,6 +45,7 @@ impl Gate {
     pub fn start(registry: Registry, access: Access) -> Gate {
         let core = registry.authorize("start", Need::Admin).expect("the handle is unrestricted").clone();
         core.keeper.set_audit_log(access.audit_log().clone());
+        core.deploys.coordinator.set_audit_log(access.audit_log().clone());
         let inner = Arc::new(Inner { core, access, last_round: Mutex::default() });
         tokio::spawn(follow_tokens(Arc::downgrade(&inner)));
         Gate(inner)
