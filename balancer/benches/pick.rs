@@ -31,7 +31,7 @@ fn pool(n: usize, rng: &mut fastrand::Rng) -> (Pool, Vec<InFlight>) {
     let now = Instant::now();
     let mut held = Vec::new();
     let entries = (0..n).map(|i| {
-        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
         let endpoint = Arc::new(Endpoint::new(i as u64 + 1, &format!("web-{i:04}"), "web", address));
         held.extend((0..rng.usize(1..6)).map(|_| endpoint.begin()));
         endpoint.observe(Duration::from_micros(rng.u64(500..50_000)), false, now);

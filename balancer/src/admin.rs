@@ -1,12 +1,17 @@
 //! The admin server: liveness, readiness, metrics, the endpoint and route views, drain, reload and a status page.
 //!
-//! It has no authentication, so its port must not be reachable from untrusted networks.
+//! With `adminTokenFile`, only the probes, the OpenAPI document and the static files of the page are open.
 
 mod api;
+mod auth;
+mod examples;
+mod openapi;
 mod origin;
+mod page;
 mod problem;
 mod query;
 mod response;
+mod route_view;
 mod server;
 mod state;
 mod views;

@@ -22,18 +22,29 @@ impl AddressRange {
         self.0.contains(&address.to_canonical())
     }
 
-    /// Returns a warning if this entry of the list `key` is probably wider than intended.
+    /// Returns a warning if this entry of `key`, a list of trusted peers, is probably wider than intended.
     pub fn warning(&self, key: &str) -> Option<String> {
-        let (range, address) = (self.0, self.0.addr());
+        let range = self.0;
         if range.prefix_len() == 0 {
             return Some(format!(
                 "{key}: {range} lets any client choose its own address; list only the addresses of your proxies"
             ));
         }
-        let network = range.trunc();
+        self.host_bits_warning(key)
+    }
+
+    /// Returns a warning if this entry of the list `key` has bits set beyond its prefix.
+    pub fn host_bits_warning(&self, key: &str) -> Option<String> {
+        let (range, address, network) = (self.0, self.0.addr(), self.0.trunc());
         (network != range).then(|| {
             format!("{key}: {range} covers all of {network}; write {network}, or {address} for one address")
         })
+    }
+}
+
+impl std::fmt::Display for AddressRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
     }
 }
 

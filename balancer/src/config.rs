@@ -8,10 +8,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_config::yaml;
+
 use self::listeners::Listener;
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
+use crate::pool::{AllowedNetworks, TlsSettings};
 use crate::route::Routes;
 use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
@@ -29,14 +32,15 @@ mod resolve;
 mod routes;
 mod schema;
 mod secret;
+mod security;
 mod source;
 mod summary;
 mod values;
-mod yaml;
 
 pub use args::Args;
 pub use error::Error;
 pub use file::Sections;
+pub use security::Credentials;
 pub use source::{FileStamp, Loaded, Source, Task};
 // For the test modules, which import `super::*`.
 #[cfg(test)]
@@ -63,8 +67,18 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     /// The address of the admin server.
     pub admin: SocketAddr,
+    /// The file with the tokens of the admin API, if it requires one.
+    pub admin_token_file: Option<PathBuf>,
     /// Registry nodes, as full URLs.
     pub registry: Vec<String>,
+    /// The token and the TLS files for the registry.
+    pub credentials: Credentials,
+    /// The addresses that instances may have.
+    pub upstream_networks: AllowedNetworks,
+    /// The TLS settings for `https` instances.
+    pub upstream_tls: TlsSettings,
+    /// The format of the process log.
+    pub log_format: flux_runtime::LogFormat,
     /// The default load-balancing settings.
     pub load_balancing: picker::Settings,
     /// The number of worker threads.
@@ -103,6 +117,13 @@ pub struct Config {
     pub warnings: Vec<String>,
 }
 
+impl Config {
+    /// Returns a builder of this balancer's registry client.
+    pub fn registry_client(&self) -> flux::Builder {
+        self.credentials.apply(flux::Client::builder(self.registry.clone()).name(self.name.clone()))
+    }
+}
+
 /// Selects the diagnostic headers that are added to responses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DebugHeaders {
@@ -121,7 +142,7 @@ pub struct Limits {
     pub header_timeout: Duration,
     /// Maximum idle time between requests on a client connection.
     pub keep_alive: Duration,
-    /// The timeout for a TCP connection to an endpoint.
+    /// The timeout for a connection to an endpoint, including its TLS handshake.
     pub connect_timeout: Duration,
     /// How long an idle upstream connection is kept. Shorter than the usual server timeout, so that the balancer closes
     /// first.

@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::pool::{HealthStatus, PendingQueue};
+use crate::pool::{AllowedNetworks, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
@@ -69,6 +69,9 @@ const REPORTS_PER_STEP: usize = 256;
 /// Maximum pending signals that a draining endpoint has become idle. A periodic recount covers the dropped ones.
 const IDLE_SIGNALS_MAX: usize = 1024;
 
+/// The minimum time between two checks of the TLS files. The task wakes at least once a second.
+const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
@@ -93,6 +96,7 @@ pub struct Control {
     next_save: Instant,
     /// The earliest time for the next table.
     next_table: Instant,
+    next_tls_check: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
     metrics: Arc<Metrics>,
@@ -112,6 +116,10 @@ pub struct Parts {
     pub reports: mpsc::Receiver<Report>,
     /// Resolves the host names of instances.
     pub resolver: Resolver,
+    /// The addresses that instances may have.
+    pub networks: AllowedNetworks,
+    /// The TLS settings for `https` instances.
+    pub tls: UpstreamTls,
     /// Sends the probes.
     pub prober: Prober,
     /// The on-disk cache of the catalog, if configured.
@@ -148,11 +156,13 @@ impl Control {
             restored: Arc::default(),
             probed: Arc::default(),
             status: watch.status(),
+            access_error: watch.access_error(),
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
             state: State::new(parts.policy)
                 .with_queue(parts.pending_queue.clone())
+                .with_upstream_security(parts.networks, parts.tls)
                 .with_idle_channel(idle_sender),
             idle,
             resolver: parts.resolver,
@@ -170,13 +180,14 @@ impl Control {
             unsaved: false,
             next_save: now,
             next_table: now,
+            next_tls_check: now,
             table: parts.table,
             routes: parts.routes,
             metrics: parts.metrics,
             rng: fastrand::Rng::new(),
         };
         let routes = control.routes.borrow_and_update().clone();
-        control.state.set_routes(routes, now);
+        control.set_routes(routes, now);
         control.restore();
         control
     }
@@ -240,7 +251,7 @@ impl Control {
                     self.state.report(report, now);
                 }
             }
-            Input::Routes(routes) => self.state.set_routes(routes, now),
+            Input::Routes(routes) => self.set_routes(routes, now),
             Input::Probed(ticket, result) => self.state.probed(&ticket, result, now, &mut self.rng),
             Input::Resolved(change) => {
                 self.unsaved = true;
@@ -250,6 +261,13 @@ impl Control {
             Input::Saved(took) => self.saved(took, now),
             Input::Time => {}
         }
+    }
+
+    /// Applies new routes, and tells the registry which instances they select.
+    fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
+        let selectors = routes.selectors().iter().map(|s| (s.service.as_deref(), s.version.as_deref()));
+        self.participant.report(|report| report.set_selectors(selectors));
+        self.state.set_routes(routes, now);
     }
 
     fn apply_update(&mut self, update: flux::Update, now: Instant) {
@@ -303,6 +321,10 @@ impl Control {
     /// and saves the catalog.
     fn step(&mut self) {
         let now = Instant::now();
+        if self.next_tls_check <= now {
+            self.next_tls_check = now + TLS_CHECK_INTERVAL;
+            self.state.reload_tls(now);
+        }
         self.state.tick(now);
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));
         for health_change in self.state.take_health_changes() {

@@ -16,6 +16,7 @@
 
 #[doc(hidden)]
 pub mod admin;
+mod admin_tokens;
 #[doc(hidden)]
 pub mod cidr;
 mod clock;
@@ -29,7 +30,6 @@ mod grpc;
 mod header_map;
 #[doc(hidden)]
 pub mod http;
-mod input_file;
 #[doc(hidden)]
 pub mod net;
 #[doc(hidden)]
@@ -44,7 +44,6 @@ pub mod report;
 pub mod route;
 mod run;
 mod server;
-mod suggest;
 #[doc(hidden)]
 pub mod table;
 mod tasks;
@@ -53,6 +52,8 @@ pub mod telemetry;
 #[cfg(test)]
 mod tidy;
 mod upstream;
+
+use flux_config::{input_file, suggest};
 
 pub use config::Args;
 pub use run::main;

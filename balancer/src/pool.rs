@@ -18,10 +18,12 @@ mod health;
 mod host;
 mod latency;
 mod maglev;
+mod networks;
 mod pending_queue;
 mod protocol;
 mod schedule;
 mod split;
+mod tls;
 mod zones;
 
 pub use address::{Address, AddressError};
@@ -30,9 +32,11 @@ pub use hashing::{hash, mix};
 pub use health::HealthStatus;
 pub use host::{Host, Resolution};
 pub use maglev::{Maglev, SLOTS};
+pub use networks::{AllowedNetworks, Forbidden};
 pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
 pub use protocol::Protocol;
 pub use split::{Split, Splits, Version};
+pub use tls::{TlsProfile, TlsSettings, TlsTarget, UpstreamTls};
 pub use zones::Zones;
 
 #[cfg(test)]

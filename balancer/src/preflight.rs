@@ -1,9 +1,9 @@
-//! Checks a configuration against this machine: certificates, output paths and addresses.
+//! Checks a configuration against this machine: certificates, tokens, output paths and addresses.
 //!
 //! `balancer check`, startup and reloads all use it, so that they agree. It leaves no file or socket behind.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
@@ -11,8 +11,10 @@ use std::path::Path;
 use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
+use crate::admin_tokens::AdminTokens;
 use crate::config::Config;
 use crate::net::tls::Certificates;
+use crate::pool::UpstreamTls;
 use crate::telemetry::access::Sink;
 
 /// The findings of [`check`].
@@ -39,6 +41,13 @@ pub fn check(config: &Config) -> Report {
         report.address(listener.address, "requests");
     }
     report.address(config.admin, "admin");
+    let tokens = config.admin_token_file.as_deref().and_then(|path| AdminTokens::load(path).err());
+    report.errors.extend(tokens);
+    let client = config.registry_client().build().err();
+    report.errors.extend(client.map(|error| format!("cannot set up the registry client: {error}")));
+    report
+        .errors
+        .extend(UpstreamTls::load(&config.upstream_tls).err().map(|error| format!("upstreamTls: {error}")));
     if let Some(directory) = &config.state_dir {
         report.state_dir(directory);
     }
@@ -61,7 +70,11 @@ impl Report {
         let Err(error) = bound else { return };
         let remedy = match error.kind() {
             ErrorKind::AddrInUse => return self.in_use.push(address),
-            ErrorKind::PermissionDenied => "use a port above 1023, or grant CAP_NET_BIND_SERVICE",
+            // With socket activation, systemd has bound the port, and the balancer needs no privilege.
+            ErrorKind::PermissionDenied if has_listener(address.port()) => return self.in_use.push(address),
+            ErrorKind::PermissionDenied => {
+                "use a port above 1023, grant CAP_NET_BIND_SERVICE, or start the socket unit"
+            }
             _ => "use an address of this machine, or 0.0.0.0",
         };
         self.errors.push(format!("cannot listen on {address} for {purpose}: {error}; {remedy}"));
@@ -76,6 +89,20 @@ impl Report {
             false => self.errors.push(format!("{message}; choose a writable directory")),
         }
     }
+}
+
+/// Whether any process listens on the TCP port `port`.
+fn has_listener(port: u16) -> bool {
+    const LISTEN: &str = "0A";
+    let suffix = format!(":{port:04X}");
+    ["tcp", "tcp6"].iter().filter_map(|table| fs::File::open(format!("/proc/self/net/{table}")).ok()).any(
+        |file| {
+            // The columns are a number, the local address, the remote address and the state. Listening sockets come first.
+            let lines = BufReader::new(file).lines().map_while(Result::ok).skip(1);
+            let mut listening = lines.take_while(|line| line.split_whitespace().nth(3) == Some(LISTEN));
+            listening.any(|line| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&suffix)))
+        },
+    )
 }
 
 /// `state_dir` is created before the log is opened, so the log may be inside it.

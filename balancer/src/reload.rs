@@ -37,7 +37,8 @@ enum Trigger {
 }
 
 /// The result of a successful reload.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[schemars(rename = "Reloaded")]
 pub struct Outcome {
     /// Whether the file differs from the one loaded before.
     pub changed: bool,
@@ -194,6 +195,15 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("name", config.name.clone()),
         ("admin", config.admin.to_string()),
         ("serviceRegistryURL", config.registry.join(",")),
+        ("adminTokenFile", format!("{:?}", config.admin_token_file)),
+        // The values are only compared.
+        ("registryToken", config.credentials.token.as_ref().map(|token| token.0.clone()).unwrap_or_default()),
+        ("registryTokenFile", format!("{:?}", config.credentials.token_file)),
+        ("registryCaFile", format!("{:?}", config.credentials.ca)),
+        ("registryCertFile or registryKeyFile", format!("{:?}", config.credentials.identity)),
+        ("upstreamNetworks", format!("{:?}", config.upstream_networks)),
+        ("upstreamTls", format!("{:?}", config.upstream_tls)),
+        ("logFormat", format!("{:?}", config.log_format)),
         ("workers", config.workers.to_string()),
         ("ioUring", config.io_uring.to_string()),
         ("nameServers", format!("{:?}", config.name_servers)),

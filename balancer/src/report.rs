@@ -19,7 +19,8 @@ pub enum Failure {
     Refused,
     /// The connection timed out, or the host was unreachable.
     Unreachable,
-    /// The endpoint closed the connection before or during its response, or sent invalid HTTP.
+    /// The endpoint closed the connection before or during its response, sent invalid HTTP, failed the TLS
+    /// handshake or has no allowed address.
     Aborted,
     /// The endpoint accepted the request but did not respond in time.
     Timeout,

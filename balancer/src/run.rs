@@ -3,23 +3,24 @@
 //! There is one thread per worker. The calling thread becomes the control thread, which runs discovery, health checks,
 //! the admin server and the signal handlers.
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Mutex;
 
-use flux_runtime::Lines;
 use tracing::{error, warn};
 
 use crate::config::{Args, Config, Loaded, Task};
 use crate::preflight;
 
+mod activation;
+mod certificates;
+mod inherited;
 mod listeners;
+mod pid_file;
 mod shutdown;
 mod signals;
 mod sockets;
 mod startup;
-mod supervisor;
+mod systemd;
 mod telemetry;
 mod upgrade;
 mod workers;
@@ -39,7 +40,7 @@ pub fn main(args: Args) -> ExitCode {
         Ok(bug) => bug,
         Err(error) => return config_error(error),
     };
-    init_logging();
+    flux_runtime::log_to_stderr(loaded.config.log_format);
     if let Some(bug) = injected_bug {
         error!(%bug, "A BUG IS INJECTED INTO THIS PROCESS: it is for tests only, and requests will fail");
     }
@@ -54,7 +55,11 @@ pub fn main(args: Args) -> ExitCode {
     }
     run(&loaded).unwrap_or_else(|cause| {
         error!("{cause:#}");
-        ExitCode::FAILURE
+        if cause.is::<activation::ActivationError>() {
+            ExitCode::from(EXIT_CONFIG)
+        } else {
+            ExitCode::FAILURE
+        }
     })
 }
 
@@ -67,7 +72,9 @@ fn check(file: &Path, mut config: Config) -> ExitCode {
     config.warnings.extend(report.warnings);
     println!("{} is good\n{config}", file.display());
     for address in report.in_use {
-        println!("note      {address} is in use; a reload can keep it, but a second process cannot start");
+        println!(
+            "note      {address} is in use; a reload or socket activation can use it, but a second process cannot start"
+        );
     }
     ExitCode::SUCCESS
 }
@@ -75,15 +82,6 @@ fn check(file: &Path, mut config: Config) -> ExitCode {
 fn config_error(error: impl std::fmt::Display) -> ExitCode {
     eprintln!("error: {error}");
     ExitCode::from(EXIT_CONFIG)
-}
-
-fn init_logging() {
-    let _ = tracing_subscriber::fmt()
-        .with_writer(Mutex::new(Lines::new(std::io::stderr())))
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_max_level(tracing::Level::INFO)
-        .try_init();
-    flux_runtime::log_panics();
 }
 
 fn run(loaded: &Loaded) -> anyhow::Result<ExitCode> {

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -37,6 +38,21 @@ pub struct Stop {
     pub requests: CancellationToken,
 }
 
+/// Tests whether the workers' event loops are running.
+pub struct Liveness(Vec<mpsc::Sender<oneshot::Sender<()>>>);
+
+impl Liveness {
+    /// Returns once every worker has responded or exited. Does not return while one of them hangs.
+    pub async fn check(&self) {
+        for worker in &self.0 {
+            let (reply, replied) = oneshot::channel();
+            // Both fail only if the worker has exited, which shuts the process down.
+            let _ = worker.send(reply).await;
+            let _ = replied.await;
+        }
+    }
+}
+
 /// Starts `count` workers. They accept connections until `stop` ends that, and exit once their connections have closed.
 /// A worker that exits for any other reason cancels `stop.accepting`, so that the whole process shuts down.
 pub fn spawn(
@@ -44,21 +60,23 @@ pub fn spawn(
     count: usize,
     shared: &Shared,
     stop: &Stop,
-) -> io::Result<Vec<JoinHandle<io::Result<()>>>> {
+) -> io::Result<(Vec<JoinHandle<io::Result<()>>>, Liveness)> {
     let connections_max = shared.limits.connections_max.div_ceil(count.max(1));
     let listening_workers = TaskTracker::new();
     listening_workers.close();
-    let start = |n| {
+    let (senders, checks): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::channel(1)).unzip();
+    let start = |(n, checks)| {
         let (listeners, shared, stop_on_exit) =
             (listeners.for_worker(n), shared.clone(), stop.accepting.clone().drop_guard());
         let stop = Stop { accepting: stop.accepting.child_token(), ..stop.clone() };
         let listening = listening_workers.token();
         std::thread::Builder::new().name(format!("worker-{n}")).spawn(move || {
             let _stop_on_exit = stop_on_exit;
-            run_worker(listeners, &shared, connections_max, listening, stop)
+            run_worker(listeners, &shared, connections_max, listening, checks, stop)
         })
     };
-    (0..count).map(start).collect()
+    let threads = checks.into_iter().enumerate().map(start).collect::<io::Result<_>>()?;
+    Ok((threads, Liveness(senders)))
 }
 
 /// Runs one worker on the current thread. The worker holds `listening` until it has closed its listening sockets.
@@ -67,6 +85,7 @@ fn run_worker(
     shared: &Shared,
     connections_max: usize,
     listening: TaskTrackerToken,
+    checks: mpsc::Receiver<oneshot::Sender<()>>,
     stop: Stop,
 ) -> io::Result<()> {
     let Stop { accepting: stop, idle_connections: close_idle, requests: abort } = stop;
@@ -85,6 +104,7 @@ fn run_worker(
             tokio::task::spawn_local(periodically(ENDPOINT_CHECK_INTERVAL, worker.clone(), Worker::check_endpoints)),
             tokio::task::spawn_local(async move { deadlines.run().await }),
             tokio::task::spawn_local(flush_access_log(worker.clone())),
+            tokio::task::spawn_local(answer_liveness_checks(checks)),
         ];
         tokio::select! {
             () = ready.cancelled() => {}
@@ -119,6 +139,13 @@ async fn periodically(interval: Duration, worker: Rc<Worker>, job: fn(&Worker)) 
     loop {
         ticks.tick().await;
         job(&worker);
+    }
+}
+
+async fn answer_liveness_checks(mut checks: mpsc::Receiver<oneshot::Sender<()>>) {
+    while let Some(reply) = checks.recv().await {
+        // The caller may have stopped waiting.
+        let _ = reply.send(());
     }
 }
 

@@ -1,4 +1,4 @@
-//! The backend side of the proxy: connection pools for HTTP/1 and h2c, and the rules for retrying a failed attempt.
+//! The backend side of the proxy: connection pools for HTTP/1 and HTTP/2, and the rules for retrying a failed attempt.
 
 pub mod binding;
 pub mod connection;
@@ -7,3 +7,4 @@ mod h2c;
 pub mod pool;
 pub mod retry;
 pub mod reuse;
+mod tls;

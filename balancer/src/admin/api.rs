@@ -1,4 +1,4 @@
-//! The routes and handlers of the admin API. `openapi.json` describes exactly these operations, which a test checks.
+//! The operations of the admin API: their descriptions, from which the OpenAPI document is generated, and their handlers.
 //!
 //! No operation has a request body. Operations that change state use POST and take the [`SameOrigin`] extractor.
 
@@ -6,26 +6,24 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::handler::Handler;
-use axum::middleware::map_request;
-use axum::response::{IntoResponse, Response};
-use axum::routing::{self, MethodRouter};
-use http::header::{ALLOW, CONTENT_SECURITY_POLICY};
+use axum::middleware::{from_fn_with_state, map_request};
+use axum::response::Response;
+use axum::routing::{MethodRouter, get, post};
+use http::header::ALLOW;
 use http::{Method, StatusCode, Uri};
-use serde::Serialize;
+use serde_json::{Map, Value, json};
 use tokio::sync::Semaphore;
 use tracing::info;
 
+use super::openapi::{self, Spec};
 use super::origin::SameOrigin;
 use super::problem::Problem;
-use super::query;
-use super::response::{JSON, json, text, typed};
+use super::response::{json, text, typed};
 use super::state::Admin;
-use super::views::{Endpoints, Overview, Routes};
-use crate::http::explain;
-
-const OPENAPI: &str = include_str!("openapi.json");
-const PAGE: &str = include_str!("page.html");
+use super::views::{Draining, Endpoints, Overview, Routes};
+use super::{auth, examples, page, query};
+use crate::http::explain::{self, Explanation};
+use crate::reload;
 
 /// The state that handlers share.
 #[derive(Clone)]
@@ -35,52 +33,131 @@ struct Api {
     render_permit: Arc<Semaphore>,
 }
 
-/// One method and path of the API.
-pub struct Operation {
-    /// GET, which also serves HEAD, or POST.
-    pub method: Method,
-    pub path: &'static str,
-    handler: MethodRouter<Api>,
+/// Returns every operation of the API with its handler.
+fn operations() -> [(Spec, MethodRouter<Api>); 11] {
+    const OK: StatusCode = StatusCode::OK;
+    let read = |path, id, summary| Spec::new(Method::GET, path, id, summary);
+    let action = |path, id, summary| Spec::new(Method::POST, path, id, summary);
+    let bad_query = Problem::bad_query("header=accept has no colon; write header=name:value".into());
+    let bad_file =
+        Problem::bad_configuration(r#"config.yaml:2:1: unknown key "ruotes", did you mean "routes"?"#.into());
+    let reloaded = json!({ "changed": true, "generation": 2, "needs_restart": [], "warnings": [] });
+    [
+        (
+            read("/", "page", "Status page").open().reply::<String>(
+                "200",
+                "The page.",
+                "text/html",
+                Value::Null,
+            ),
+            get(page::html),
+        ),
+        (
+            read("/livez", "live", "Liveness check").open().text(OK, "The process is alive.", "ok\n"),
+            get(async || text(OK, "ok\n")),
+        ),
+        (
+            read("/readyz", "ready", "Readiness check")
+                .open()
+                .text(OK, "The balancer is ready for requests.", "ready\n")
+                .text(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "It is not ready. The body gives the reason.",
+                    "draining\n",
+                ),
+            get(readiness),
+        ),
+        (
+            read("/metrics", "metrics", "Metrics in the Prometheus text format").text(
+                OK,
+                "All metrics.",
+                "balancer_pool_revision 412\n",
+            ),
+            get(metrics),
+        ),
+        (
+            read("/openapi.json", "openapi", "This document").open().json::<Map<String, Value>>(
+                OK,
+                "OpenAPI 3.1.",
+                Value::Null,
+            ),
+            get(description),
+        ),
+        (
+            read("/v1/endpoints", "endpoints", "List the endpoints with their health and load")
+                .json::<Endpoints<'_>>(OK, "All endpoints.", examples::endpoints()),
+            get(endpoints),
+        ),
+        (
+            read("/v1/explain", "explain", "Explain how a request would be routed, without sending it")
+                .parameters(
+                    query::explain_parameters(),
+                    "?host=shop.example&path=/cart%3Fx=1&header=accept:text/html",
+                )
+                .json::<Explanation>(
+                    OK,
+                    "The outcome, and the verdict on each endpoint.",
+                    examples::explanation(),
+                )
+                .problem("The query parameters are invalid.", &bad_query),
+            get(explain),
+        ),
+        (
+            read("/v1/overview", "overview", "Get the data that the status page displays")
+                .json::<Overview<'_>>(OK, "The current state.", examples::overview()),
+            get(overview),
+        ),
+        (
+            read("/v1/routes", "routes", "List the routes").json::<Routes>(
+                OK,
+                "All routes.",
+                examples::routes(),
+            ),
+            get(routes),
+        ),
+        (
+            action("/v1/drain", "drain", "Shut down gracefully, as SIGTERM does").json::<Draining>(
+                StatusCode::ACCEPTED,
+                "The shutdown has started, or had already.",
+                json!(Draining { draining: true, grace_ms: 10_000 }),
+            ),
+            post(drain),
+        ),
+        (
+            action("/v1/reload", "reload", "Reload the configuration file, as SIGHUP does")
+                .json::<reload::Outcome>(OK, "The result of the reload.", reloaded)
+                .problem(
+                    "The file is unreadable or invalid. The previous configuration stays active.",
+                    &bad_file,
+                ),
+            post(reload),
+        ),
+    ]
 }
 
-/// Returns every operation of the API.
-pub fn operations() -> [Operation; 11] {
-    fn get<T: 'static>(path: &'static str, handler: impl Handler<T, Api>) -> Operation {
-        Operation { method: Method::GET, path, handler: routing::get(handler) }
-    }
-    fn post<T: 'static>(path: &'static str, handler: impl Handler<T, Api>) -> Operation {
-        Operation { method: Method::POST, path, handler: routing::post(handler) }
-    }
-    [
-        get("/", page),
-        get("/livez", async || text(StatusCode::OK, "ok\n")),
-        get("/readyz", readiness),
-        get("/metrics", metrics),
-        get("/openapi.json", async || typed(StatusCode::OK, OPENAPI, JSON)),
-        get("/v1/endpoints", endpoints),
-        get("/v1/explain", explain),
-        get("/v1/overview", overview),
-        get("/v1/routes", routes),
-        post("/v1/drain", drain),
-        post("/v1/reload", reload),
-    ]
+/// Returns the description of every operation.
+pub fn specs() -> [Spec; 11] {
+    operations().map(|(spec, _)| spec)
 }
 
 /// Builds the router. Unknown paths and methods get a [`Problem`] that lists the valid ones.
 pub fn router(admin: Arc<Admin>) -> Router {
     let operations = operations();
-    let paths = operations.each_ref().map(|operation| operation.path).join(" ");
-    let mut router = Router::new().fallback(async move |uri: Uri| {
+    let paths = operations.each_ref().map(|(spec, _)| spec.path).join(" ");
+    let mut router = page::assets().fallback(async move |uri: Uri| {
         Problem::no_such_path(format!("unknown path {}; valid paths: {paths}", uri.path()))
     });
-    for Operation { method, path, handler } in operations {
-        let allowed = if method == Method::GET { "GET, HEAD" } else { "POST" };
+    for (spec, mut handler) in operations {
+        let (path, allowed) = (spec.path, if spec.method == Method::GET { "GET, HEAD" } else { "POST" });
         let wrong_method = async move |method: Method| {
             ([(ALLOW, allowed)], Problem::no_such_method(format!("{path} accepts {allowed}, not {method}")))
         };
-        let has_no_parameters = path.starts_with("/v1/") && path != "/v1/explain";
-        let handler =
-            if has_no_parameters { handler.route_layer(map_request(refuse_parameters)) } else { handler };
+        if spec.refuses_parameters() {
+            handler = handler.route_layer(map_request(refuse_parameters));
+        }
+        if !spec.is_open {
+            handler = handler.route_layer(from_fn_with_state(admin.clone(), auth::require_token));
+        }
         router = router.route(path, handler.fallback(wrong_method));
     }
     router.with_state(Api { admin, render_permit: Arc::new(Semaphore::new(1)) })
@@ -112,16 +189,8 @@ pub async fn run_blocking(
     response.await.expect("building a response does not panic")
 }
 
-/// Serves the status page. Its content security policy allows only its own inline script and style.
-async fn page() -> impl IntoResponse {
-    // A nonce must be unpredictable. UUID v4 uses the system's random number generator.
-    let nonce = uuid::Uuid::new_v4().simple().to_string();
-    let policy = format!(
-        "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; img-src data:; connect-src 'self'; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-    );
-    let page = typed(StatusCode::OK, PAGE.replace("NONCE", &nonce), "text/html; charset=utf-8");
-    ([(CONTENT_SECURITY_POLICY, policy)], page)
+async fn description(State(api): State<Api>) -> Response {
+    api.render(|admin| json(StatusCode::OK, &openapi::document(specs(), admin.tokens.is_some()))).await
 }
 
 async fn readiness(State(api): State<Api>) -> Response {
@@ -150,12 +219,6 @@ async fn routes(State(api): State<Api>) -> Response {
 async fn explain(State(api): State<Api>, uri: Uri) -> Result<Response, Problem> {
     let question = query::question(&uri).map_err(Problem::bad_query)?;
     Ok(api.render(move |admin| json(StatusCode::OK, &explain::explain(&admin.table.load(), &question))).await)
-}
-
-#[derive(Serialize)]
-struct Draining {
-    draining: bool,
-    grace_ms: u64,
 }
 
 /// Starts a graceful shutdown, as SIGTERM does. Idempotent.

@@ -1,6 +1,6 @@
 //! Rejects state-changing requests that another site's web page may have sent (CSRF).
 //!
-//! The admin server has no authentication. An operator's browser can reach it, and any open page can make the browser
+//! The admin server may have no token. An operator's browser can reach it, and any open page can make the browser
 //! send a POST. Browsers identify that page: they send `Origin` with every POST and `Sec-Fetch-Site` with most. Other
 //! clients send neither.
 //!

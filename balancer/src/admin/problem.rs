@@ -2,12 +2,13 @@
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::response::{pretty_json, typed};
+use super::response::{PROBLEM_JSON, pretty_json, typed};
 
-/// An error response of the admin API.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+/// An error response of the admin API (RFC 9457).
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Problem {
     /// A stable identifier of the kind of problem.
     #[serde(rename = "type")]
@@ -37,6 +38,12 @@ impl Problem {
         Problem::new(StatusCode::BAD_REQUEST, "urn:balancer:problem:bad-query", "bad query", detail)
     }
 
+    /// The request has no valid token.
+    pub fn unauthenticated(detail: String) -> Problem {
+        let kind = "urn:balancer:problem:unauthenticated";
+        Problem::new(StatusCode::UNAUTHORIZED, kind, "authentication required", detail)
+    }
+
     /// The request may come from another site's page.
     pub fn foreign(detail: String) -> Problem {
         let kind = "urn:balancer:problem:foreign-origin";
@@ -57,6 +64,6 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).expect("the number comes from a StatusCode");
-        typed(status, pretty_json(&self), "application/problem+json")
+        typed(status, pretty_json(&self), PROBLEM_JSON)
     }
 }

@@ -2,6 +2,7 @@
 
 use http::{Method, Uri};
 use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
 
 use crate::http::explain::ExplainRequest;
 use crate::suggest::closest;
@@ -55,6 +56,27 @@ pub fn expect_none(method: &Method, uri: &Uri) -> Result<(), String> {
 fn resembles(name: &str, candidates: &[&str]) -> bool {
     let initial = name.chars().find(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase());
     closest(name, candidates).is_some_and(|candidate| candidate.chars().next() == initial)
+}
+
+/// Describes the parameters that [`question`] accepts, for the OpenAPI document.
+pub fn explain_parameters() -> Value {
+    const TEXT: &str = r"[^\x00-\x1f\x7f-\x9f]*";
+    let text = |pattern: String| json!({ "type": "string", "pattern": format!("^{pattern}$") });
+    let list = |items: Value| json!({ "type": "array", "items": items });
+    let address = json!({ "type": "string", "anyOf": [{ "format": "ipv4" }, { "format": "ipv6" }] });
+    let described = [
+        ("The request's method. Default: GET.", text(TEXT.into())),
+        ("The request's Host header. Default: localhost.", text(TEXT.into())),
+        ("The request's path and query. Default: /.", text(format!("/{TEXT}"))),
+        ("A request header as `name:value`. Repeatable.", list(text(format!("{TEXT}:{TEXT}")))),
+        ("The client's IP address. Default: 127.0.0.1.", address),
+        (
+            "The id of an endpoint at which the request has already failed. Repeatable.",
+            list(text(TEXT.into())),
+        ),
+    ];
+    let parameter = |(name, (description, schema)): (&str, (&str, Value))| json!({ "name": name, "in": "query", "description": description, "schema": schema });
+    EXPLAIN.into_iter().zip(described).map(parameter).collect()
 }
 
 /// Returns the request to explain, with defaults for omitted parameters. The error is a message for the client.

@@ -7,6 +7,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use serde::Serialize;
 
 pub const JSON: &str = "application/json";
+pub const PROBLEM_JSON: &str = "application/problem+json";
 
 /// Returns `value` as indented JSON.
 pub fn json(status: StatusCode, value: &impl Serialize) -> Response {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use tokio_util::sync::CancellationToken;
 
+use crate::admin_tokens::AdminTokens;
 use crate::control::DiscoveryStatus;
 use crate::reload::Reloader;
 use crate::table::Table;
@@ -16,6 +17,8 @@ use crate::telemetry::metrics::Metrics;
 pub struct Admin {
     /// The name of this balancer.
     pub name: String,
+    /// The tokens that the API requires, if any.
+    pub(crate) tokens: Option<AdminTokens>,
     /// The latest routing table.
     pub table: Arc<ArcSwap<Table>>,
     /// The state of the registry watch.
@@ -54,7 +57,11 @@ impl Admin {
             return Some("draining".to_owned());
         }
         if !self.discovery.is_known() {
-            return Some(format!("no catalog yet; last tried registry {}", self.discovery.status().endpoint));
+            let cause = self.discovery.access_error().map(|error| format!(": {error}")).unwrap_or_default();
+            return Some(format!(
+                "no catalog yet; last tried registry {}{cause}",
+                self.discovery.status().endpoint
+            ));
         }
         (!self.open.is_cancelled()).then(|| "waiting for the first health checks".to_owned())
     }

@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
 
 use super::response::text;
-use super::{api, origin, query, server};
+use super::{api, openapi, origin, query, server};
 
 /// Otherwise the client would hold its connection slot forever.
 #[tokio::test]
@@ -47,7 +47,7 @@ fn explain_query_is_percent_decoded_but_not_form_decoded() {
 
 #[test]
 fn openapi_lists_exactly_the_served_operations() {
-    let document: serde_json::Value = serde_json::from_str(include_str!("openapi.json")).expect("JSON");
+    let document = openapi::document(api::specs(), false);
     let paths = document["paths"].as_object().expect("paths");
     let mut documented: Vec<(String, String)> = paths
         .iter()
@@ -56,7 +56,7 @@ fn openapi_lists_exactly_the_served_operations() {
         })
         .collect();
     let mut served: Vec<(String, String)> =
-        api::operations().iter().map(|o| (o.path.to_owned(), o.method.to_string())).collect();
+        api::specs().iter().map(|o| (o.path.to_owned(), o.method.to_string())).collect();
     documented.sort();
     served.sort();
     assert_eq!(documented, served);

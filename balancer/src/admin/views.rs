@@ -1,117 +1,173 @@
-//! The JSON bodies of the admin API. Their field names are public: `openapi.json` describes them, and a test compares
-//! both.
+//! The JSON bodies of the admin API. Their field names are public, and their doc comments become the OpenAPI document.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
 use prometheus::IntCounterVec;
+use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::route_view::Route;
 use super::state::Admin;
-use crate::http::explain::named;
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
-use crate::route::{Action, Mirror};
+use crate::route::Action;
 use crate::table::Table;
 use crate::telemetry::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic};
 
 /// Maximum endpoints in an overview, which the status page requests every second. `/v1/endpoints` lists all of them.
 pub const OVERVIEW_ENDPOINTS_MAX: usize = 500;
 
-/// The body of `/v1/endpoints`.
-#[derive(Serialize)]
+/// All endpoints, and the state of the catalog.
+#[derive(Serialize, JsonSchema)]
 pub struct Endpoints<'a> {
+    /// The name of this balancer.
     name: &'a str,
+    /// The default load-balancing strategy.
     strategy: &'a str,
+    /// The catalog revision in use.
     revision: u64,
+    /// Time since the last contact with the registry. Null before the first contact.
     age_ms: Option<u64>,
     registry: Registry,
+    /// The number of endpoints in rotation.
     ready: usize,
+    /// All endpoints, sorted by id.
     endpoints: Vec<Endpoint>,
+    /// The revision of the service settings in use, or 0 if none have been received.
     settings_revision: u64,
+    /// The `traffic` settings of the services that have instances, sorted by service and version.
     version_shares: Vec<VersionShare>,
 }
 
 /// One entry of a service's `traffic` setting.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct VersionShare {
     service: Arc<str>,
     version: String,
+    /// The configured share of the service's traffic.
     percent: u32,
+    /// The share after those of versions without a healthy instance have been redistributed. If it is 0 for all versions,
+    /// the setting does not apply.
     percent_in_effect: f64,
 }
 
 /// The state of the registry watch.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct Registry {
+    /// Whether the watch is connected.
     connected: bool,
+    /// The node that is connected or was tried last.
     endpoint: String,
+    /// The protocol of the watch.
     transport: String,
+    /// Why a token or a certificate was refused. Null if the watch is connected, or fails for another reason.
+    access_error: Option<String>,
 }
 
 /// The current state of one endpoint.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct Endpoint {
+    /// The instance's id.
     id: Arc<str>,
     service: Arc<str>,
+    /// The host and port.
     address: Arc<str>,
+    /// The prefix of every request path. Usually empty.
     base_path: String,
+    /// The instance's zone, or empty.
     zone: Arc<str>,
+    /// `up`: passes its health check. `unproven`: the first check is pending. `ejected`: removed for a time because requests
+    /// failed. `failing`: fails its check. `down`: refuses connections. `draining`, `maintenance`: set in the registry.
+    /// `unusable`: its URL is invalid or forbidden. `superseded`: a newer instance has taken its address.
+    #[schemars(extend("enum" = HealthStatus::ALL.map(HealthStatus::name)))]
     state: &'static str,
+    /// The reason for the state.
     why: String,
+    /// Whether the endpoint gets new requests.
     in_rotation: bool,
+    /// The registered weight, relative to the other endpoints.
     weight: u32,
+    /// The effective weight, which is lower during slow start.
     weight_in_effect: f64,
+    /// The endpoint's fraction of its pool's traffic. The largest, if it is in several pools.
     share: f64,
+    /// Requests whose response has not ended.
     in_flight: u32,
+    /// Total requests sent to the endpoint.
     served: u64,
+    /// Attempts that failed or got a 5xx response, including those that were retried elsewhere.
+    errors: u64,
+    /// Total responses.
+    responses: u64,
+    /// The total time from the start of an attempt to the response headers, over all `responses`.
+    response_time_ms: f64,
+    /// The response time as `peak_ewma` measures it, with failure penalties. Null if that strategy has not used the endpoint.
     latency_ms: Option<f32>,
 }
 
-/// The body of `/v1/routes`.
-#[derive(Serialize)]
+/// All routes.
+#[derive(Serialize, JsonSchema)]
 pub struct Routes {
+    /// The catalog revision in use.
     revision: u64,
+    /// The routes, in the order of the configuration.
     routes: Vec<Route>,
 }
 
-/// The current state of one route.
-#[derive(Serialize)]
-struct Route {
-    name: Arc<str>,
-    strategy: &'static str,
-    /// A human-readable description of the route's target.
-    takes: String,
-    endpoints: usize,
-    in_rotation: usize,
-    requests: u64,
-    errors: u64,
-}
-
-/// The body of `/v1/overview`, which the status page displays.
-#[derive(Serialize)]
+/// The data that the status page displays. Counters are totals since startup.
+#[derive(Serialize, JsonSchema)]
 pub struct Overview<'a> {
+    /// The name of this balancer.
     name: &'a str,
+    /// The version of the balancer.
     version: &'static str,
+    /// The default load-balancing strategy.
     strategy: &'a str,
+    /// Time since the process started.
     uptime_ms: u64,
+    /// Whether `/readyz` succeeds.
     ready: bool,
+    /// Whether a graceful shutdown has started.
     draining: bool,
+    /// The catalog revision in use.
     revision: u64,
+    /// Time since the last contact with the registry. Null before the first contact.
     age_ms: Option<u64>,
     registry: Registry,
     traffic: Traffic,
+    /// Open client connections.
     connections: i64,
+    /// Requests whose response has not ended.
     in_flight: u64,
+    /// The number of endpoints that get new requests.
     in_rotation: usize,
+    /// Requests that the balancer itself rejected, by reason.
     refused: BTreeMap<&'static str, u64>,
+    /// Retries, by the reason that the previous attempt failed.
     retries: BTreeMap<&'static str, u64>,
+    /// Requests not retried because the retry budget was exhausted.
     retries_unaffordable: u64,
     ejections: u64,
+    /// Failed connection attempts to endpoints.
     connect_failures: u64,
+    /// The number of endpoints in each state.
     endpoints_by_state: BTreeMap<&'static str, usize>,
+    /// At most 500 endpoints. If there are more, those that are not up come first.
     endpoints: Vec<Endpoint>,
+    /// The number of endpoints omitted from `endpoints`.
     endpoints_left_out: usize,
+    /// The routes, in the order of the configuration.
+    routes: Vec<Route>,
+}
+
+/// The result of a request to drain.
+#[derive(Serialize, JsonSchema)]
+pub struct Draining {
+    /// Always true.
+    pub draining: bool,
+    /// The time that requests in flight get to finish.
+    pub grace_ms: u64,
 }
 
 impl<'a> Endpoints<'a> {
@@ -162,6 +218,7 @@ impl<'a> Overview<'a> {
             revision: table.revision,
             age_ms: admin.age_ms(),
             registry: Registry::of(admin),
+            routes: Route::all(&table, &traffic),
             traffic,
             connections: metrics.connections.get(),
             in_flight,
@@ -180,40 +237,8 @@ impl<'a> Overview<'a> {
 
 impl Routes {
     pub fn of(admin: &Admin) -> Routes {
-        let (table, traffic) = (admin.table.load(), admin.metrics.traffic());
-        let route = |route: &crate::route::Route| {
-            let counts = traffic.by_route.get(&*route.name).cloned().unwrap_or_default();
-            let selectors: Vec<usize> = match &route.action {
-                Action::Forward(targets) => targets.iter().map(|target| target.selector).collect(),
-                Action::Redirect(_) | Action::Respond(_) | Action::NoRoute => Vec::new(),
-            };
-            let mut takes = match &route.action {
-                Action::Forward(targets) => targets
-                    .iter()
-                    .map(|t| {
-                        format!("{} (weight {})", named(&table.routes.selectors()[t.selector]), t.weight)
-                    })
-                    .collect::<Vec<_>>()
-                    .join(", "),
-                Action::Redirect(redirect) => format!("no backend: redirects with {}", redirect.status),
-                Action::Respond(own) => format!("no backend: responds with {}", own.status),
-                Action::NoRoute => "no backend: handles requests that match no route".to_owned(),
-            };
-            if let Some(Mirror { selector, percent }) = route.mirror {
-                takes += &format!("; {percent} % copied to {}", named(&table.routes.selectors()[selector]));
-            }
-            let pools = || selectors.iter().map(|&n| &table.pools[n]);
-            Route {
-                name: route.name.clone(),
-                strategy: route.load_balancing.strategy.name(),
-                takes,
-                endpoints: pools().map(|pool| pool.entries().len()).sum(),
-                in_rotation: pools().map(|pool| pool.shares().count()).sum(),
-                requests: counts.requests,
-                errors: counts.errors,
-            }
-        };
-        Routes { revision: table.revision, routes: table.routes.all().iter().map(route).collect() }
+        let table = admin.table.load();
+        Routes { revision: table.revision, routes: Route::all(&table, &admin.metrics.traffic()) }
     }
 }
 
@@ -224,6 +249,7 @@ impl Registry {
             connected: status.connected,
             endpoint: status.endpoint,
             transport: format!("{:?}", status.transport).to_lowercase(),
+            access_error: admin.discovery.access_error(),
         }
     }
 }
@@ -248,6 +274,9 @@ impl Endpoint {
             share: share.unwrap_or(0.0),
             in_flight: endpoint.in_flight(),
             served: endpoint.served(),
+            errors: endpoint.error_count(),
+            responses: endpoint.response_count(),
+            response_time_ms: endpoint.response_time().as_secs_f64() * 1000.0,
             latency_ms: endpoint.latency(now).map(|micros| micros / 1000.0),
         }
     }

@@ -3,6 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_runtime::LogFormat;
+
+use super::secret::Secret;
 use crate::picker::Strategy;
 
 /// HTTP load balancer driven by the service registry
@@ -10,7 +13,7 @@ use crate::picker::Strategy;
 /// Sends requests to the registered instances that pass their health check. Reads config.yaml in the working directory
 /// if it exists. Flags override the file.
 #[derive(clap::Parser, Clone, Debug, Default)]
-#[command(name = "balancer", version, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+#[command(name = "balancer", version = flux_runtime::VERSION, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Args {
     #[command(subcommand)]
     pub(super) command: Option<Command>,
@@ -30,6 +33,7 @@ Status:
   curl http://127.0.0.1:8060/v1/endpoints    the state of each endpoint, with the reason
 
 SIGTERM finishes requests in flight, then exits with 0. A second SIGTERM exits immediately.
+SIGHUP reloads the configuration file.
 SIGUSR2 replaces the process with a new one, from the same path, without dropping requests.
 Other exit codes: 78 invalid configuration, 2 invalid arguments, 1 any other error.";
 
@@ -60,13 +64,38 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_HOST", value_name = "IP")]
     pub host: Option<IpAddr>,
 
-    /// Address of the admin server; keep it off untrusted networks [default: 127.0.0.1:8060]
+    /// Address of the admin server; beyond loopback, also set --admin-token-file [default: 127.0.0.1:8060]
     #[arg(long, env = "BALANCER_ADMIN", value_name = "IP:PORT")]
     pub admin: Option<SocketAddr>,
+
+    /// File with the tokens that the admin API requires, one per line; it may be replaced at any time
+    #[arg(long, env = "BALANCER_ADMIN_TOKEN_FILE", value_name = "FILE")]
+    pub admin_token_file: Option<PathBuf>,
 
     /// Registry nodes; list several for failover [default: http://127.0.0.1:8081]
     #[arg(long, env = "BALANCER_REGISTRY", value_name = "URL[,URL...]", value_delimiter = ',')]
     pub registry: Option<Vec<String>>,
+
+    /// Token for the registry, with the grant `balance`. Prefer the file or the environment variable, because other users
+    /// can see flags
+    #[arg(long, alias = "token", env = "REGISTRY_TOKEN", value_name = "TOKEN", hide_env_values = true)]
+    pub registry_token: Option<Secret>,
+
+    /// File with the token for the registry; it may be replaced at any time
+    #[arg(long, alias = "token-file", env = "REGISTRY_TOKEN_FILE", value_name = "FILE")]
+    pub registry_token_file: Option<PathBuf>,
+
+    /// CA certificates that verify https registry nodes [default: those of the system]
+    #[arg(long, alias = "ca-file", env = "REGISTRY_CA_FILE", value_name = "FILE")]
+    pub registry_ca_file: Option<PathBuf>,
+
+    /// Client certificate for the registry
+    #[arg(long, alias = "cert-file", env = "REGISTRY_CERT_FILE", value_name = "FILE")]
+    pub registry_cert_file: Option<PathBuf>,
+
+    /// Private key of the client certificate for the registry
+    #[arg(long, alias = "key-file", env = "REGISTRY_KEY_FILE", value_name = "FILE")]
+    pub registry_key_file: Option<PathBuf>,
 
     /// Load-balancing strategy [default: round_robin]
     #[arg(long, env = "BALANCER_STRATEGY", value_enum, ignore_case = true)]
@@ -84,6 +113,10 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_ACCESS_LOG", value_name = "off|stdout|stderr|FILE")]
     pub access_log: Option<String>,
 
+    /// Format of the process log on standard error [default: text]
+    #[arg(long, env = "BALANCER_LOG_FORMAT", value_name = "text|json")]
+    pub log_format: Option<LogFormat>,
+
     /// Zone of this balancer; endpoints in this zone are preferred
     #[arg(long, env = "BALANCER_ZONE")]
     pub zone: Option<String>,
@@ -91,7 +124,7 @@ pub struct Flags {
     /// Secret that signs sticky-session cookies; use the same one on all balancers. Prefer the environment variable,
     /// because other users can see flags
     #[arg(long, env = "BALANCER_STICKY_SECRET", value_name = "SECRET", hide_env_values = true)]
-    pub sticky_secret: Option<String>,
+    pub sticky_secret: Option<Secret>,
 
     /// Directory that caches the endpoints, so that the balancer can restart while the registry is down
     #[arg(long, env = "BALANCER_STATE_DIR", value_name = "DIR")]

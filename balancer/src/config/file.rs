@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 use super::error::Error;
-use super::values::{GoDuration, HashKey, ProbeKind, ProtocolName, RegistryType};
+use super::values::{GoDuration, HashKey, LogFormatName, ProbeKind, ProtocolName, RegistryType};
 use super::yaml::{self, Spanned};
 use crate::picker::Strategy;
 
@@ -54,7 +54,7 @@ pub struct File {
     pub sticky_secret: Option<Vec<String>>,
     pub sticky_while_draining: Option<bool>,
     pub sticky_drain_idle_timeout: Option<GoDuration>,
-    pub name_servers: Option<super::schema::Many<String>>,
+    pub name_servers: Option<Vec<String>>,
     pub zone: Option<String>,
     pub zone_healthy_min: Option<u32>,
     pub slow_start: Option<GoDuration>,
@@ -62,13 +62,22 @@ pub struct File {
     pub max_requests_per_endpoint: Option<u32>,
     pub queue: Option<QueueFile>,
     pub tracing: Option<Tracing>,
-    pub trusted_proxies: Option<super::schema::Many<crate::cidr::AddressRange>>,
+    pub trusted_proxies: Option<Vec<crate::cidr::AddressRange>>,
     pub client_ip_header: Option<String>,
     pub via: Option<bool>,
     pub debug_headers: Option<bool>,
     pub server_timing: Option<bool>,
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
     pub routes: Option<Vec<Spanned<super::schema::RouteFile>>>,
+    pub log_format: Option<LogFormatName>,
+    pub admin_token_file: Option<PathBuf>,
+    pub registry_token: Option<super::secret::Secret>,
+    pub registry_token_file: Option<PathBuf>,
+    pub registry_ca_file: Option<PathBuf>,
+    pub registry_cert_file: Option<PathBuf>,
+    pub registry_key_file: Option<PathBuf>,
+    pub upstream_networks: Option<Vec<crate::cidr::AddressRange>>,
+    pub upstream_tls: Option<UpstreamTlsFile>,
 
     /// The path of the file, for error messages.
     #[serde(skip)]
@@ -89,6 +98,27 @@ pub struct Tracing {
 
 fn sample_ratio() -> f64 {
     0.01
+}
+
+/// The keys of `upstreamTls`.
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
+pub struct UpstreamTlsFile {
+    pub ca_file: Option<PathBuf>,
+    pub cert_file: Option<PathBuf>,
+    pub key_file: Option<PathBuf>,
+    pub server_name: Option<String>,
+    pub services: BTreeMap<String, TlsProfileFile>,
+}
+
+/// The keys of an entry of `upstreamTls.services`.
+#[derive(Deserialize, Debug, Default)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", default)]
+pub struct TlsProfileFile {
+    pub ca_file: Option<PathBuf>,
+    pub cert_file: Option<PathBuf>,
+    pub key_file: Option<PathBuf>,
+    pub server_name: Option<String>,
 }
 
 /// The keys of `queue`.
@@ -135,7 +165,7 @@ const MAY_BE_BLANK: &str = "\
     admin name workers ioUring stateDir healthCheckRise healthCheckFall healthyStatuses healthCheckType \
     headerTimeout keepAliveTimeout connectTimeout responseTimeout bodyIdleTimeout tunnelIdleTimeout drainGrace \
     accessLog hashOn hashBalanceFactor zone zoneHealthyMin slowStart outlierDetection queue tracing debugHeaders \
-    serverTiming protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
+    serverTiming logFormat protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
     routes.timeouts.response routes.timeouts.bodyIdle routes.redirect.status routes.respond.body \
     routes.respond.contentType routes.rateLimit.burst routes.retry.attempts routes.redirect.to routes.redirect.host \
     routes.redirect.path routes.redirect.prefix routes.requestHeaders.set routes.requestHeaders.add \
@@ -156,7 +186,7 @@ fn may_be_blank(path: &str) -> bool {
 const POLICY: yaml::Policy = yaml::Policy {
     may_be_blank,
     // A response body may be a script.
-    may_have_variables: |path| matches!(path, "stickySecret" | "routes.respond.body"),
+    may_have_variables: |path| matches!(path, "stickySecret" | "registryToken" | "routes.respond.body"),
 };
 
 /// Reads the document. `listeners` may be blank only if `port` or `host` asks for a plain HTTP listener in its place.

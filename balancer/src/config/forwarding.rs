@@ -16,7 +16,7 @@ pub fn resolve(file: &File, name: &str) -> Result<Forwarding, Error> {
         )));
     }
     Ok(Forwarding {
-        trusted: file.trusted_proxies.as_ref().map(|list| TrustedProxies { ranges: list.0.clone(), header }),
+        trusted: file.trusted_proxies.as_ref().map(|list| TrustedProxies { ranges: list.clone(), header }),
         via: file.via.unwrap_or_default().then(|| pseudonym(name)),
     })
 }

@@ -67,7 +67,7 @@ pub fn name_servers(file: &File) -> Result<Vec<SocketAddr>, Error> {
             Error::Value(format!("nameServers has the invalid entry {text:?}; {fix}"))
         })
     };
-    file.name_servers.iter().flat_map(|servers| &servers.0).map(parse).collect()
+    file.name_servers.iter().flatten().map(parse).collect()
 }
 
 /// Validates `hashBalanceFactor`.
@@ -81,7 +81,7 @@ pub fn balance(percent: u32) -> Result<u32, Error> {
 fn signer(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Option<Arc<Signer>>, Error> {
     let secrets: Vec<String> = match (&flags.sticky_secret, &file.sticky_secret) {
         // A secret from the flag or the environment is used as written.
-        (Some(secret), _) => vec![secret.clone()],
+        (Some(secret), _) => vec![secret.0.clone()],
         (None, Some(secrets)) => secrets
             .iter()
             .map(|text| secret::expand(text, |name| std::env::var(name).ok()))

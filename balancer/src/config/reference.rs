@@ -7,12 +7,14 @@ use clap::{CommandFactory, ValueEnum};
 use super::*;
 
 /// Every block of keys, by its heading in the reference pages, with a file that has `?` where its keys go.
-const BLOCKS: [(&str, &str); 22] = [
+const BLOCKS: [(&str, &str); 24] = [
     (TOP_LEVEL, "?"),
     ("listeners", "listeners: [{ ? }]"),
     ("listeners.tls", "listeners: [{ tls: { ? } }]"),
     ("listeners.tls.certificates", "listeners: [{ tls: { certificates: [{ ? }] } }]"),
     ("tracing", "tracing: { ? }"),
+    ("upstreamTls", "upstreamTls: { ? }"),
+    ("upstreamTls.services", "upstreamTls: { services: { x: { ? } } }"),
     ("queue", "queue: { ? }"),
     ("outlierDetection", "outlierDetection: { ? }"),
     ("routes", "routes: [{ ? }]"),
@@ -39,8 +41,16 @@ const TOP_LEVEL: &str = "top level";
 const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
 
 /// The pages of the manual that show balancer configuration.
-const PAGES: [&str; 7] =
-    ["balancer", "configuration", "connections", "forwarding", "load-balancing", "migration", "routing"];
+const PAGES: [&str; 8] = [
+    "balancer",
+    "balancer-security",
+    "configuration",
+    "connections",
+    "forwarding",
+    "load-balancing",
+    "migration",
+    "routing",
+];
 
 fn page(name: &str) -> String {
     let path = format!("{}/../docs/{name}.md", env!("CARGO_MANIFEST_DIR"));

@@ -5,12 +5,16 @@ use super::error::Error;
 /// The port of a `dns:` target that has none, as in gRPC.
 const GRPC_PORT_DEFAULT: u16 = 443;
 
-/// Splits comma-separated lists and returns each node as `http://host:port`.
-pub fn urls(values: &[String], warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
+/// Splits comma-separated lists and returns each node as `scheme://host:port`.
+pub fn urls(
+    values: &[String],
+    scheme_default: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<String>, Error> {
     let parts =
         values.iter().flat_map(|value| value.split(',')).map(str::trim).filter(|part| !part.is_empty());
     let invalid = |text, remedy| Error::Value(format!("serviceRegistryURL: {text:?} {remedy}"));
-    let urls = parts.map(|text| url(text, warnings).map_err(|remedy| invalid(text, remedy)));
+    let urls = parts.map(|text| url(text, scheme_default, warnings).map_err(|remedy| invalid(text, remedy)));
     let urls = urls.collect::<Result<Vec<_>, _>>()?;
     if urls.is_empty() {
         return Err(Error::Value("serviceRegistryURL is empty; write http://host:port".into()));
@@ -18,8 +22,10 @@ pub fn urls(values: &[String], warnings: &mut Vec<String>) -> Result<Vec<String>
     Ok(urls)
 }
 
-/// Applies the checks of the registry client, which connects only on first use.
+/// Applies the checks of the registry client, which connects only on first use. No file is read.
 pub fn check_client(urls: &[String], name: &str) -> Result<(), Error> {
+    // For https, the client would load the CA certificates.
+    let urls: &[String] = &urls.iter().map(|url| url.replacen("https:", "http:", 1)).collect::<Vec<_>>();
     let check = |key: &str, builder: flux::Builder| {
         builder.build().map(drop).map_err(|error| Error::Value(format!("{key}: {error}")))
     };
@@ -27,15 +33,15 @@ pub fn check_client(urls: &[String], name: &str) -> Result<(), Error> {
     check("name", flux::Client::builder(urls).name(name))
 }
 
-fn url(text: &str, warnings: &mut Vec<String>) -> Result<String, &'static str> {
+fn url(text: &str, scheme_default: &str, warnings: &mut Vec<String>) -> Result<String, &'static str> {
     const MALFORMED: &str = "is not a registry URL; write http://host:port";
     let (scheme, rest) = text.split_once(':').unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
     let (address, port_default) = match (scheme.as_str(), rest.strip_prefix("//")) {
         // A host whose name is also a scheme, such as `dns:9091`.
         _ if rest.parse::<u16>().is_ok() => (text, None),
-        ("http", Some(address)) => (address, None),
-        ("https", _) => return Err("uses TLS, which the registry does not support; write http://host:port"),
+        ("http" | "https", Some(address)) => (address, None),
+        ("https", None) => return Err(MALFORMED),
         ("unix" | "unix-abstract", _) => {
             return Err("is a Unix socket, but the registry listens only on TCP; write http://host:port");
         }
@@ -63,11 +69,13 @@ fn url(text: &str, warnings: &mut Vec<String>) -> Result<String, &'static str> {
     if authority.host().is_empty() || authority.host().contains([';', '$']) {
         return Err(MALFORMED);
     }
+    let is_url = matches!(scheme.as_str(), "http" | "https") && rest.starts_with("//");
+    let scheme = if is_url { &scheme } else { scheme_default };
     match (authority.port_u16(), port_default) {
         (None | Some(0), _) if has_port => {
             Err("has an invalid port; write http://host:port with a port from 1 to 65535")
         }
-        (None, Some(port)) => Ok(format!("http://{authority}:{port}")),
-        _ => Ok(format!("http://{authority}")),
+        (None, Some(port)) => Ok(format!("{scheme}://{authority}:{port}")),
+        _ => Ok(format!("{scheme}://{authority}")),
     }
 }

@@ -10,7 +10,7 @@ use super::file::{File, Tracing};
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
 use super::yaml::Problem;
-use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes};
+use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes, security};
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
@@ -34,6 +34,10 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     };
     let load_balancing = load_balancing::settings(&flags, &file, &mut warnings)?;
     let name_servers = load_balancing::name_servers(&file)?;
+    let credentials = security::credentials(&flags, &file)?;
+    let admin_token_file = security::path(&flags.admin_token_file, &file.admin_token_file, &file);
+    let upstream_networks = security::networks(&file, &mut warnings)?;
+    let upstream_tls = security::upstream_tls(file.upstream_tls.take().unwrap_or_default(), &file.origin)?;
     let compiled = compile(&file, &load_balancing, &route_limits)?;
     warnings.extend(compiled.warnings.into_iter().map(|problem| match problem.at {
         Some(_) => Error::in_file(&file.origin, problem).to_string(),
@@ -65,8 +69,9 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
     listeners::check_conflicts(&listeners, admin)?;
     let urls = flags.registry.or(file.service_registry_url);
-    let registry =
-        registry::urls(&urls.unwrap_or_else(|| vec!["http://127.0.0.1:8081".to_owned()]), &mut warnings)?;
+    let urls = urls.unwrap_or_else(|| vec!["127.0.0.1:8081".to_owned()]);
+    let scheme_default = if credentials.has_tls_files() { "https" } else { "http" };
+    let registry = registry::urls(&urls, scheme_default, &mut warnings)?;
     registry::check_client(&registry, &name)?;
     let access_log = match flags.access_log {
         Some(text) => sink(&text, "")?,
@@ -78,7 +83,12 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         name,
         listeners,
         admin,
+        admin_token_file,
         registry,
+        credentials,
+        upstream_networks,
+        upstream_tls,
+        log_format: flags.log_format.or(file.log_format.map(|format| format.0)).unwrap_or_default(),
         load_balancing,
         routes: Arc::new(routes),
         route_lines: compiled.lines,

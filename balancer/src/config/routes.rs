@@ -179,7 +179,7 @@ fn route(
     }
     if let Some(upgrades) = &of.upgrades {
         route.upgrades =
-            upgrades.value.0.iter().map(|text| at(upgrades, upgrade(text))).collect::<Result<_, _>>()?;
+            upgrades.value.iter().map(|text| at(upgrades, upgrade(text))).collect::<Result<_, _>>()?;
     }
     if let Some(rate) = &of.rate_limit {
         route.rate = Some(Arc::new(limiter(rate)?));
@@ -377,7 +377,7 @@ fn compile_retry(file: &RetryFile) -> Result<Retry, ConfigError> {
         retry.attempts = attempts.value;
     }
     if let Some(on) = &file.on {
-        let has = |what| on.0.contains(&what);
+        let has = |what| on.contains(&what);
         retry.connect = has(RetryOn::Connect);
         retry.stale = has(RetryOn::Stale);
         retry.broke = has(RetryOn::Broke);

@@ -35,16 +35,16 @@ pub struct RouteFile {
     pub timeouts: Option<Spanned<TimeoutsFile>>,
     pub retry: Option<Spanned<RetryFile>>,
     pub rate_limit: Option<Spanned<RateLimitFile>>,
-    pub upgrades: Option<Spanned<Many<String>>>,
+    pub upgrades: Option<Spanned<Vec<String>>>,
 }
 
 /// `match`.
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct MatchFile {
-    pub host: Option<Spanned<Many<String>>>,
-    pub path: Option<Spanned<Many<PathFile>>>,
-    pub method: Option<Spanned<Many<String>>>,
+    pub host: Option<Spanned<Vec<String>>>,
+    pub path: Option<Spanned<Vec<PathFile>>>,
+    pub method: Option<Spanned<Vec<String>>>,
     pub headers: Option<Spanned<BTreeMap<String, ValueFile>>>,
     pub query: Option<Spanned<BTreeMap<String, ValueFile>>>,
 }
@@ -118,9 +118,9 @@ pub struct RewriteFile {
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct EditsFile {
-    pub set: Option<Spanned<BTreeMap<String, Text>>>,
-    pub add: Option<Spanned<BTreeMap<String, Text>>>,
-    pub remove: Option<Spanned<Many<String>>>,
+    pub set: Option<Spanned<BTreeMap<String, String>>>,
+    pub add: Option<Spanned<BTreeMap<String, String>>>,
+    pub remove: Option<Spanned<Vec<String>>>,
 }
 
 /// `timeouts`.
@@ -137,7 +137,7 @@ pub struct TimeoutsFile {
 #[serde(deny_unknown_fields)]
 pub struct RetryFile {
     pub attempts: Option<Spanned<u8>>,
-    pub on: Option<Many<RetryOn>>,
+    pub on: Option<Vec<RetryOn>>,
 }
 
 /// A failure that `retry.on` can name.
@@ -168,14 +168,6 @@ pub enum ByFile {
     Route,
     Header,
 }
-
-/// One value, or a list of them.
-#[derive(Deserialize, Debug)]
-pub struct Many<T>(pub Vec<T>);
-
-/// A scalar read as a string, so that `1` and `true` need no quotes.
-#[derive(Deserialize, Debug)]
-pub struct Text(pub String);
 
 /// The block form of a path.
 #[derive(Deserialize)]
@@ -220,7 +212,7 @@ impl<'de> Deserialize<'de> for PathFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ValueKeys {
-    exact: Option<Text>,
+    exact: Option<String>,
     regex: Option<String>,
     present: Option<bool>,
 }
@@ -243,7 +235,7 @@ impl<'de> Deserialize<'de> for ValueFile {
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ValueFile, A::Error> {
                 let keys = ValueKeys::deserialize(MapAccessDeserializer::new(map))?;
                 match (keys.exact, keys.regex, keys.present) {
-                    (Some(Text(text)), None, None) => Ok(ValueFile::Exact(text)),
+                    (Some(text), None, None) => Ok(ValueFile::Exact(text)),
                     (None, Some(pattern), None) => Ok(ValueFile::Regex(pattern)),
                     (None, None, Some(true)) => Ok(ValueFile::Present),
                     _ => Err(A::Error::custom("a value needs exactly one of exact, regex and present: true")),

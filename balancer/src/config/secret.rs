@@ -1,4 +1,20 @@
-//! Expands `${NAME}` in secrets, so that they need not be stored in the configuration file.
+//! Secrets in the configuration. `${NAME}` is expanded in them, so that they need not be stored in the file.
+
+/// Text that `Debug` output omits.
+#[derive(Clone, PartialEq, Eq, serde::Deserialize)]
+pub struct Secret(pub String);
+
+impl From<String> for Secret {
+    fn from(text: String) -> Secret {
+        Secret(text)
+    }
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(secret)")
+    }
+}
 
 /// Replaces each `${NAME}` with the value that `variable` returns, and `$${` with `${`. Errors never quote the secret.
 pub fn expand(secret: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Config;
 use super::listeners::Listener;
+use crate::pool::TlsSettings;
 
 impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,6 +35,35 @@ impl fmt::Display for Config {
             span(self.limits.drain_grace),
             self.limits.connections_max,
         )?;
+        let credentials = &self.credentials;
+        let uses = [
+            (self.admin_token_file.is_some(), "admin token"),
+            (credentials.token.is_some() || credentials.token_file.is_some(), "registry token"),
+            (credentials.identity.is_some(), "client certificate for the registry"),
+        ];
+        let uses: Vec<&str> = uses.iter().filter_map(|(is_set, name)| is_set.then_some(*name)).collect();
+        if !uses.is_empty() {
+            write!(f, "\nsecurity  {}", uses.join(", "))?;
+        }
+        if let Some(ranges) = self.upstream_networks.ranges() {
+            write!(
+                f,
+                "\nnetworks  {}",
+                ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            )?;
+        }
+        if self.upstream_tls != TlsSettings::default() {
+            let services = self.upstream_tls.services.iter().map(|(name, profile)| (name.as_str(), profile));
+            for (service, profile) in services.chain([("*", &self.upstream_tls.default)]) {
+                write!(
+                    f,
+                    "\nhttps     {service}: CA {}, client certificate {}, server name {}",
+                    profile.ca.as_ref().map_or("of the system".into(), |path| path.to_string_lossy()),
+                    profile.identity.as_ref().map_or("none".into(), |files| files.cert.to_string_lossy()),
+                    profile.server_name.as_deref().unwrap_or("from the URL"),
+                )?;
+            }
+        }
         for (service, protocol) in self.routes.protocols() {
             write!(f, "\nprotocol  {service}: {}", protocol.name())?;
         }

@@ -89,3 +89,13 @@ impl<'de> Deserialize<'de> for ProbeKind {
         })
     }
 }
+
+/// `logFormat`: `text` or `json`, case-insensitive.
+#[derive(Debug, Clone, Copy)]
+pub struct LogFormatName(pub flux_runtime::LogFormat);
+
+impl<'de> Deserialize<'de> for LogFormatName {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map(LogFormatName).map_err(serde::de::Error::custom)
+    }
+}

@@ -17,6 +17,9 @@ pub const HEALTH_CHECK_HOST: &str = "health-check-host";
 /// The metadata key for the port of a probe.
 pub const HEALTH_CHECK_PORT: &str = "health-check-port";
 
+/// The metadata key for the scheme of a probe on a separate port.
+pub const HEALTH_CHECK_SCHEME: &str = "health-check-scheme";
+
 /// The metadata key for the upstream protocol: `http1`, `h2c` or `grpc`. Other values are ignored, because applications
 /// may use this key for their own purposes.
 const PROTOCOL: &str = "protocol";
@@ -63,6 +66,7 @@ fn record(instance: &flux::Instance) -> Record {
         probe_service: metadata(HEALTH_CHECK_SERVICE).unwrap_or_default().to_owned(),
         probe_host: metadata(HEALTH_CHECK_HOST).unwrap_or_default().trim().to_owned(),
         probe_port: metadata(HEALTH_CHECK_PORT).unwrap_or_default().trim().to_owned(),
+        probe_scheme: metadata(HEALTH_CHECK_SCHEME).unwrap_or_default().trim().to_owned(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {
             flux::Status::Up => InstanceStatus::Serve,

@@ -187,7 +187,7 @@ impl EndpointState {
         (self.epoch, self.record.incarnation)
     }
 
-    /// Switches to `endpoint`, which leads to the new addresses of the same host, and returns the previous one.
+    /// Switches to `endpoint`, which has new addresses of the same host or new TLS files, and returns the previous one.
     pub fn replace_endpoint(&mut self, endpoint: Endpoint) -> Arc<Endpoint> {
         (self.contacts_seen, self.responses_seen, self.served_seen) = (0, 0, 0);
         (self.connect_failures, self.consecutive_failures, self.first_reset) = (0, 0, None);

@@ -1,7 +1,7 @@
 //! Sends one health probe: an HTTP GET, a bare TCP connection or a gRPC health check.
 //!
-//! Each probe opens a new connection, so that it also tests that the endpoint accepts connections. It only ever
-//! contacts the instance's own host, and does not follow redirects.
+//! Each probe opens a new connection, so that it also tests that the endpoint accepts connections and, with TLS, that its
+//! certificate is valid. It only ever contacts the instance's own host, and does not follow redirects.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -12,16 +12,17 @@ use hyper::Request;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
+use tokio_util::either::Either;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::discovery::{HEALTH_CHECK_HOST, HEALTH_CHECK_PORT};
+use super::discovery::{HEALTH_CHECK_HOST, HEALTH_CHECK_PORT, HEALTH_CHECK_SCHEME};
 use super::record::Probe;
 use super::state::{ProbeOrder, ProbeResult};
-use crate::dial;
-use crate::pool::Address;
+use crate::dial::{self, Stream};
+use crate::pool::{Address, Endpoint};
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,9 @@ const AGENT: &str = concat!("balancer-probe/", env!("CARGO_PKG_VERSION"));
 
 /// Maximum size of a gRPC health response, which normally has a few bytes.
 const RESPONSE_BYTES_MAX: usize = 4096;
+
+/// How long a probe that sends no request waits for the endpoint to refuse the client certificate.
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 
 const SERVING: i32 = ServingStatus::Serving as i32;
 
@@ -56,6 +60,7 @@ struct Target {
     port: u16,
     /// The value of `Host` or `:authority`.
     authority: String,
+    is_tls: bool,
 }
 
 impl Target {
@@ -75,7 +80,19 @@ impl Target {
             host if !host.contains('@') && host.parse::<http::uri::Authority>().is_ok() => host.to_owned(),
             host => return Err(invalid(HEALTH_CHECK_HOST, host, "a host name such as shop.example")),
         };
-        Ok(Target { port, authority })
+        let is_tls = match (order.scheme.to_ascii_lowercase().as_str(), address.is_tls) {
+            ("", is_tls) | ("https", is_tls @ true) | ("http", is_tls @ false) => is_tls,
+            ("http", true) if port != address.port => false,
+            _ => {
+                let fix = "the scheme of the URL, or http together with health-check-port";
+                return Err(invalid(HEALTH_CHECK_SCHEME, &order.scheme, fix));
+            }
+        };
+        Ok(Target { port, authority, is_tls })
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("{}://{}{path}", if self.is_tls { "https" } else { "http" }, self.authority)
     }
 }
 
@@ -98,11 +115,15 @@ impl Prober {
 
     async fn send(&self, order: &ProbeOrder) -> Result<(), ProbeError> {
         let target = Target::of(order)?;
-        let stream = connect(order, target.port).await?;
-        match order.method.unwrap_or(self.method) {
-            Probe::Tcp => Ok(()),
+        let (method, endpoint) = (order.method.unwrap_or(self.method), &order.endpoint);
+        // The instance's protocol describes only its main port. A separate health port is almost always HTTP/1.1.
+        let is_http2 =
+            method == Probe::Grpc || endpoint.protocol.is_http2() && target.port == endpoint.address.port;
+        let stream = connect(endpoint, &target, is_http2).await?;
+        match method {
+            Probe::Tcp => close(stream).await,
             Probe::Http => {
-                let status = get(order, &target, stream).await?;
+                let status = get(order, &target, stream, is_http2).await?;
                 match self.statuses.contains(&status) {
                     true => Ok(()),
                     false => Err(ProbeError::Status(status)),
@@ -113,32 +134,51 @@ impl Prober {
     }
 }
 
-/// Connects to `port`. The endpoint's main port must accept a connection too, because a process may open a separate
-/// health port first.
-async fn connect(order: &ProbeOrder, port: u16) -> Result<TcpStream, ProbeError> {
-    let endpoint = &order.endpoint;
-    let stream = dial::connect(endpoint, endpoint.address.port).await.map_err(|e| match e.kind() {
+/// Connects to `target`. The endpoint's main port must accept a connection and pass its TLS handshake too, because a
+/// process may open a separate health port first.
+async fn connect(endpoint: &Endpoint, target: &Target, is_http2: bool) -> Result<Stream, ProbeError> {
+    let tcp = dial::connect(endpoint, endpoint.address.port).await.map_err(|e| match e.kind() {
         ErrorKind::ConnectionRefused => ProbeError::Refused,
         _ => ProbeError::Other(format!("cannot connect: {e}")),
     })?;
+    // Without this, the request would wait for the acknowledgement of the last handshake message.
+    let _ = tcp.set_nodelay(true);
+    let port = target.port;
     if port == endpoint.address.port {
-        return Ok(stream);
+        return dial::secure(endpoint, tcp, is_http2).await.map_err(tls_failed);
     }
-    drop(stream);
-    let connected = dial::connect(endpoint, port).await;
-    connected.map_err(|e| ProbeError::Other(format!("cannot connect to the health check port {port}: {e}")))
+    close(dial::secure(endpoint, tcp, endpoint.protocol.is_http2()).await.map_err(tls_failed)?).await?;
+    let failed =
+        |why: String| ProbeError::Other(format!("cannot connect to the health check port {port}: {why}"));
+    let tcp = dial::connect(endpoint, port).await.map_err(|e| failed(e.to_string()))?;
+    match target.is_tls {
+        true => dial::secure(endpoint, tcp, is_http2).await.map_err(|why| {
+            failed(format!("{why}; if that port has no TLS, set the metadata {HEALTH_CHECK_SCHEME} to http"))
+        }),
+        false => Ok(Either::Left(tcp)),
+    }
+}
+
+/// Closes a connection on which nothing was sent. Fails if the endpoint has refused the client certificate.
+async fn close(stream: Stream) -> Result<(), ProbeError> {
+    let Either::Right(mut tls) = stream else { return Ok(()) };
+    // The read reports any failure that matters.
+    let _ = tls.shutdown().await;
+    match tokio::time::timeout(REFUSAL_TIMEOUT, tls.read_u8()).await {
+        Ok(Err(error)) => flux_tls::explain(&error).map(tls_failed).map_or(Ok(()), Err),
+        _ => Ok(()),
+    }
 }
 
 /// Sends a GET and returns the response status.
-async fn get(order: &ProbeOrder, target: &Target, stream: TcpStream) -> Result<u16, ProbeError> {
+async fn get(order: &ProbeOrder, target: &Target, stream: Stream, is_http2: bool) -> Result<u16, ProbeError> {
     let request = Request::get(&order.path)
         .header(http::header::HOST, &target.authority)
         .header(http::header::USER_AGENT, AGENT)
         .header(http::header::CONNECTION, "close")
         .body(Empty::<Bytes>::new())
         .map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
-    // The instance's protocol describes only its main port. A separate health port is almost always HTTP/1.1.
-    if order.endpoint.protocol.is_http2() && target.port == order.endpoint.address.port {
+    if is_http2 {
         return get_over_http2(order, target, request, stream).await;
     }
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(invalid_response)?;
@@ -148,19 +188,22 @@ async fn get(order: &ProbeOrder, target: &Target, stream: TcpStream) -> Result<u
     let response = tokio::select! {
         biased;
         response = &mut response => response,
-        _ = &mut connection => response.await,
+        closed = &mut connection => match closed {
+            Err(error) if flux_tls::explain(&error).is_some() => Err(error),
+            _ => response.await,
+        },
     };
     response.map(|r| r.status().as_u16()).map_err(invalid_response)
 }
 
-/// Sends the GET over cleartext HTTP/2.
+/// Sends the GET over HTTP/2.
 async fn get_over_http2(
     order: &ProbeOrder,
     target: &Target,
     mut request: Request<Empty<Bytes>>,
-    stream: TcpStream,
+    stream: Stream,
 ) -> Result<u16, ProbeError> {
-    let uri = format!("http://{}{}", target.authority, order.path);
+    let uri = target.url(&order.path);
     *request.uri_mut() =
         uri.parse().map_err(|e| ProbeError::Other(format!("invalid probe path {:?}: {e}", order.path)))?;
     request.headers_mut().remove(http::header::HOST);
@@ -173,9 +216,9 @@ async fn get_over_http2(
     sender.send_request(request).await.map(|r| r.status().as_u16()).map_err(invalid_response)
 }
 
-/// Calls `grpc.health.v1.Health/Check` over HTTP/2 without TLS; see the gRPC health checking protocol.
-async fn check(order: &ProbeOrder, target: &Target, stream: TcpStream) -> Result<(), ProbeError> {
-    let uri = format!("http://{}/grpc.health.v1.Health/Check", target.authority);
+/// Calls `grpc.health.v1.Health/Check` over HTTP/2; see the gRPC health checking protocol.
+async fn check(order: &ProbeOrder, target: &Target, stream: Stream) -> Result<(), ProbeError> {
+    let uri = target.url("/grpc.health.v1.Health/Check");
     let message = HealthCheckRequest { service: order.grpc_service.clone() };
     let request = Request::post(uri)
         .header(http::header::USER_AGENT, AGENT)
@@ -242,7 +285,13 @@ fn unframed(bytes: &[u8]) -> Option<HealthCheckResponse> {
 }
 
 fn invalid_response(error: hyper::Error) -> ProbeError {
-    ProbeError::Other(format!("invalid response: {error}"))
+    // In TLS 1.3, the endpoint refuses a client certificate only after the handshake.
+    flux_tls::explain(&error)
+        .map_or_else(|| ProbeError::Other(format!("invalid response: {error}")), tls_failed)
+}
+
+fn tls_failed(why: String) -> ProbeError {
+    ProbeError::Other(format!("TLS: {why}"))
 }
 
 fn human(duration: Duration) -> humantime::FormattedDuration {

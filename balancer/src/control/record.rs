@@ -42,6 +42,9 @@ pub struct Record {
     /// The port of a probe, or empty for the port in the URL. Not validated.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub probe_port: String,
+    /// The scheme of a probe on a separate port, or empty for the scheme of the URL. Not validated.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe_scheme: String,
     /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
     /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,6 +68,7 @@ impl Record {
     pub fn has_same_probe(&self, other: &Record) -> bool {
         (&self.health_path, self.probe, &self.probe_service, &self.probe_host, &self.probe_port)
             == (&other.health_path, other.probe, &other.probe_service, &other.probe_host, &other.probe_port)
+            && self.probe_scheme == other.probe_scheme
     }
 }
 

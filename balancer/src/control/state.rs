@@ -1,11 +1,11 @@
-//! The health state of all endpoints, without I/O. Catalog changes, probe results and failure reports go in, together
-//! with the time. Due probes and tables come out.
+//! The health state of all endpoints, without network I/O. Catalog changes, probe results and failure reports go in,
+//! together with the time. Due probes and tables come out. Only [`UpstreamTls`] reads files.
 //!
 //! # Invariants
 //! - At most one probe per endpoint is valid. A second one starts only if newer information makes the running one
 //!   obsolete, and the obsolete result is then ignored.
 //! - An instance keeps its [`Endpoint`], with its load and key, while its id, URL and protocol stay the same and its
-//!   host name loses no address. A new key makes the workers open new connections.
+//!   host name loses no address and its TLS files do not change. A new key makes the workers open new connections.
 //! - An instance that the registry removes leaves the pool immediately. The exception is a reset to an empty catalog,
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
@@ -22,7 +22,7 @@ use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
 use super::record::{Change, Event, Probe, Record, Traffic};
-use crate::pool::{Endpoint, HealthStatus, PendingQueue};
+use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
 
@@ -56,6 +56,8 @@ pub struct ProbeOrder {
     pub host: String,
     /// See [`Record::probe_port`].
     pub port: String,
+    /// See [`Record::probe_scheme`].
+    pub scheme: String,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -86,6 +88,8 @@ pub struct State {
     counted: Option<Instant>,
     pools: Pools,
     hosts: Hosts,
+    networks: AllowedNetworks,
+    tls: UpstreamTls,
     occupancy: Occupancy,
     obstacles: Obstacles,
     /// How often the catalog has been reset to empty.
@@ -105,6 +109,8 @@ impl State {
             endpoints: EndpointSet::new(policy.slow_start),
             pools: Pools::new(),
             hosts: Hosts::default(),
+            networks: AllowedNetworks::default(),
+            tls: UpstreamTls::default(),
             occupancy: Occupancy::default(),
             obstacles: Obstacles::new(mpsc::channel(1).0),
             epoch: 0,
@@ -122,6 +128,11 @@ impl State {
     /// Sets the queue that new endpoints notify when a slot becomes free.
     pub fn with_queue(self, pending_queue: Arc<PendingQueue>) -> State {
         State { pending_queue, ..self }
+    }
+
+    /// Sets the addresses that new endpoints may have, and their TLS settings.
+    pub fn with_upstream_security(self, networks: AllowedNetworks, tls: UpstreamTls) -> State {
+        State { networks, tls, ..self }
     }
 
     /// Sets the channel whose messages the caller passes to [`State::became_idle`].
@@ -162,7 +173,11 @@ impl State {
             }
             member.probe_running = None;
             let before = member.verdict;
+            let reason = (before == Verdict::Failing).then(|| member.why.clone());
             member.apply_probe(result, policy, now);
+            if reason.is_some_and(|reason| reason != member.why) {
+                self.pools.touch(member);
+            }
             self.occupancy.note_refusal(member);
             let settled = member.verdict == Verdict::Up && member.contrary_probes == 0;
             let interval = if settled { policy.interval } else { policy.interval.min(policy.fast_interval) };
@@ -251,6 +266,7 @@ impl State {
                     grpc_service: member.record.probe_service.clone(),
                     host: member.record.probe_host.clone(),
                     port: member.record.probe_port.clone(),
+                    scheme: member.record.probe_scheme.clone(),
                 }
             })
         });

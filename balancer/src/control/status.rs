@@ -15,6 +15,7 @@ pub struct DiscoveryStatus {
     /// Set once every endpoint of the catalog has been probed.
     pub(super) probed: Arc<SetOnce<()>>,
     pub(super) status: watch::Receiver<flux::WatchStatus>,
+    pub(super) access_error: watch::Receiver<Option<flux::Error>>,
 }
 
 impl DiscoveryStatus {
@@ -46,6 +47,11 @@ impl DiscoveryStatus {
             return Some(self.status.borrow().last_heard.elapsed());
         }
         self.restored.get().map(|(loaded, age)| *age + loaded.elapsed())
+    }
+
+    /// Describes why the registry's certificate or this balancer's credentials were refused, until the watch connects.
+    pub fn access_error(&self) -> Option<String> {
+        self.access_error.borrow().as_ref().map(ToString::to_string)
     }
 
     /// Returns the state of the connection to the registry.

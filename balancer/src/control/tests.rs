@@ -12,6 +12,8 @@ fn control(store: Option<Store>) -> Control {
         settings: client.watch_settings(),
         reports,
         resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
+        networks: AllowedNetworks::default(),
+        tls: UpstreamTls::default(),
         prober: Prober { timeout: Duration::from_secs(60), method: record::Probe::Tcp, statuses: Vec::new() },
         store,
         table: Arc::new(ArcSwap::from_pointee(Table::default())),

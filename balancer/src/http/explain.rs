@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use http::Method;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::affinity::Affinity;
@@ -38,21 +39,29 @@ pub struct ExplainRequest {
 }
 
 /// The route, endpoint and outcome of a request, with the reason for each.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct Explanation {
     outcome: Outcome,
+    /// The reason for the outcome.
     why: String,
+    /// Absent if no route matches.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Chosen")]
     route: Option<Chosen>,
+    /// The other routes.
     routes_passed_over: Vec<PassedOver>,
+    /// The catalog revision that the explanation is based on.
     revision: u64,
+    /// The id of the endpoint that gets the request, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     picked: Option<String>,
+    /// All endpoints, sorted by id. Empty if the request needs none.
     endpoints: Vec<Candidate>,
 }
 
 /// How the request would be handled.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
     /// Forwarded to an endpoint.
@@ -67,33 +76,42 @@ enum Outcome {
     AnsweredHere,
 }
 
-#[derive(Debug, Serialize)]
+/// The route that matches the request.
+#[derive(Debug, Serialize, JsonSchema)]
 struct Chosen {
     name: String,
+    /// The reason that this route was chosen.
     why: String,
+    /// The route's load-balancing strategy.
     strategy: &'static str,
 }
 
-#[derive(Debug, Serialize)]
+/// A route that does not get the request.
+#[derive(Debug, Serialize, JsonSchema)]
 struct PassedOver {
     name: String,
+    /// The first condition that the request fails.
     why: String,
 }
 
 /// An endpoint and the reason why it is or is not eligible.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Candidate {
     id: String,
     service: String,
     verdict: Verdict,
+    /// The reason for the verdict.
     why: String,
+    /// The registered weight.
     weight: u32,
+    /// Requests whose response has not ended.
     in_flight: u32,
     /// The endpoint's share of the traffic. Null if it is not in rotation.
     share: Option<f64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// The role of an endpoint for the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum Verdict {
     /// Receives the request.

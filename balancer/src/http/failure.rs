@@ -36,6 +36,8 @@ pub fn connect_failed(context: &RequestContext, mut error: ConnectError) -> Atte
             *timeout = expired_total_timeout(context).unwrap_or(*timeout);
         }
         ConnectError::Other(_) => metrics.report_failure(Failure::Unreachable),
+        // This triggers a health check, which gives the endpoint a more precise reason than "cannot connect".
+        ConnectError::Tls | ConnectError::Forbidden => metrics.report_failure(Failure::Aborted),
         // A lack of local resources is not the endpoint's fault.
         ConnectError::Local(_) => {}
     }

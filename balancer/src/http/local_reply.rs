@@ -76,6 +76,12 @@ pub fn filter_request(
     }
     if is_scrape(request, &context.local.table.routes) {
         context.metrics.exclude();
+        if !context.worker.exposition.is_public() {
+            return Some(LocalReply::plain(
+                StatusCode::NOT_FOUND,
+                "Metrics are served only on the admin port",
+            ));
+        }
         let content_type = prometheus::TEXT_FORMAT.into();
         return Some(LocalReply { content_type, is_scrape: true, ..LocalReply::plain(StatusCode::OK, "") });
     }

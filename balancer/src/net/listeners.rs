@@ -41,6 +41,11 @@ pub enum ListenError {
     /// The address cannot be bound.
     #[error("cannot listen on {0} for requests")]
     Address(SocketAddr, #[source] io::Error),
+    /// A listener with a socket from systemd is no longer configured.
+    #[error(
+        "cannot close the listener {0}, because systemd holds its socket; remove it from the socket unit too, and restart both units"
+    )]
+    Activated(SocketAddr),
     /// A certificate cannot be used.
     #[error("cannot set up TLS on {0}")]
     Tls(SocketAddr, #[source] CertificateError),
@@ -105,6 +110,12 @@ impl Listeners {
         // The lock is held until the end to serialise changes.
         let mut leaving = self.leaving();
         let mut before = self.bound_listeners.borrow().clone();
+        let is_wanted = |address| wanted.iter().any(|listener| listener.address == address);
+        if let Some(held) =
+            before.iter().find(|known| known.sockets.is_activated && !is_wanted(known.configured))
+        {
+            return Err(ListenError::Activated(held.address));
+        }
         leaving.retain(|bound_listener| bound_listener.strong_count() > 0);
         let mut ours: Vec<SocketAddr> = before.iter().map(|bound_listener| bound_listener.address).collect();
         ours.extend(leaving.iter().filter_map(|bound_listener| Some(bound_listener.upgrade()?.address)));
@@ -176,15 +187,19 @@ impl Listeners {
         ipv6_only: bool,
     ) -> Result<BoundListener, ListenError> {
         let acceptor = acceptor(listener)?;
+        let is_activated = self.inherits_activated(listener.address);
         let sockets = self
             .adopt(listener.address, is_ours, ipv6_only)
             .unwrap_or_else(|| sockets(listener.address, self.workers, is_ours, ipv6_only))
-            .and_then(|(address, sockets)| Ok((address, SocketSet::new(sockets, self.workers)?)));
+            .and_then(|(address, sockets)| {
+                Ok((address, SocketSet::new(sockets, self.workers, is_activated)?))
+            });
         let (address, sockets) = sockets.map_err(|e| ListenError::Address(listener.address, e))?;
         Ok(BoundListener {
             configured: listener.address,
             address,
-            ipv6_only,
+            // The socket unit decides this, so a reload must not replace the socket.
+            ipv6_only: ipv6_only && !is_activated,
             acceptor: ArcSwap::new(acceptor),
             sockets,
         })

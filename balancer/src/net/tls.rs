@@ -20,13 +20,12 @@ use rustls::sign::CertifiedKey;
 use crate::config::listeners::{Certificate, Tls};
 
 mod chain;
-mod pem;
 
 #[cfg(test)]
 mod tests;
 
-pub use chain::CertificateError;
 use chain::Chain;
+pub use flux_tls::Error as CertificateError;
 
 /// ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
@@ -102,13 +101,15 @@ impl Certificates {
         let is_only = chains.len() == 1 && previous.chains.len() == 1;
         for new in chains.iter_mut().filter(|new| !new.is_valid(now)) {
             let replaces = |old: &&Chain| {
-                is_only || old.path == new.path || old.names.iter().any(|name| new.names.contains(name))
+                is_only
+                    || old.path == new.path
+                    || old.info.hosts.iter().any(|name| new.info.hosts.contains(name))
             };
             let Some(old) = previous.chains.iter().filter(replaces).find(|old| old.is_valid(now)) else {
                 continue;
             };
-            retries.push(old.not_after + Duration::from_secs(1));
-            retries.extend(Some(new.not_before).filter(|&start| start > now));
+            retries.push(old.info.not_after + Duration::from_secs(1));
+            retries.extend(Some(new.info.not_before).filter(|&start| start > now));
             result = Err(CertificateError::new(&new.path, new.problem(now).unwrap_or_default()));
             *new = old.clone();
         }
@@ -126,7 +127,7 @@ impl Certificates {
 
     /// Returns the file and the expiry time of each certificate in use.
     pub fn expiries(&self) -> Vec<(PathBuf, SystemTime)> {
-        self.resolver.0.load().chains.iter().map(|chain| (chain.path.clone(), chain.not_after)).collect()
+        self.resolver.0.load().chains.iter().map(|chain| (chain.path.clone(), chain.info.not_after)).collect()
     }
 
     /// Builds a TLS acceptor that uses these certificates.
@@ -135,7 +136,7 @@ impl Certificates {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
         };
-        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(chain::provider()))
+        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(flux_tls::provider()))
             .with_protocol_versions(versions)
             .expect("ring supports TLS 1.2 and 1.3")
             .with_no_client_auth()
@@ -170,7 +171,7 @@ impl Names {
         let (valid, invalid): (Vec<_>, Vec<_>) = chains.iter().partition(|chain| chain.is_valid(now));
         let mut by_name = HashMap::new();
         for chain in valid.into_iter().chain(invalid) {
-            for name in &chain.names {
+            for name in &chain.info.hosts {
                 by_name.entry(name.clone()).or_insert_with(|| chain.key.clone());
             }
         }

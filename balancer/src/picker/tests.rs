@@ -8,7 +8,7 @@ use crate::pool::{Address, HealthStatus, InFlight, RotationRules, Zones};
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 
 fn entry(i: u64, weight: u32) -> Entry {
-    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
     let endpoint = Arc::new(Endpoint::new(i, &format!("web-{i:04}"), "web", address));
     Entry::new(endpoint, weight, HealthStatus::Up, String::new())
 }

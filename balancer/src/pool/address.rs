@@ -1,7 +1,7 @@
 //! Parses an instance's URL into an upstream address.
 
 /// The parsed form of an instance's URL.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Address {
     /// Host name or IP address, IPv6 without brackets.
     pub host: String,
@@ -9,6 +9,8 @@ pub struct Address {
     pub port: u16,
     /// The prefix for request paths: empty, or `/segment...` without a trailing slash.
     pub base_path: String,
+    /// Whether the scheme is `https`.
+    pub is_tls: bool,
 }
 
 /// A URL that cannot be used as an upstream address.
@@ -17,8 +19,8 @@ pub enum AddressError {
     /// The URL is malformed or has a query.
     #[error("{0:?} is not a URL")]
     Invalid(String),
-    /// The scheme is not `http`.
-    #[error("scheme {0:?} is not supported, only http is")]
+    /// The scheme is neither `http` nor `https`.
+    #[error("scheme {0:?} is not supported, only http and https are")]
     Scheme(String),
     /// A URL without a host.
     #[error("{0:?} has no host")]
@@ -29,14 +31,15 @@ pub enum AddressError {
 }
 
 impl Address {
-    /// Parses `http://host[:port][/path]`. Port 80 if none is given; query and fragment are refused.
+    /// Parses `http[s]://host[:port][/path]`. The default port is 80 or 443. A query is refused.
     pub fn parse(url: &str) -> Result<Address, AddressError> {
         let uri: http::Uri = url.parse().map_err(|_| AddressError::Invalid(url.to_owned()))?;
-        match uri.scheme_str() {
-            Some("http") => {}
+        let is_tls = match uri.scheme_str() {
+            Some("http") => false,
+            Some("https") => true,
             Some(other) => return Err(AddressError::Scheme(other.to_owned())),
             None => return Err(AddressError::Invalid(url.to_owned())),
-        }
+        };
         if uri.query().is_some() {
             return Err(AddressError::Invalid(url.to_owned()));
         }
@@ -46,15 +49,16 @@ impl Address {
         if host.is_empty() {
             return Err(AddressError::NoHost(url.to_owned()));
         }
-        // An invalid port must not fall back to 80, where a different server may be listening.
+        // An invalid port must not fall back to the default, where a different server may be listening.
         let port = match authority.rsplit('@').next().and_then(|place| place.strip_prefix(named)) {
-            None | Some("" | ":") => Some(80),
-            Some(with_queue) => with_queue.strip_prefix(':').and_then(|port| port.parse().ok()),
+            None | Some("" | ":") => Some(if is_tls { 443 } else { 80 }),
+            Some(rest) => rest.strip_prefix(':').and_then(|port| port.parse().ok()),
         };
         Ok(Address {
             host: host.to_owned(),
             port: port.ok_or_else(|| AddressError::Port(url.to_owned()))?,
             base_path: uri.path().trim_end_matches('/').to_owned(),
+            is_tls,
         })
     }
 

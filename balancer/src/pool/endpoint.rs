@@ -13,12 +13,14 @@ use super::address::Address;
 use super::hashing::{hash, mix};
 use super::host::Host;
 use super::latency::Latency;
+use super::networks::AllowedNetworks;
 use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
+use super::tls::TlsTarget;
 
 /// One instance at one upstream address.
 ///
-/// Consecutive pools share the same value while the id, the URL and the host's addresses stay the same, so its counters
+/// Consecutive pools share the same value while the id, the URL, the host's addresses and the TLS files stay the same, so its counters
 /// are continuous.
 pub struct Endpoint {
     /// A number that is unique within this process and never reused.
@@ -37,6 +39,10 @@ pub struct Endpoint {
     pub id_hash: u64,
     /// The host name and its addresses, or `None` if the URL has an IP address.
     pub host: Option<Arc<Host>>,
+    /// The addresses to which connections may be made.
+    pub networks: AllowedNetworks,
+    /// Present for a usable `https` URL.
+    pub tls: Option<Box<TlsTarget>>,
     /// The index of the host's address that last accepted a connection.
     pub preferred_address: AtomicUsize,
     /// See [`Endpoint::close`].
@@ -56,6 +62,8 @@ struct Load {
     served: AtomicU64,
     connects: AtomicU64,
     responses: AtomicU64,
+    response_micros: AtomicU64,
+    errors: AtomicU64,
     latency: Latency,
 }
 
@@ -73,6 +81,8 @@ impl Endpoint {
             authority,
             id_hash: mix(hash(id.as_bytes())),
             host: None,
+            networks: AllowedNetworks::default(),
+            tls: None,
             preferred_address: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             idle: OnceLock::new(),
@@ -94,6 +104,16 @@ impl Endpoint {
     /// Sets the source of the addresses of a URL with a host name.
     pub fn with_host(self, host: Option<Arc<Host>>) -> Endpoint {
         Endpoint { host, ..self }
+    }
+
+    /// Sets the addresses to which connections may be made.
+    pub fn with_networks(self, networks: AllowedNetworks) -> Endpoint {
+        Endpoint { networks, ..self }
+    }
+
+    /// Sets how to make TLS connections.
+    pub fn with_tls(self, tls: Option<TlsTarget>) -> Endpoint {
+        Endpoint { tls: tls.map(Box::new), ..self }
     }
 
     /// Makes [`Endpoint::try_begin`] fail, and returns the number of requests in flight. That number includes every
@@ -143,6 +163,27 @@ impl Endpoint {
     /// Counts a response.
     pub fn record_response(&self) {
         self.load.responses.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Adds the time to the head of a response that [`Endpoint::record_response`] has counted. Both counters share a cache
+    /// line.
+    pub fn record_response_time(&self, took: Duration) {
+        self.load.response_micros.fetch_add(took.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the sum of the response times.
+    pub fn response_time(&self) -> Duration {
+        Duration::from_micros(self.load.response_micros.load(Ordering::Relaxed))
+    }
+
+    /// Counts an attempt that failed or got a 5xx response.
+    pub fn record_error(&self) {
+        self.load.errors.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of attempts that failed or got a 5xx response.
+    pub fn error_count(&self) -> u64 {
+        self.load.errors.load(Ordering::Relaxed)
     }
 
     /// Returns the peak EWMA of the response time at `now`, in µs, or `None` if nothing has been observed.

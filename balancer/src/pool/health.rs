@@ -17,7 +17,7 @@ pub enum HealthStatus {
     Draining,
     /// Taken out of rotation by an operator.
     Maintenance,
-    /// The record is invalid, for example because its URL has an unsupported scheme.
+    /// The record cannot be used, for example because of its scheme or a forbidden IP address.
     Unusable,
     /// A newer record has taken the instance's address.
     Superseded,

@@ -7,7 +7,7 @@ pub enum Protocol {
     /// HTTP/1.1.
     #[default]
     Http1,
-    /// Cleartext HTTP/2 with prior knowledge (RFC 9113 §3.3).
+    /// HTTP/2: with prior knowledge (RFC 9113 §3.3), or by ALPN for an `https` URL.
     H2c,
     /// Like `H2c`, but the default probe is the gRPC health check.
     Grpc,

@@ -1,7 +1,7 @@
 use super::*;
 
 fn entry(id: &str, weight: u32, health: HealthStatus) -> Entry {
-    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
     Entry::new(Arc::new(Endpoint::new(0, id, "s", address)), weight, health, String::new())
 }
 
@@ -20,7 +20,9 @@ fn urls_are_parsed() {
     assert_eq!(parsed("http://[::1]:9"), Ok(("[::1]:9".into(), String::new())));
     assert_eq!(parsed("http://[::1]"), Ok(("[::1]:80".into(), String::new())));
     assert_eq!(parsed("http://u:1@a:"), Ok(("a:80".into(), String::new())));
-    assert_eq!(Address::parse("https://a"), Err(AddressError::Scheme("https".into())));
+    assert_eq!(parsed("https://a"), Ok(("a:443".into(), String::new())));
+    assert!(Address::parse("HTTPS://a").unwrap().is_tls && !Address::parse("http://a:443").unwrap().is_tls);
+    assert_eq!(Address::parse("ftp://a"), Err(AddressError::Scheme("ftp".into())));
     for bad in ["", "a:80", "/x", "http://", "http://a b", "http://a/?q=1", "\0"] {
         assert!(Address::parse(bad).is_err(), "{bad:?} was accepted");
     }
@@ -78,7 +80,7 @@ fn request_limit_holds_under_concurrency() {
 #[test]
 fn freed_slot_wakes_a_waiter() {
     let pending_queue = Arc::new(PendingQueue::default());
-    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
     let e = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
     let held = e.try_begin(1).unwrap();
     assert!(e.try_begin(1).is_none());
@@ -124,7 +126,7 @@ fn slot(endpoint: &Arc<Endpoint>, pending_queue: &Arc<PendingQueue>) -> InFlight
 #[test]
 fn no_wake_up_is_lost_under_contention() {
     let pending_queue = Arc::new(PendingQueue::default());
-    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
     let endpoint = Arc::new(Endpoint::new(7, "a", "s", address).with_queue(pending_queue.clone()));
     let run = |_| {
         let (endpoint, pending_queue) = (endpoint.clone(), pending_queue.clone());

@@ -1,11 +1,44 @@
-//! Explains why a request matches one route and not the others. Used by `/v1/explain`, not on the data path.
+//! Describes the conditions of routes, and why a request matches one and not the others. Only the admin API uses it.
 
 use super::matcher::MatchError;
 use super::path;
-use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, host_name};
+use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, ValueRule, host_name};
 use super::{Route, Routes};
 
+/// Parts of the names of headers and query parameters whose values are probably credentials.
+const CREDENTIAL_NAMES: [&str; 7] = ["auth", "cookie", "key", "pass", "secret", "sig", "token"];
+
 impl Routes {
+    /// Describes each condition of the route at `index`, without the values that may be credentials.
+    pub fn conditions(&self, index: usize) -> Vec<String> {
+        let Some(rules) = self.matcher.as_ref().and_then(|matcher| matcher.rules().get(index)) else {
+            return Vec::new();
+        };
+        let path = |rule: &PathRule| match rule {
+            PathRule::Exact(path) => format!("= {path}"),
+            PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
+            PathRule::Prefix(path) => path.clone(),
+            PathRule::Regex(regex) => format!("~ {}", regex.source()),
+        };
+        let value = |kind: &str, (name, rule): &(String, ValueRule)| match rule {
+            ValueRule::Present => format!("{kind} {name}"),
+            _ if CREDENTIAL_NAMES.iter().any(|part| name.to_ascii_lowercase().contains(part)) => {
+                format!("{kind} {name} (value hidden)")
+            }
+            ValueRule::Exact(text) => format!("{kind} {name} = {text}"),
+            ValueRule::Regex(regex) => format!("{kind} {name} ~ {}", regex.source()),
+        };
+        let choices: [(&str, Vec<String>); 3] = [
+            ("method", rules.methods.iter().map(ToString::to_string).collect()),
+            ("host", rules.hosts.iter().map(Host::describe).collect()),
+            ("path", rules.paths.iter().map(path).collect()),
+        ];
+        let choices = choices.iter().filter(|(_, list)| !list.is_empty());
+        let choices = choices.map(|(kind, list)| format!("{kind} {}", list.join(" or ")));
+        let headers = rules.fields.iter().map(|field| value("header", field));
+        choices.chain(headers).chain(rules.query.iter().map(|pair| value("query", pair))).collect()
+    }
+
     /// Returns every route except `chosen`, with the reason that it does not get the request.
     pub fn explain_unmatched(
         &self,
@@ -56,9 +89,8 @@ impl Rules {
             let methods: Vec<&str> = self.methods.iter().map(|method| method.as_str()).collect();
             return Some(format!("it requires the method {}", methods.join(" or ")));
         }
-        let fails = |(name, rule): &&(String, super::rules::ValueRule)| {
-            !(input.any_field)(name, &|value| rule.allows(value))
-        };
+        let fails =
+            |(name, rule): &&(String, ValueRule)| !(input.any_field)(name, &|value| rule.allows(value));
         if let Some((name, _)) = self.fields.iter().find(fails) {
             return Some(format!("it requires a matching {name} header"));
         }

@@ -56,6 +56,12 @@ impl Pattern {
     pub fn as_str(&self) -> &str {
         self.0.regex.as_str()
     }
+
+    /// Returns the regex as it was configured, without the added anchors.
+    pub fn source(&self) -> &str {
+        let compiled = self.as_str();
+        compiled.strip_prefix(r"\A(?:").and_then(|rest| rest.strip_suffix(r")\z")).unwrap_or(compiled)
+    }
 }
 
 fn compile(pattern: &str, unicode: bool, bytes_max: usize) -> Result<Regex, regex::Error> {

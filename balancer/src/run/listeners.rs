@@ -1,19 +1,13 @@
-//! Applies changes of the listener configuration and of certificate files while the balancer runs.
+//! Applies changes of the listener configuration while the balancer runs.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
 
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::config::Error;
 use crate::net::listeners::Listeners;
 use crate::reload::{ApplyListeners, Reloader};
-use crate::telemetry::metrics::Metrics;
-
-/// How often certificate files are checked for changes.
-const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds back reloads during an upgrade, because closing a shared listener would block it for the other process too.
 #[derive(Default)]
@@ -70,45 +64,4 @@ pub fn updater(
         changed.closed.iter().for_each(|url| info!(%url, "listener closed"));
         Ok(())
     })
-}
-
-/// Reloads certificates when their files change, and reports their expiry. Never returns.
-pub async fn reload_certificates(listeners: Arc<Listeners>, metrics: Arc<Metrics>) {
-    let mut ticks = tokio::time::interval(CERTIFICATE_POLL_INTERVAL);
-    let warnings =
-        || -> BTreeSet<String> { listeners.certificates().iter().flat_map(|set| set.warnings()).collect() };
-    // Startup has logged the initial warnings.
-    let (mut logged, mut exported) = (warnings(), Vec::new());
-    loop {
-        ticks.tick().await;
-        for certificates in listeners.certificates() {
-            let result = match certificates.reload_if_changed() {
-                None => continue,
-                Some(Ok(())) => {
-                    info!("certificates reloaded");
-                    "done"
-                }
-                Some(Err(error)) => {
-                    warn!(%error, "cannot load the changed certificate; keeping the previous one");
-                    "failed"
-                }
-            };
-            metrics.tls_reloads.with_label_values(&[result]).inc();
-        }
-        let current = warnings();
-        current.difference(&logged).for_each(|warning| warn!("{warning}"));
-        logged = current;
-        let expiries: Vec<_> = listeners.certificates().iter().flat_map(|set| set.expiries()).collect();
-        if expiries != exported {
-            metrics.certificate_expiry.reset();
-            for (path, expiry) in &expiries {
-                let seconds = expiry.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-                metrics
-                    .certificate_expiry
-                    .with_label_values(&[path.to_string_lossy().as_ref()])
-                    .set(seconds as i64);
-            }
-            exported = expiries;
-        }
-    }
 }

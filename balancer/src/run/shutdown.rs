@@ -22,6 +22,9 @@ use crate::tasks::Tasks;
 /// The time allowed for each final step: saving the endpoints, exporting spans and writing the access log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time that systemd is asked to allow after the grace period, for the final steps.
+const EXIT_ALLOWANCE: Duration = Duration::from_secs(15);
+
 /// The minimum time from an upgrade to the exit, in which admin clients can finish and a supervisor can learn the new pid.
 const UPGRADE_LINGER: Duration = Duration::from_secs(1);
 
@@ -58,6 +61,10 @@ impl Running {
     /// Waits for a request to drain, then shuts down. Fails if a worker or the control task exits first.
     pub async fn wait(mut self) -> anyhow::Result<ExitCode> {
         let trigger = self.drain_requested().await;
+        // The end of either process of an upgrade is not the end of the service.
+        if !matches!(trigger, Ok(Trigger::Upgrade)) && !self.upgrader.awaits_takeover() {
+            flux_runtime::systemd::stopping(self.admin.drain_grace.saturating_add(EXIT_ALLOWANCE));
+        }
         self.upgrader.cancel().await;
         let mut trigger = trigger?;
         match trigger {

@@ -1,4 +1,5 @@
-//! Opens the client listeners and the admin socket at startup, or takes them over from the process that is replaced.
+//! Opens the client listeners and the admin socket at startup, or takes them over from systemd or from the process that
+//! is replaced.
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -6,7 +7,9 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use tokio::net::TcpListener;
+use tracing::info;
 
+use super::activation;
 use super::upgrade::{self, Predecessor, Sockets};
 use crate::config::Config;
 use crate::net::listeners::Listeners;
@@ -15,8 +18,16 @@ use crate::net::listeners::Listeners;
 pub async fn open(config: &Config) -> anyhow::Result<(Arc<Listeners>, TcpListener, Option<Predecessor>)> {
     let listeners = Arc::new(Listeners::new(config.workers));
     let Some((mut predecessor, Sockets { listeners: inherited, mut admin })) = upgrade::inherit()? else {
-        listeners.change(&config.listeners)?;
-        return Ok((listeners, admin_listener(config.admin, None).await?, None));
+        let passed = activation::take(config)?;
+        if passed.listeners.is_empty() {
+            listeners.change(&config.listeners)?;
+        } else {
+            info!(sockets = passed.listeners.len(), "using the sockets that systemd passed");
+            listeners.inherit(passed.listeners, &config.listeners)?;
+            listeners.listen()?;
+            listeners.claim();
+        }
+        return Ok((listeners, admin_listener(config.admin, passed.admin).await?, None));
     };
     predecessor.adopted = listeners.inherit(inherited, &config.listeners)?;
     let inherited = if admin.serves(config.admin) { admin.fds.pop() } else { None };

@@ -14,14 +14,15 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::listeners::{self, ReloadGate};
+use super::pid_file::PidFile;
 use super::shutdown::Running;
 use super::signals::on_hangup;
-use super::sockets;
-use super::supervisor::{self, PidFile};
 use super::telemetry::Exporters;
 use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
+use super::{certificates, sockets, systemd};
 use crate::admin::{self, Admin};
+use crate::admin_tokens::AdminTokens;
 use crate::config::{Config, Limits, Loaded};
 use crate::control::probe::Prober;
 use crate::control::resolver::{Resolver, ResolverSettings};
@@ -29,7 +30,7 @@ use crate::control::store::Store;
 use crate::control::{Control, DiscoveryStatus, Parts};
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
-use crate::pool::PendingQueue;
+use crate::pool::{PendingQueue, UpstreamTls};
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
 use crate::route::Routes;
@@ -69,6 +70,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         configured: config.admin,
         address: admin_address,
         ipv6_only: false,
+        is_activated: false,
         fds: vec![admin_listener.as_fd().try_clone_to_owned()?],
     };
     let (pid_file, reloads) = (config.pid_file.clone().map(PidFile), Arc::<ReloadGate>::default());
@@ -88,22 +90,27 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         metrics: Arc::new(Metrics::new()),
     };
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
-    let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks)?;
-    let (control, reporter) = build_control(config, routes, &common)?;
-    let admin = build_admin(config, control.discovery_status(), reloader, &common);
+    let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
+    let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
+    let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
+    let (control, reporter) = build_control(config, routes, upstream_tls, &common)?;
+    let admin = build_admin(config, control.discovery_status(), reloader, &common)?;
+    let for_signal = admin.clone();
+    tasks.spawn(on_hangup(move || systemd::reload(&for_signal))?);
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
     if !is_upgrade {
         let opened = open_when_ready(admin.discovery.clone(), admin.open.clone());
-        tasks.spawn(opened.map(|()| supervisor::notify("READY=1")));
+        tasks.spawn(opened.map(|()| flux_runtime::systemd::ready()));
     }
 
     let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
-    let threads = server::spawn(&listeners, config.workers, &shared, &stop)?;
+    let (threads, liveness) = server::spawn(&listeners, config.workers, &shared, &stop)?;
     let workers = Workers::new(threads);
     let participant = control.participant();
     let control = tasks.spawn(control.run(stop_control.clone()));
     tasks.spawn(serve_admin(admin.clone(), admin_listener, is_upgrade, tasks.clone()));
-    tasks.spawn(listeners::reload_certificates(listeners.clone(), common.metrics));
+    tasks.spawn(certificates::watch(listeners.clone(), tls_clients, common.metrics));
+    tasks.spawn(systemd::feed_watchdog(admin.clone(), liveness));
     info!(
         name = config.name,
         http = %listeners.urls().join(","),
@@ -147,33 +154,41 @@ async fn serve_admin(admin: Arc<Admin>, listener: TcpListener, is_upgrade: bool,
     admin.replaced.run_until_cancelled(admin::serve(admin.clone(), listener, tasks)).await;
 }
 
-/// Reloads the configuration on SIGHUP and when its file changes. The receiver yields the routes of each reload.
+/// Reloads the configuration when its file changes. The receiver yields the routes of each reload.
 fn start_reloader(
     loaded: &Loaded,
     apply_listeners: ApplyListeners,
     common: &Common,
     tasks: &Tasks,
-) -> std::io::Result<(Arc<Reloader>, watch::Receiver<Arc<Routes>>)> {
+) -> (Arc<Reloader>, watch::Receiver<Arc<Routes>>) {
     let (sender, routes) = watch::channel(loaded.config.routes.clone());
     let reloader = Arc::new(Reloader::new(loaded, sender, apply_listeners, common.metrics.clone()));
-    let (for_signal, for_file) = (reloader.clone(), reloader.clone());
-    // `reload` logs its own errors.
-    tasks.spawn(on_hangup(move || drop(for_signal.reload()))?);
+    let for_file = reloader.clone();
     tasks.spawn(async move { for_file.watch().await });
-    Ok((reloader, routes))
+    (reloader, routes)
+}
+
+/// Loads the TLS files for the registry, if any are set, in order to report on them. The registry client has its own copy.
+fn registry_tls(config: &Config) -> Result<Option<Arc<flux_tls::Client>>, flux_tls::Error> {
+    let credentials = &config.credentials;
+    let (ca, identity) = (credentials.ca.clone(), credentials.identity.clone());
+    let load =
+        || flux_tls::Client::load(flux_tls::ClientSettings { ca, identity, alpn: Vec::new() }).map(Arc::new);
+    credentials.has_tls_files().then(load).transpose()
 }
 
 fn build_control(
     config: &Config,
     routes: watch::Receiver<Arc<Routes>>,
+    tls: UpstreamTls,
     common: &Common,
 ) -> anyhow::Result<(Control, Reporter)> {
     let (reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
-    let client = flux::Client::builder(config.registry.clone())
-        .name(config.name.clone())
+    let client = config
+        .registry_client()
         .metrics(common.metrics.registry())
         .build()
-        .context("invalid registry URLs")?;
+        .context("cannot set up the registry client")?;
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
     let control = Control::new(Parts {
         policy: config.health.clone(),
@@ -181,6 +196,8 @@ fn build_control(
         settings: client.watch_settings(),
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
+        networks: config.upstream_networks.clone(),
+        tls,
         prober: Prober {
             timeout: config.probe_timeout,
             method: config.probe_method,
@@ -200,8 +217,15 @@ fn build_admin(
     discovery: DiscoveryStatus,
     reloader: Arc<Reloader>,
     common: &Common,
-) -> Arc<Admin> {
-    Arc::new(Admin {
+) -> anyhow::Result<Arc<Admin>> {
+    let tokens =
+        config.admin_token_file.as_deref().map(AdminTokens::load).transpose().map_err(anyhow::Error::msg)?;
+    if tokens.is_none() && !config.admin.ip().to_canonical().is_loopback() {
+        let address = config.admin;
+        warn!(%address, "any client that reaches the admin port can stop this balancer; set adminTokenFile");
+    }
+    Ok(Arc::new(Admin {
+        tokens,
         open: CancellationToken::new(),
         name: config.name.clone(),
         table: common.table.clone(),
@@ -213,7 +237,7 @@ fn build_admin(
         drain_grace: config.limits.drain_grace,
         draining: AtomicBool::new(false),
         replaced: CancellationToken::new(),
-    })
+    }))
 }
 
 fn worker_state(
@@ -232,7 +256,7 @@ fn worker_state(
         limits,
         reporter,
         metrics: common.metrics.clone(),
-        exposition: Exposition::new(move || for_metrics.exposition()),
+        exposition: Exposition::new(move || for_metrics.exposition()).with_public(admin.tokens.is_none()),
         debug_config: config.debug_config,
         age: Arc::new(move || discovery.age()),
         access: exporters.access_log(),

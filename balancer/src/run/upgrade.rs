@@ -19,12 +19,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use self::successor::Successor;
+use super::inherited;
 use super::listeners::ReloadGate;
-use super::supervisor::{self, PidFile};
+use super::pid_file::PidFile;
 use crate::admin::Admin;
 use crate::net::listeners::{ListenerSockets, Listeners};
 
-mod inherited;
 mod predecessor;
 mod protocol;
 mod successor;
@@ -90,6 +90,11 @@ impl Upgrader {
         }
     }
 
+    /// Whether this process was started for an upgrade, and has not taken over.
+    pub fn awaits_takeover(&self) -> bool {
+        self.parts.predecessor.is_some()
+    }
+
     /// Stops the new process of an upgrade in progress, if there is one.
     pub async fn cancel(&mut self) {
         if self.successor.is_some() {
@@ -123,7 +128,7 @@ impl Upgrader {
         // There is no await from here on, so a shutdown cannot interrupt the handover.
         let set_main_pid = |pid: u32| {
             pid_file.as_ref().map_or(Ok(()), |file| file.write(pid))?;
-            supervisor::notify(&format!("MAINPID={pid}"));
+            flux_runtime::systemd::notify(&format!("MAINPID={pid}"));
             anyhow::Ok(())
         };
         set_main_pid(pid)?;

@@ -4,7 +4,7 @@ use crate::pool::{Address, Endpoint, HealthStatus};
 /// Returns a table with a route to `leads_to`, and one endpoint per service, named after that service.
 fn table(leads_to: &str, services: &[&str]) -> Table {
     let pool = |name: &&str| -> (Arc<str>, Arc<Pool>) {
-        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
         let endpoint = Arc::new(Endpoint::new(1, name, name, address));
         let entry = Entry::new(endpoint, 100, HealthStatus::Up, String::new());
         ((*name).into(), Arc::new(Pool::new(1, vec![entry])))

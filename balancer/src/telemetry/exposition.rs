@@ -21,12 +21,23 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 pub struct Exposition {
     render: Arc<dyn Fn() -> String + Send + Sync>,
     cached: Arc<Mutex<Option<(Instant, Bytes)>>>,
+    is_public: bool,
 }
 
 impl Exposition {
     /// Creates an empty cache that calls `render` to fill itself.
     pub fn new(render: impl Fn() -> String + Send + Sync + 'static) -> Exposition {
-        Exposition { render: Arc::new(render), cached: Arc::default() }
+        Exposition { render: Arc::new(render), cached: Arc::default(), is_public: true }
+    }
+
+    /// Sets whether the data port serves the metrics. It does not if the admin API requires a token for them.
+    pub fn with_public(self, is_public: bool) -> Exposition {
+        Exposition { is_public, ..self }
+    }
+
+    /// Whether the data port serves the metrics.
+    pub fn is_public(&self) -> bool {
+        self.is_public
     }
 
     /// Returns the metrics in the Prometheus text format.

@@ -69,6 +69,7 @@ pub struct Metrics {
     backend_status: IntGaugeVec,
     backend_active: IntGaugeVec,
     endpoints: IntGaugeVec,
+    healthy_endpoints: IntGaugeVec,
     pool_revision: IntGauge,
     pool_age: Gauge,
     mirrored: IntCounterVec,
@@ -148,6 +149,7 @@ impl Metrics {
                 &BACKEND_LABELS,
             ),
             endpoints: gauges(r, "balancer_endpoints", "Endpoints by health state", &["state"]),
+            healthy_endpoints: gauges(r, "balancer_healthy_endpoints", "Endpoints that are up", &["service"]),
             pool_revision: gauge(
                 r,
                 "balancer_pool_revision",

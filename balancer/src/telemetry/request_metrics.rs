@@ -41,6 +41,16 @@ struct Attempt {
     started: Instant,
     /// Whether the attempt has been added to the endpoint's latency estimate.
     observed: Cell<bool>,
+    /// Whether the attempt has been counted among the endpoint's errors.
+    has_failed: Cell<bool>,
+}
+
+impl Attempt {
+    fn count_error(&self) {
+        if !self.has_failed.replace(true) {
+            self.in_flight.endpoint().record_error();
+        }
+    }
 }
 
 impl RequestMetrics {
@@ -85,7 +95,8 @@ impl RequestMetrics {
         let started = if self.has_waited { clock::refresh() } else { self.started };
         self.has_waited = true;
         self.attempts += 1;
-        self.attempt = Some(Attempt { in_flight, started, observed: Cell::new(false) });
+        self.attempt =
+            Some(Attempt { in_flight, started, observed: Cell::new(false), has_failed: Cell::new(false) });
     }
 
     /// Ends the current attempt, if any, and returns its slot.
@@ -99,6 +110,7 @@ impl RequestMetrics {
         let Some(attempt) = &self.attempt else { return };
         self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), failure, attempt.started));
         if failure != Failure::Reset {
+            attempt.count_error();
             self.observe_latency(attempt, Some(true));
         }
     }
@@ -107,7 +119,8 @@ impl RequestMetrics {
     pub fn response_received(&self, response: &Response) {
         let Some(attempt) = &self.attempt else { return };
         let endpoint = attempt.in_flight.endpoint();
-        self.worker.observe_upstream(endpoint, clock::refresh().duration_since(attempt.started));
+        let took = clock::refresh().duration_since(attempt.started);
+        self.worker.observe_upstream(endpoint, took);
         let status = match response.status {
             StatusCode::OK => grpc::overload_status(&response.fields).unwrap_or(response.status),
             status => status,
@@ -117,6 +130,10 @@ impl RequestMetrics {
             return self.report_failure(Failure::Gateway);
         }
         endpoint.record_response();
+        endpoint.record_response_time(took);
+        if status.is_server_error() {
+            attempt.count_error();
+        }
         let failed = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         self.observe_latency(attempt, Some(failed));
     }

@@ -11,11 +11,15 @@ use tokio_util::either::Either;
 use super::error::HeadError;
 use super::h2c;
 use super::retry::{Fault, is_idempotent};
+use super::tls::TlsSocket;
 use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::socket::Socket;
 
-/// A dedicated TCP connection, or an in-memory pipe to a stream of a shared HTTP/2 connection.
-pub type Transport = Either<Socket, DuplexStream>;
+/// An HTTP/1 connection, with or without TLS.
+pub type Http1Stream = Either<Socket, TlsSocket>;
+
+/// A dedicated connection, or an in-memory pipe to a stream of a shared HTTP/2 connection.
+pub type Transport = Either<Http1Stream, DuplexStream>;
 
 /// One connection for one request. Dropping it closes the connection.
 pub struct UpstreamConnection {

@@ -17,6 +17,12 @@ pub enum ConnectError {
     /// The balancer's host has run out of file descriptors or ports. This does not count against the endpoint.
     #[error("is unreachable because the balancer is out of resources: {0}")]
     Local(io::Error),
+    /// The TLS handshake or the verification failed. Clients see the message, so only health checks report the cause.
+    #[error("failed the TLS handshake")]
+    Tls,
+    /// No address of the endpoint is in `upstreamNetworks`.
+    #[error("is outside the allowed networks")]
+    Forbidden,
     /// Any other error.
     #[error("is unreachable: {0}")]
     Other(io::Error),

@@ -1,5 +1,5 @@
-//! Upstream HTTP/2 with prior knowledge (RFC 9113 §3.3), mainly for gRPC. Requests share a few connections per
-//! endpoint.
+//! Upstream HTTP/2 over TLS or with prior knowledge (RFC 9113 §3.3), mainly for gRPC. Requests share a few connections
+//! per endpoint.
 //!
 //! The forwarding code uses HTTP/1 for every endpoint. For an HTTP/2 endpoint it writes to an in-memory pipe. A task at
 //! the other end sends the request on a new stream and writes the response back as HTTP/1. Retries, timeouts,
@@ -23,23 +23,23 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+use balancer_http1::{BodyDecoder, BodyRanges, Framing, HeadScanner};
 use bytes::{Buf, Bytes, BytesMut};
+use h2::SendStream;
 use h2::client::{self, ResponseFuture, SendRequest};
-use h2::{RecvStream, SendStream};
-use http::header::{self, HeaderValue};
-use http::uri::PathAndQuery;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
+use http::uri::Scheme;
+use http::{Method, Request};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf};
 use tokio::sync::oneshot;
+use tokio_util::either::Either;
 use tracing::debug;
 
+use self::convert::{head, to_http2, write_response};
 use super::error::ConnectError;
 use super::retry::Fault;
-use crate::clock;
-use crate::{grpc, header_map};
-use balancer_http1::{BodyDecoder, BodyRanges, Framing, HeadScanner, chunk_header, write_status_line};
+use crate::{clock, dial, header_map};
+
+mod convert;
 
 /// Maximum concurrent requests per connection; an endpoint may allow fewer. Further requests open another connection.
 const STREAMS_MAX: usize = 100;
@@ -68,11 +68,6 @@ const PROBE_EVERY: Duration = Duration::from_secs(15);
 /// How long an endpoint may take to end its stream after a complete response, before the stream is reset.
 const END_STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Characters that must be percent-encoded in a path or query (RFC 3986 §3.3 and §3.4), but that clients send
-/// unencoded.
-const UNWISE: &AsciiSet =
-    &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
-
 /// The connections of one worker.
 pub struct Connections {
     pools: RefCell<HashMap<u64, Rc<H2Pool>>>,
@@ -89,10 +84,11 @@ struct H2Pool {
 }
 
 /// The future that performs a connection's I/O. `None` after the connection has ended.
-type Driver = Rc<RefCell<Option<client::Connection<TcpStream>>>>;
+type Driver = Rc<RefCell<Option<client::Connection<dial::Stream>>>>;
 
 struct Connection {
     sender: SendRequest<Bytes>,
+    scheme: Scheme,
     /// Also provides the endpoint's limit on concurrent streams.
     driver: Driver,
     /// Number of requests in flight.
@@ -130,7 +126,7 @@ impl Connections {
     pub async fn permit(
         &self,
         key: u64,
-        connect: impl Future<Output = Result<TcpStream, ConnectError>>,
+        connect: impl Future<Output = Result<dial::Stream, ConnectError>>,
     ) -> Result<StreamPermit, ConnectError> {
         let pool = self.pools.borrow_mut().entry(key).or_default().clone();
         let _connecting = pool.connecting.lock().await;
@@ -138,17 +134,21 @@ impl Connections {
             return Ok(permit);
         }
         let stream = connect.await?;
+        let scheme = if matches!(stream, Either::Left(_)) { Scheme::HTTP } else { Scheme::HTTPS };
         let (sender, driver) =
             self.handshake(stream).await.map_err(|e| ConnectError::Other(io::Error::other(e)))?;
         let (open, since, retired) = (Cell::new(0), Cell::new(clock::now()), Cell::new(false));
-        let connection = Rc::new(Connection { sender, driver, open, since, retired });
+        let connection = Rc::new(Connection { sender, scheme, driver, open, since, retired });
         pool.list.borrow_mut().push(connection.clone());
         Ok(connection.permit())
     }
 
     /// Performs the HTTP/2 handshake.
-    async fn handshake(&self, stream: TcpStream) -> Result<(SendRequest<Bytes>, Driver), h2::Error> {
-        let socket = socket2::SockRef::from(&stream);
+    async fn handshake(&self, stream: dial::Stream) -> Result<(SendRequest<Bytes>, Driver), h2::Error> {
+        let socket = socket2::SockRef::from(match &stream {
+            Either::Left(tcp) => tcp,
+            Either::Right(tls) => tls.get_ref().0,
+        });
         let keepalive = socket2::TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY);
         // If this fails, only timeouts detect a dead endpoint.
         let _ = socket.set_tcp_keepalive(&keepalive).and(socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT)));
@@ -292,7 +292,7 @@ async fn abandoned(end: oneshot::Receiver<()>) {
 async fn forward(pipe: DuplexStream, permit: &StreamPermit, fault_cell: &FaultCell) {
     let (read, out) = tokio::io::split(pipe);
     let mut reader = PipeReader { read, bytes: BytesMut::new(), body: BodyDecoder::new(Framing::Empty) };
-    let request = match reader.head().await {
+    let request = match reader.head(permit.0.scheme.clone()).await {
         Ok(request) => request,
         Err(fault) => return fault_cell.set(Some(fault)),
     };
@@ -352,7 +352,7 @@ struct PipeReader {
 
 impl PipeReader {
     /// Reads the head. Fails if the pipe closes or the request cannot be represented in HTTP/2.
-    async fn head(&mut self) -> Result<Request<()>, Fault> {
+    async fn head(&mut self, scheme: Scheme) -> Result<Request<()>, Fault> {
         let mut lines = HeadScanner::default();
         let place = loop {
             // No size limit is needed: the balancer wrote this head, and the client's head was already checked.
@@ -363,7 +363,8 @@ impl PipeReader {
                 return Err(Fault::Unsent);
             }
         };
-        let (request, framing) = to_http2(&self.bytes[place.clone()]).ok_or(Fault::InvalidForHttp2)?;
+        let (request, framing) =
+            to_http2(&self.bytes[place.clone()], scheme).ok_or(Fault::InvalidForHttp2)?;
         self.bytes.advance(place.end);
         self.body = BodyDecoder::new(framing);
         Ok(request)
@@ -417,93 +418,4 @@ async fn send_data_frames(stream: &mut SendStream<Bytes>, mut data: Bytes) -> bo
         }
     }
     true
-}
-
-/// Converts an HTTP/1 request head written by the balancer to HTTP/2.
-fn to_http2(head: &[u8]) -> Option<(Request<()>, Framing)> {
-    let (start, lines) = head.split_at(memchr::memchr(b'\n', head)? + 1);
-    let mut words = start.split(|&b| b == b' ');
-    let (method, path) = (words.next()?, std::str::from_utf8(words.next()?).ok()?);
-    let mut fields = header_map::parse(lines)?;
-    let host = fields.remove(header::HOST)?;
-    let framing = match (fields.remove(header::TRANSFER_ENCODING), fields.get(header::CONTENT_LENGTH)) {
-        (Some(_), _) => Framing::Chunked,
-        (None, Some(length)) => Framing::Length(length.to_str().ok()?.parse().ok()?),
-        (None, None) => Framing::Empty,
-    };
-    // HTTP/2 forbids connection-specific fields (RFC 9113 §8.2.2). The balancer writes only these two.
-    fields.remove(header::CONNECTION);
-    fields.remove(header::UPGRADE);
-    // The balancer accepts trailers, and gRPC servers reject requests without this header.
-    fields.insert(header::TE, HeaderValue::from_static("trailers"));
-    let uri = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target(path)?);
-    let request = Request::builder().version(Version::HTTP_2).method(method).uri(uri.build().ok()?);
-    let mut request = request.body(()).ok()?;
-    *request.headers_mut() = fields;
-    Some((request, framing))
-}
-
-/// Converts a path and query for HTTP/2. They are percent-encoded only if they are invalid as received.
-fn target(text: &str) -> Option<PathAndQuery> {
-    let encoded = || PathAndQuery::try_from(utf8_percent_encode(text, UNWISE).to_string());
-    PathAndQuery::try_from(text).or_else(|_| encoded()).ok()
-}
-
-/// Writes a response as HTTP/1. If the stream fails, the response is left incomplete.
-async fn write_response(
-    response: Response<RecvStream>,
-    head_only: bool,
-    mut out: WriteHalf<DuplexStream>,
-) -> io::Result<()> {
-    let (mut parts, mut body) = response.into_parts();
-    let is_bodiless = head_only || matches!(parts.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    if !is_bodiless && announces_trailers(&parts.headers) {
-        parts.headers.remove(header::CONTENT_LENGTH);
-    }
-    let is_delimited = is_bodiless || parts.headers.contains_key(header::CONTENT_LENGTH);
-    let is_chunked = !is_delimited && !body.is_end_stream();
-    let mut text = head(&parts);
-    text.extend_from_slice(match (is_delimited, is_chunked) {
-        (true, _) => b"",
-        (false, true) => b"transfer-encoding: chunked\r\n",
-        // A response that ends with its head, such as a gRPC error, must also do so for the client.
-        (false, false) => b"content-length: 0\r\n",
-    });
-    text.extend_from_slice(b"\r\n");
-    out.write_all(&text).await?;
-    while let Some(data) = body.data().await {
-        let data = data.map_err(io::Error::other)?;
-        if !data.is_empty() {
-            let mut room = [0; 18];
-            let chunk = is_chunked.then(|| chunk_header(data.len(), &mut room));
-            out.write_all(chunk.unwrap_or_default()).await?;
-            out.write_all(&data).await?;
-            out.write_all(if is_chunked { b"\r\n" } else { b"" }).await?;
-            body.flow_control().release_capacity(data.len()).map_err(io::Error::other)?;
-        }
-    }
-    let trailers = body.trailers().await.map_err(io::Error::other)?;
-    if is_chunked {
-        let mut end = b"0\r\n".to_vec();
-        trailers.iter().for_each(|trailers| header_map::write(trailers, &mut end));
-        end.extend_from_slice(b"\r\n");
-        out.write_all(&end).await?;
-    }
-    Ok(())
-}
-
-/// Whether a response announces trailers. HTTP/1 allows trailers only in chunked bodies, so the Content-Length is
-/// dropped, as for a request that announces trailers. h2 still enforces the declared length.
-fn announces_trailers(response: &HeaderMap) -> bool {
-    response.contains_key(header::TRAILER)
-        || response.get(header::CONTENT_TYPE).is_some_and(|kind| grpc::is_grpc_content_type(kind.as_bytes()))
-}
-
-/// Formats a response head as HTTP/1, without the framing header and final empty line. h2 has already rejected
-/// connection-specific fields.
-fn head(parts: &http::response::Parts) -> Vec<u8> {
-    let mut text = Vec::with_capacity(256);
-    write_status_line(&mut text, true, parts.status, b"");
-    header_map::write(&parts.headers, &mut text);
-    text
 }

@@ -16,17 +16,19 @@ use foldhash::fast::RandomState;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
+use tracing::debug;
 
-use super::connection::{Transport, UpstreamConnection};
+use super::connection::{Http1Stream, Transport, UpstreamConnection};
 use super::error::ConnectError;
 use super::h2c;
 use super::reuse::{self, Reuse, SentRequest, UNRETRYABLE_IDLE_MAX};
-use crate::clock;
+use super::tls::TlsSocket;
 use crate::config::Limits;
 use crate::net::buffer::{BufferPool, ReadBuffer, WriteBuffer};
 use crate::net::socket::{Socket, WriteBatch};
 use crate::pool::Endpoint;
 use crate::table::Table;
+use crate::{clock, dial};
 
 #[cfg(test)]
 mod tests;
@@ -43,7 +45,7 @@ const PEEK_AFTER_IDLE: Duration = Duration::from_secs(1);
 const PAUSED_MAX: usize = 64;
 
 struct IdleConnection {
-    stream: Socket,
+    stream: Http1Stream,
     since: Instant,
     /// How long it may stay idle.
     limit: Duration,
@@ -125,9 +127,9 @@ impl ConnectionPool {
             }
             let is_free =
                 if idle_for < PEEK_AFTER_IDLE && !pooled.is_paused { is_idle } else { is_idle_by_peek };
-            if idle_for < pooled.limit && is_free(&pooled.stream) {
-                if may_repeat {
-                    pooled.stream.batch_next();
+            if idle_for < pooled.limit && with_tcp(&pooled.stream, is_free) {
+                if may_repeat && let Either::Left(socket) = &mut pooled.stream {
+                    socket.batch_next();
                 }
                 let mut link = self.link(key, Either::Left(pooled.stream), true);
                 link.idle_limit = pooled.limit;
@@ -159,12 +161,16 @@ impl ConnectionPool {
     ) -> Result<UpstreamConnection, ConnectError> {
         let key = endpoint.key;
         if endpoint.protocol.is_http2() {
-            let permit = tokio::time::timeout(limit, self.shared.permit(key, tcp(endpoint, limit))).await;
+            let permit = tokio::time::timeout(limit, self.shared.permit(key, open(endpoint))).await;
             let permit = permit.map_err(|_| ConnectError::Timeout(limit))??;
             return Ok(self.stream(key, permit, false));
         }
-        let socket = Socket::new(tcp(endpoint, limit).await?, self.batch.clone());
-        Ok(self.link(key, Either::Left(socket), false))
+        let opened = tokio::time::timeout(limit, open(endpoint)).await;
+        let stream = match opened.map_err(|_| ConnectError::Timeout(limit))?? {
+            Either::Left(tcp) => Either::Left(Socket::new(tcp, self.batch.clone())),
+            Either::Right(tls) => Either::Right(TlsSocket(tls)),
+        };
+        Ok(self.link(key, Either::Left(stream), false))
     }
 
     /// Returns `link` to the pool if it is safe to reuse and the pool has room. Both `request` and `response` must be
@@ -193,10 +199,14 @@ impl ConnectionPool {
         if let Some(guard) = link.guard {
             return guard.end();
         }
-        let Either::Left(stream) = link.stream else { return };
+        let Either::Left(mut stream) = link.stream else { return };
+        let is_drained = match &mut stream {
+            Either::Left(socket) => socket.is_flushed(),
+            Either::Right(tls) => tls.is_drained(),
+        };
         let mut pooled = self.pooled.borrow_mut();
         let list = pooled.entry(link.key).or_default();
-        if list.len() < self.idle_max && stream.is_flushed() {
+        if list.len() < self.idle_max && is_drained {
             list.push(IdleConnection { stream, since: clock::now(), limit: link.idle_limit, is_paused });
         }
     }
@@ -207,7 +217,7 @@ impl ConnectionPool {
         let keys: HashSet<u64> = table.entries().map(|e| e.endpoint.key).collect();
         self.pooled.borrow_mut().retain(|key, pooled| {
             let known = keys.contains(key);
-            pooled.retain(|k| known && now.duration_since(k.since) < k.limit && is_idle(&k.stream));
+            pooled.retain(|k| known && now.duration_since(k.since) < k.limit && with_tcp(&k.stream, is_idle));
             !pooled.is_empty()
         });
         self.shared.sweep(&keys, now);
@@ -241,12 +251,16 @@ impl ConnectionPool {
     }
 }
 
-async fn tcp(endpoint: &Endpoint, limit: Duration) -> Result<TcpStream, ConnectError> {
-    let connected = tokio::time::timeout(limit, crate::dial::connect(endpoint, endpoint.address.port));
-    let stream = connected.await.map_err(|_| ConnectError::Timeout(limit))?.map_err(classify)?;
-    endpoint.record_connect();
+/// Opens a connection, including its TLS handshake. The caller sets the timeout.
+async fn open(endpoint: &Endpoint) -> Result<dial::Stream, ConnectError> {
+    let tcp = dial::connect(endpoint, endpoint.address.port).await.map_err(classify)?;
     // A failure to disable Nagle's algorithm only adds latency.
-    let _ = stream.set_nodelay(true);
+    let _ = tcp.set_nodelay(true);
+    let stream = dial::secure(endpoint, tcp, endpoint.protocol.is_http2()).await.map_err(|why| {
+        debug!(upstream = %endpoint.id, why, "a TLS handshake failed");
+        ConnectError::Tls
+    })?;
+    endpoint.record_connect();
     Ok(stream)
 }
 
@@ -261,15 +275,22 @@ fn pop_newest(list: &mut Vec<IdleConnection>) -> Option<IdleConnection> {
     Some(list.remove(index))
 }
 
+fn with_tcp(stream: &Http1Stream, test: impl FnOnce(&TcpStream) -> bool) -> bool {
+    match stream {
+        Either::Left(socket) => test(&socket.tcp()),
+        Either::Right(tls) => test(tls.tcp()),
+    }
+}
+
 /// Whether the connection is open and has no unsolicited data, which the next request would mistake for its response.
 /// Makes a system call only if the runtime has seen a readiness event.
-fn is_idle(stream: &Socket) -> bool {
-    matches!(stream.tcp().try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
+fn is_idle(tcp: &TcpStream) -> bool {
+    matches!(tcp.try_read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
 /// Like [`is_idle`], but always makes a system call, so it also detects events that the runtime has not seen yet.
-fn is_idle_by_peek(stream: &Socket) -> bool {
-    let peeked = SockRef::from(&*stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
+fn is_idle_by_peek(tcp: &TcpStream) -> bool {
+    let peeked = SockRef::from(tcp).peek(&mut [MaybeUninit::uninit()]);
     matches!(peeked, Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
@@ -280,6 +301,7 @@ fn classify(error: io::Error) -> ConnectError {
         _ if error.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code)) => {
             ConnectError::Local(error)
         }
+        _ if dial::is_forbidden(&error) => ConnectError::Forbidden,
         _ => ConnectError::Other(error),
     }
 }

@@ -15,11 +15,12 @@ fn matches(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<
         let target = document.pointer(pointer).ok_or_else(|| format!("{at}: no {name}"))?;
         return matches(document, target, value, at);
     }
-    const KNOWN: [&str; 9] = [
+    const KNOWN: [&str; 10] = [
         "type",
         "description",
         "enum",
         "minimum",
+        "maximum",
         "items",
         "properties",
         "required",
@@ -55,6 +56,9 @@ fn matches(document: &Value, schema: &Value, value: &Value, at: &str) -> Result<
     {
         return Err(format!("{at}: {number} is less than {least}"));
     }
+    if schema["maximum"].as_f64().zip(value.as_f64()).is_some_and(|(most, number)| number > most) {
+        return Err(format!("{at}: {value} is more than {}", schema["maximum"]));
+    }
     for (i, item) in value.as_array().into_iter().flatten().enumerate() {
         matches(document, &schema["items"], item, &format!("{at}[{i}]"))?;
     }
@@ -80,7 +84,7 @@ fn described<'a>(document: &'a Value, operation: &'a Value, status: &str) -> &'a
 }
 
 /// Asserts that a response matches the OpenAPI document.
-fn assert_documented(document: &Value, operation: &Value, answer: &TestResponse, what: &str) {
+pub fn assert_documented(document: &Value, operation: &Value, answer: &TestResponse, what: &str) {
     let content = &described(document, operation, &answer.status.to_string())["content"];
     let kind = answer.header("content-type");
     let essence = kind.split(';').next().unwrap_or_default();
@@ -223,6 +227,17 @@ async fn status_page_is_self_contained_and_runs_only_its_own_script() {
     for elsewhere in ["src=\"", "@import", "url(", "href=\"http", "style=\"", "onclick="] {
         assert!(!text.contains(elsewhere), "{elsewhere}");
     }
+    let (mut pending, mut seen) = (vec!["main.js".to_owned(), "style.css".to_owned()], Vec::new());
+    while let Some(name) = pending.pop() {
+        let file = client::get(lb.admin, &format!("/assets/{name}")).await.unwrap();
+        let text = file.text();
+        assert_eq!(file.status, 200, "{name}");
+        assert!(["innerHTML", "@import", "://"].iter().all(|word| !text.contains(word)), "{name}");
+        seen.push(name);
+        let imports = text.split(" from \"./").skip(1).filter_map(|rest| rest.split('"').next());
+        pending.extend(imports.map(str::to_owned).filter(|name| !seen.contains(name)));
+    }
+    assert!(seen.len() >= 8, "{seen:?}");
     let again = client::get(lb.admin, "/").await.unwrap();
     assert_ne!(again.header("content-security-policy"), policy, "a nonce is used once");
 }
@@ -381,4 +396,39 @@ async fn explain_reports_rate_limits_and_queues() {
     let why = "every endpoint is at its request limit; the request waits up to 1m in a queue of 9";
     assert_eq!((&full["outcome"], full["why"].as_str()), (&"full".into(), Some(&*format!("{why}{rate}"))));
     busy.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn overview_has_route_targets_and_the_errors_and_latency_of_endpoints() {
+    let routes = "
+routes:
+  - name: canary
+    match: { method: [GET, PUT], host: a.example, path: { regex: '/a/.*' }, headers: { x-beta: 1, x-api-key: hunter2 } }
+    split: [{ service: web, weight: 3 }, { service: next, weight: 1 }]
+  - { name: rest, service: web }
+";
+    let (_registry, _backends, lb) = system_with(1, routes).await;
+    assert_eq!(client::get(lb.http, "/slow?ms=50").await.unwrap().status, 200);
+    let failing = request(Method::GET, "/reply", &[("x-status", "500")], "");
+    assert_eq!(client::send(lb.http, failing).await.unwrap().status, 500);
+
+    let overview = client::get(lb.admin, "/v1/overview").await.unwrap().json();
+    let (endpoint, canary) = (&overview["endpoints"][0], &overview["routes"][0]);
+    assert_eq!((&endpoint["responses"], &endpoint["errors"]), (&2.into(), &1.into()), "{endpoint}");
+    assert!(endpoint["response_time_ms"].as_f64().unwrap() >= 50.0, "{endpoint}");
+    let conditions = [
+        "method GET or PUT",
+        "host a.example",
+        "path ~ /a/.*",
+        "header x-api-key (value hidden)",
+        "header x-beta = 1",
+    ];
+    assert_eq!(canary["conditions"], json!(conditions));
+    let target = |service: &str, percent: f64, count: u32| {
+        json!({"instances": format!("instances of {service}"), "percent": percent, "is_mirror": false,
+               "endpoints": count, "in_rotation": count})
+    };
+    assert_eq!(canary["targets"], json!([target("web", 75.0, 1), target("next", 25.0, 0)]));
+    assert_eq!(lb.metric("balancer_healthy_endpoints{service=\"web\"}").await, 1.0);
+    assert_eq!(lb.metric("balancer_healthy_endpoints{service=\"next\"}").await, 0.0);
 }

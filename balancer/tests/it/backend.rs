@@ -123,6 +123,11 @@ pub fn unique_address() -> SocketAddr {
     SocketAddr::from(([127, 128 | high, middle, low], 0))
 }
 
+/// Returns the handlers of a [`Backend`], for another server.
+pub fn handlers(id: &str, seen: Arc<BackendState>) -> Router {
+    router(Shared { id: id.to_owned(), seen })
+}
+
 fn router(shared: Shared) -> Router {
     let seen = shared.seen.clone();
     let routes = Router::new()

@@ -234,14 +234,14 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
 }
 
 /// Returns a unique loopback address with a free port.
-fn free_address() -> SocketAddr {
+pub fn free_address() -> SocketAddr {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
     socket.bind(unique_address()).expect("a free port");
     socket.local_addr().unwrap()
 }
 
-/// Returns a command that runs the balancer in `dir`, without inherited `BALANCER_*` variables.
+/// Returns a command that runs the balancer in `dir`, without inherited `BALANCER_*` and `REGISTRY_*` variables.
 pub fn command(dir: &Path) -> Command {
     wrapped_command(&[], dir)
 }
@@ -251,7 +251,9 @@ pub fn wrapped_command(through: &[&str], dir: &Path) -> Command {
     let words = [through, &[env!("CARGO_BIN_EXE_balancer")]].concat();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]);
-    let ours = std::env::vars().map(|(name, _)| name).filter(|name| name.starts_with("BALANCER_"));
+    let ours = std::env::vars()
+        .map(|(name, _)| name)
+        .filter(|name| name.starts_with("BALANCER_") || name.starts_with("REGISTRY_"));
     for name in ours {
         command.env_remove(name);
     }

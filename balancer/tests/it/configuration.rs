@@ -44,7 +44,10 @@ fn check_refuses_what_a_start_refuses() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("file"), "").unwrap();
     for (settings, cause) in [
-        ("serviceRegistryURL: https://127.0.0.1:1\nport: 0", "TLS"),
+        ("serviceRegistryURL: https://127.0.0.1:1\nregistryCaFile: file\nport: 0", "no certificate"),
+        ("registryTokenFile: missing\nport: 0", "missing"),
+        ("upstreamTls: { caFile: file }\nport: 0", "upstreamTls"),
+        ("adminTokenFile: file\nport: 0", "adminTokenFile"),
         ("name: ''\nport: 0", "name"),
         ("admin: 127.0.0.1:9\nport: 9", "overlaps"),
         ("accessLog: missing/access.log\nport: 0", "accessLog"),

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tokio_util::either::Either;
 
 use crate::backend::unique_address;
 use crate::balancer::eventually;
@@ -34,6 +35,9 @@ struct Inner {
     catalog: Mutex<Catalog>,
     changed: Notify,
     deploys: Deploys,
+    tls: Option<flux_tls::Server>,
+    /// The only valid token, if one is required.
+    token: Mutex<Option<String>>,
     /// The number of responses sent as another JSON server, or `None` while the server acts as a registry.
     foreign_responses: Mutex<Option<usize>>,
 }
@@ -49,6 +53,20 @@ struct Catalog {
 impl Registry {
     pub async fn start() -> Registry {
         Registry::on(unique_address(), Arc::default()).await
+    }
+
+    /// Starts a registry that speaks only TLS, on 127.0.0.1.
+    pub async fn with_tls(tls: flux_tls::Server) -> Registry {
+        Registry::on(
+            SocketAddr::from(([127, 0, 0, 1], 0)),
+            Arc::new(Inner { tls: Some(tls), ..Inner::default() }),
+        )
+        .await
+    }
+
+    /// Responds with 401 to requests that do not have this token.
+    pub fn require_token(&self, token: &str) {
+        *self.inner.token.lock().unwrap() = Some(token.to_owned());
     }
 
     async fn on(address: SocketAddr, inner: Arc<Inner>) -> Registry {
@@ -74,7 +92,7 @@ impl Registry {
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        format!("{}://{}", if self.inner.tls.is_some() { "https" } else { "http" }, self.address)
     }
 
     /// Stops the server. The returned value keeps the catalog.
@@ -173,14 +191,33 @@ async fn serve(listener: TcpListener, inner: Arc<Inner>) {
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         let inner = inner.clone();
-        let service = service_fn(move |request| answer(inner.clone(), request));
-        let connection =
-            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-        connections.spawn(async move { drop(connection.await) });
+        connections.spawn(async move {
+            let stream = match &inner.tls {
+                Some(tls) => Either::Right(tls.accept(stream).await.ok()?),
+                None => Either::Left(stream),
+            };
+            let service = service_fn(move |request| answer(inner.clone(), request));
+            hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service)
+                .await
+                .ok()
+        });
     }
 }
 
 async fn answer(inner: Arc<Inner>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+    let expected = inner.token.lock().unwrap().as_ref().map(|token| format!("Bearer {token}"));
+    if expected
+        .is_some_and(|expected| request.headers().get("authorization").is_none_or(|given| *given != expected))
+    {
+        let mut response =
+            json_of(&json!({"status": 401, "code": "UNAUTHENTICATED", "detail": "unknown token"}));
+        *response.status_mut() = http::StatusCode::UNAUTHORIZED;
+        response
+            .headers_mut()
+            .insert("content-type", http::HeaderValue::from_static("application/problem+json"));
+        return Ok(response);
+    }
     if inner.deploys.serves(request.uri().path()) {
         let mut body = inner.deploys.answer(request).await;
         body["header"] = inner.catalog.lock().unwrap().header();

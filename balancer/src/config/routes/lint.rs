@@ -28,7 +28,7 @@ pub fn warnings(route: &RouteFile) -> Vec<Problem> {
     for names in edits.filter_map(|edits| edits.remove.as_ref()) {
         let message =
             |name: &String| format!("remove: {name:?} is one literal header name; list each header");
-        add(&mut found, names, names.value.0.iter().filter(|name| name.contains('*')).map(message));
+        add(&mut found, names, names.value.iter().filter(|name| name.contains('*')).map(message));
     }
     found
 }
@@ -40,12 +40,12 @@ fn add<T>(found: &mut Vec<Problem>, of: &Spanned<T>, messages: impl Iterator<Ite
 fn conditions(rules: &MatchFile) -> Vec<Problem> {
     let mut found = Vec::new();
     if let Some(paths) = &rules.path {
-        add(&mut found, paths, paths.value.0.iter().filter_map(path));
+        add(&mut found, paths, paths.value.iter().filter_map(path));
     }
     if let Some(hosts) = &rules.host {
         let message =
             |host: &String| format!("host {host:?} matches nothing; write \"*{host}\" for its subdomains");
-        add(&mut found, hosts, hosts.value.0.iter().filter(|host| host.starts_with('.')).map(message));
+        add(&mut found, hosts, hosts.value.iter().filter(|host| host.starts_with('.')).map(message));
     }
     if let Some(methods) = &rules.method {
         let is_pattern =
@@ -55,7 +55,7 @@ fn conditions(rules: &MatchFile) -> Vec<Problem> {
                 "method {method:?} is matched literally; write a list such as [GET, POST], or omit the key"
             )
         };
-        add(&mut found, methods, methods.value.0.iter().filter(is_pattern).map(message));
+        add(&mut found, methods, methods.value.iter().filter(is_pattern).map(message));
     }
     for values in rules.headers.iter().chain(&rules.query) {
         add(&mut found, values, values.value.iter().filter_map(|(name, rule)| value(name, rule)));

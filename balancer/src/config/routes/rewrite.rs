@@ -149,7 +149,7 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
         for (name, value) in &fields.value {
             let known = changeable(fields, name)?;
             let good =
-                HeaderValue::from_str(&value.0).ok().filter(|v| v.as_bytes().trim_ascii() == v.as_bytes());
+                HeaderValue::from_str(value).ok().filter(|v| v.as_bytes().trim_ascii() == v.as_bytes());
             if good.is_none() {
                 return fail(
                     fields.referenced,
@@ -159,13 +159,13 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
                 );
             }
             match sets {
-                true => edits.set(known.as_str(), &value.0),
-                false => edits.add(known.as_str(), &value.0),
+                true => edits.set(known.as_str(), value),
+                false => edits.add(known.as_str(), value),
             }
         }
     }
     if let Some(names) = &file.remove {
-        for name in &names.value.0 {
+        for name in &names.value {
             edits.remove(changeable(names, name)?.as_str());
         }
     }

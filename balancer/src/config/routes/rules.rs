@@ -11,17 +11,17 @@ use crate::route::rules::{Host, PathRule, Rules, ValueRule};
 pub fn compile(file: &MatchFile) -> Result<Rules, ConfigError> {
     let mut rules = Rules::default();
     if let Some(hosts) = &file.host {
-        for text in non_empty(hosts, &hosts.value.0)? {
+        for text in non_empty(hosts, &hosts.value)? {
             rules.hosts.push(at(hosts, Host::configured(text).map_err(|e| format!("host {text:?}: {e}")))?);
         }
     }
     if let Some(paths) = &file.path {
-        for path in non_empty(paths, &paths.value.0)? {
+        for path in non_empty(paths, &paths.value)? {
             rules.paths.push(at(paths, path_rule(path))?);
         }
     }
     if let Some(methods) = &file.method {
-        for text in non_empty(methods, &methods.value.0)? {
+        for text in non_empty(methods, &methods.value)? {
             rules.methods.push(at(methods, method(text))?);
         }
     }

@@ -17,7 +17,7 @@ pub fn pattern(rules: &Rules) -> String {
         PathRule::Exact(path) => path.clone(),
         PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
         PathRule::Prefix(path) => path.clone(),
-        PathRule::Regex(regex) => format!("~{}", source(regex.as_str())),
+        PathRule::Regex(regex) => format!("~{}", regex.source()),
     });
     let mut whole = format!("{host}{path}");
     while whole.len() > NAME_BYTES_MAX {
@@ -26,18 +26,13 @@ pub fn pattern(rules: &Rules) -> String {
     whole
 }
 
-/// Returns a regex as it was configured, without the added anchors.
-fn source(compiled: &str) -> &str {
-    compiled.strip_prefix(r"\A(?:").and_then(|rest| rest.strip_suffix(r")\z")).unwrap_or(compiled)
-}
-
 /// Returns a one-line summary of a route.
 pub fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
     let mut conditions: Vec<String> = rules.methods.iter().map(Method::to_string).collect();
     let value = |name: &str, rule: &ValueRule| match rule {
         ValueRule::Present => name.to_owned(),
         ValueRule::Exact(text) => format!("{name}={text}"),
-        ValueRule::Regex(regex) => format!("{name}~{}", source(regex.as_str())),
+        ValueRule::Regex(regex) => format!("{name}~{}", regex.source()),
     };
     conditions.extend(
         rules.hosts.iter().map(|host| pattern(&Rules { hosts: vec![host.clone()], ..Rules::default() })),

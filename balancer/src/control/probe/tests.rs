@@ -28,6 +28,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         incarnation: 1,
         probe_host: String::new(),
         probe_port: String::new(),
+        probe_scheme: String::new(),
         ttl_ms: None,
     };
     let mut state = State::new(Policy::default());

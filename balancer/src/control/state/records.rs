@@ -1,4 +1,4 @@
-//! Adds, updates and removes the endpoints of a [`State`] as records, routes and host addresses change.
+//! Adds, updates and removes the endpoints of a [`State`] as records, routes, host addresses and TLS files change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::control::endpoint_state::{EndpointState, Superseded, Verdict};
 use crate::control::occupancy::{self, Place};
 use crate::control::record::{InstanceStatus, Record};
 use crate::control::sessions::{self, KeptSessions};
-use crate::pool::{Address, Endpoint, Protocol};
+use crate::pool::{Address, Endpoint, Protocol, TlsTarget};
 use crate::route::Routes;
 
 impl State {
@@ -36,16 +36,44 @@ impl State {
     pub fn addresses_changed(&mut self, name: &str, is_move: bool, now: Instant) {
         for id in self.occupancy.on_host(name).cloned().collect::<Vec<_>>() {
             if is_move {
-                let Some(mut member) = self.endpoints.remove(&id) else { continue };
-                let (endpoint, _) = self.new_endpoint(&member.record);
-                self.obstacles.retire(member.replace_endpoint(endpoint));
-                self.endpoints.insert(member);
+                self.reconnect(&id);
             } else if matches!(self.endpoints.by_id()[&id].verdict, Verdict::Up | Verdict::Unproven) {
                 continue;
             }
             self.endpoints.change(&id, |member| member.recheck(now));
             self.touch(&id);
         }
+    }
+
+    /// Reads the TLS files that have changed. The endpoints that use them get new connections and a health check.
+    pub fn reload_tls(&mut self, now: Instant) {
+        if !self.tls.reload() {
+            return;
+        }
+        let is_outdated = |member: &&EndpointState| {
+            let endpoint = &member.endpoint;
+            endpoint.address.is_tls && self.tls.is_outdated(&endpoint.service, endpoint.tls.as_deref())
+        };
+        let outdated = self.endpoints.by_id().values().filter(is_outdated);
+        for id in outdated.map(|member| member.record.id.clone()).collect::<Vec<_>>() {
+            if self.endpoints.by_id()[&id].unusable.is_some() {
+                self.recreate(&id, now);
+                self.occupancy.insert(&self.endpoints.by_id()[&id]);
+                self.settle(&id, now);
+                continue;
+            }
+            self.reconnect(&id);
+            self.endpoints.change(&id, |member| (member.probe_due, member.probe_running) = (now, None));
+            self.touch(&id);
+        }
+    }
+
+    /// Replaces the endpoint of `id` and keeps its health, so that new requests use new connections.
+    fn reconnect(&mut self, id: &str) {
+        let Some(mut member) = self.endpoints.remove(id) else { return };
+        let (endpoint, _) = self.new_endpoint(&member.record);
+        self.obstacles.retire(member.replace_endpoint(endpoint));
+        self.endpoints.insert(member);
     }
 
     pub(super) fn reset(&mut self, records: Vec<Record>, now: Instant) {
@@ -183,22 +211,35 @@ impl State {
         EndpointState::new(endpoint, record, unusable, &self.policy, now)
     }
 
-    /// Creates an endpoint with a new key. Also returns the reason why the URL is invalid, if it is.
+    /// Creates an endpoint with a new key. Also returns the reason why its URL cannot be used, if there is one.
     fn new_endpoint(&mut self, record: &Record) -> (Endpoint, Option<String>) {
-        let (host, address, unusable) = match Address::parse(&record.url) {
-            Ok(address) => (self.hosts.get(&address.host), address, None),
-            Err(error) => (
-                None,
-                Address { host: String::new(), port: 0, base_path: String::new() },
-                Some(error.to_string()),
-            ),
+        let parsed = Address::parse(&record.url);
+        let checked = match &parsed {
+            Ok(address) => self.check(&record.service, address),
+            Err(error) => Err(error.to_string()),
+        };
+        let address = parsed.unwrap_or_default();
+        let (host, tls, unusable) = match checked {
+            Ok(tls) => (self.hosts.get(&address.host), tls, None),
+            Err(why) => (None, None, Some(why)),
         };
         let endpoint = Endpoint::new(self.next_key, &record.id, &record.service, address)
             .with_host(host)
+            .with_networks(self.networks.clone())
+            .with_tls(tls)
             .with_protocol(self.protocol(record))
             .with_queue(self.pending_queue.clone());
         self.next_key += 1;
         (endpoint, unusable)
+    }
+
+    /// Returns the TLS target of an `https` address. Fails if the host is a forbidden IP address, or cannot be verified.
+    /// The addresses of a host name are checked with each connection.
+    fn check(&mut self, service: &str, address: &Address) -> Result<Option<TlsTarget>, String> {
+        if let Ok(ip) = address.host.parse() {
+            self.networks.check(ip).map_err(|error| error.to_string())?;
+        }
+        address.is_tls.then(|| self.tls.target(service, &address.host)).transpose()
     }
 
     /// Returns the instance's own protocol, or else the one configured for its service.

@@ -58,6 +58,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         incarnation: 1,
         probe_host: String::new(),
         probe_port: String::new(),
+        probe_scheme: String::new(),
         ttl_ms: None,
     }
 }
@@ -666,7 +667,7 @@ fn new_url_replaces_endpoint_and_new_incarnation_is_probed() {
         200 reborn a
         201 ok a
         400 put a http://a:81
-        401 put a https://a:81
+        401 put a ftp://a:81
         ",
         expect![[r#"
             0 put a                  | a=unproven; probe a
@@ -674,7 +675,7 @@ fn new_url_replaces_endpoint_and_new_incarnation_is_probed() {
             200 reborn a             | a=up; probe a
             201 ok a                 | a=up
             400 put a http://a:81    | a=unproven; probe a
-            401 put a https://a:81   | a=unusable"#]],
+            401 put a ftp://a:81     | a=unusable"#]],
     );
 }
 

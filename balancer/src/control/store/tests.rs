@@ -22,6 +22,7 @@ fn record() -> Record {
         incarnation: 9,
         probe_host: String::new(),
         probe_port: String::new(),
+        probe_scheme: String::new(),
         ttl_ms: None,
     }
 }

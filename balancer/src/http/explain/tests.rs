@@ -12,7 +12,7 @@ use crate::route::{Limits, Routes};
 /// Builds a table with one route for a balancer in zone `a`. Endpoints are `(id, zone, health)`, sorted by ID.
 fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthStatus)]) -> Table {
     let entries = endpoints.iter().zip(0..).map(|(&(id, zone, health), key)| {
-        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
         let endpoint = Arc::new(Endpoint::new(key, id, "web", address));
         Entry { zone: zone.into(), ..Entry::new(endpoint, 100, health, "its reason".into()) }
     });

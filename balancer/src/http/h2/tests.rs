@@ -267,7 +267,7 @@ const GET_ROOT: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
 /// The only endpoint is busy, so the request stays queued until the connection closes.
 #[tokio::test(start_paused = true)]
 async fn unanswered_ping_closes_connection_and_cancels_request() {
-    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+    let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
     let endpoint = Arc::new(Endpoint::new(1, "busy", "web", address));
     let _held = endpoint.begin();
     let entry = Entry::new(endpoint, 100, HealthStatus::Up, String::new());

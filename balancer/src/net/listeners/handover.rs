@@ -3,6 +3,9 @@
 //! The kernel resets the connections that are queued on a socket when its last descriptor closes. The new process
 //! therefore keeps every socket of a listener, even if it has fewer workers. While two processes share a socket, neither
 //! may block new connections on it when it stops.
+//!
+//! Sockets from systemd arrive the same way. systemd keeps them open across restarts, so they always count as shared. Each
+//! listener has only one, and all workers accept from it.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -25,6 +28,9 @@ pub struct ListenerSockets<Fd> {
     pub address: SocketAddr,
     /// Whether the sockets leave IPv4 to another listener.
     pub ipv6_only: bool,
+    /// Whether systemd holds the socket. If so, all descriptors refer to it.
+    #[serde(default)]
+    pub is_activated: bool,
     /// The sockets.
     pub fds: Vec<Fd>,
 }
@@ -32,9 +38,9 @@ pub struct ListenerSockets<Fd> {
 impl<Fd> ListenerSockets<Fd> {
     /// Converts the descriptors to another type.
     pub fn try_map<T>(&self, convert: impl FnMut(&Fd) -> io::Result<T>) -> io::Result<ListenerSockets<T>> {
-        let ListenerSockets { configured, address, ipv6_only, .. } = *self;
+        let ListenerSockets { configured, address, ipv6_only, is_activated, .. } = *self;
         let fds = self.fds.iter().map(convert).collect::<io::Result<_>>()?;
-        Ok(ListenerSockets { configured, address, ipv6_only, fds })
+        Ok(ListenerSockets { configured, address, ipv6_only, is_activated, fds })
     }
 
     /// Whether the sockets can serve the configured address `wanted`.
@@ -54,10 +60,16 @@ pub(super) struct SocketSet {
     /// A second descriptor of each socket, for the control thread. It closes together with the worker's.
     duplicates: Vec<Weak<OwnedFd>>,
     is_shared: AtomicBool,
+    /// See [`ListenerSockets::is_activated`].
+    pub(super) is_activated: bool,
 }
 
 impl SocketSet {
-    pub(super) fn new(sockets: Vec<TcpListener>, workers: usize) -> io::Result<SocketSet> {
+    pub(super) fn new(
+        sockets: Vec<TcpListener>,
+        workers: usize,
+        is_activated: bool,
+    ) -> io::Result<SocketSet> {
         let (mut unclaimed, mut duplicates) = (Vec::new(), Vec::new());
         for socket in sockets {
             let duplicate = Arc::new(socket.as_fd().try_clone_to_owned()?);
@@ -69,6 +81,7 @@ impl SocketSet {
             unclaimed: Mutex::new(unclaimed),
             duplicates,
             is_shared: AtomicBool::new(false),
+            is_activated,
         })
     }
 
@@ -78,9 +91,9 @@ impl SocketSet {
         unclaimed.iter_mut().skip(worker).step_by(self.workers.max(1)).filter_map(Option::take).collect()
     }
 
-    /// Whether another process accepts connections on these sockets.
+    /// Whether another process accepts connections on these sockets, or will after a restart.
     pub(super) fn is_shared(&self) -> bool {
-        self.is_shared.load(Ordering::SeqCst)
+        self.is_activated || self.is_shared.load(Ordering::SeqCst)
     }
 
     fn set_shared(&self, is_shared: bool) {
@@ -100,6 +113,7 @@ impl Listeners {
             configured: listener.configured,
             address: listener.address,
             ipv6_only: listener.ipv6_only,
+            is_activated: listener.sockets.is_activated,
             fds: listener.sockets.open_sockets().collect(),
         };
         self.bound_listeners.borrow().iter().map(export).collect()
@@ -131,13 +145,18 @@ impl Listeners {
         let changed = self.change(wanted);
         let remaining = replace(None).unwrap_or_default();
         changed?;
+        if let Some(held) = remaining.iter().find(|old| old.is_activated && !old.fds.is_empty()) {
+            return Err(ListenError::Activated(held.address));
+        }
         self.bound_listeners.borrow().iter().for_each(|listener| listener.sockets.set_shared(true));
         Ok((0..remaining.len()).filter(|&at| remaining[at].fds.is_empty()).collect())
     }
 
     /// Makes the additional sockets listen.
     pub fn listen(&self) -> Result<(), ListenError> {
-        for listener in self.bound_listeners.borrow().iter() {
+        // A socket from systemd keeps the backlog of its unit.
+        for listener in self.bound_listeners.borrow().iter().filter(|listener| !listener.sockets.is_activated)
+        {
             let listening =
                 listener.sockets.open_sockets().try_for_each(|fd| SockRef::from(&fd).listen(BACKLOG));
             listening.map_err(|error| ListenError::Address(listener.address, error))?;
@@ -148,6 +167,12 @@ impl Listeners {
     /// Records that the old process has stopped accepting.
     pub fn claim(&self) {
         self.bound_listeners.borrow().iter().for_each(|listener| listener.sockets.set_shared(false));
+    }
+
+    /// Whether [`Listeners::adopt`] will return a socket from systemd for `wanted`.
+    pub(super) fn inherits_activated(&self, wanted: SocketAddr) -> bool {
+        let inherited = self.inherited.lock().unwrap_or_else(PoisonError::into_inner);
+        inherited.iter().flatten().any(|old| old.is_activated && old.serves(wanted))
     }
 
     /// Returns the bound address and the sockets for `wanted`, or `None` outside [`Listeners::inherit`].
@@ -169,6 +194,11 @@ fn adopt(
     is_ours: bool,
     mut ipv6_only: bool,
 ) -> io::Result<(SocketAddr, Vec<TcpListener>)> {
+    if let Some(old) = inherited.iter_mut().find(|old| old.is_activated && old.serves(wanted)) {
+        let fds = std::mem::take(&mut old.fds);
+        let sockets = (0..workers).map(|_| fds[0].try_clone().map(TcpListener::from));
+        return Ok((old.address, sockets.collect::<io::Result<_>>()?));
+    }
     if wanted.port() != 0 && !is_ours && !inherited.iter().any(|old| overlap(old.address, wanted)) {
         // Probe for unrelated processes.
         drop(bound(wanted, false, ipv6_only)?);

@@ -86,7 +86,7 @@ fn ordinary_variations_of_the_files_are_accepted() {
     let [cert, key, other] =
         [&a.cert, &a.key, &other.cert].map(|path| std::fs::read_to_string(path).unwrap());
     let want = der(&Names::load(std::slice::from_ref(&a)).unwrap(), None);
-    let der_key = pem::private_key(&a.key).unwrap().secret_der().to_vec();
+    let der_key = flux_tls::pem::private_key(&a.key).unwrap().secret_der().to_vec();
     let variations: [fn(&str) -> Vec<u8>; 7] = [
         |pem| format!("\u{feff}{pem}").into(),
         |pem| pem.replace('\n', "\r\n").into(),

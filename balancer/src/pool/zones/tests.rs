@@ -7,7 +7,7 @@ use proptest::prelude::*;
 /// Returns the share of traffic that stays in the local zone `a`, for endpoints given as zone, health and weight.
 fn local_share(endpoints: &[(&str, HealthStatus, u32)]) -> f64 {
     let entries = endpoints.iter().enumerate().map(|(i, &(zone, health, weight))| {
-        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
         let endpoint = Arc::new(Endpoint::new(i as u64, &format!("{i:03}"), "web", address));
         Entry { zone: zone.into(), ..Entry::new(endpoint, weight, health, String::new()) }
     });
@@ -43,7 +43,7 @@ fn traffic_spills_over_in_proportion_to_failures() {
 #[test]
 fn other_zones_are_on_standby() {
     let entry = |i: u64, zone: &str| {
-        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new() };
+        let address = Address { host: "127.0.0.1".into(), port: 80, base_path: String::new(), is_tls: false };
         let endpoint = Arc::new(Endpoint::new(i, &format!("{i}"), "web", address));
         Entry { zone: zone.into(), ..Entry::new(endpoint, 100, HealthStatus::Up, String::new()) }
     };

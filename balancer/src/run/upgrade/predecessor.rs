@@ -8,11 +8,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::inherited;
 use super::protocol::{GO, OFFER_VARIABLE, Offer, Ready};
 use crate::admin::Admin;
 use crate::net::listeners::{ListenerSockets, Listeners};
 use crate::pool::HealthStatus;
+use crate::run::inherited;
 
 /// How long to wait for the first health checks. It exceeds their default timeout, and clients do not wait meanwhile.
 const PROBES_TIMEOUT: Duration = Duration::from_secs(3);

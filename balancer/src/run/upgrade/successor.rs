@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::protocol::{GO, OFFER_VARIABLE, Offer, Ready};
 use crate::net::listeners::ListenerSockets;
+use crate::run::activation;
 
 /// The time between SIGTERM and SIGKILL for a new process that is no longer wanted. It has no requests to finish.
 const STOP_GRACE: Duration = Duration::from_secs(3);
@@ -59,6 +60,13 @@ impl Successor {
         };
         let (mut command, mut args) = (Command::new(program), std::env::args_os());
         command.arg0(args.next().unwrap_or_default()).args(args);
+        for name in activation::VARIABLES {
+            command.env_remove(name);
+        }
+        if flux_runtime::systemd::watchdog_interval().is_some() {
+            // It names this process. Without it, the new process takes over the watchdog.
+            command.env_remove("WATCHDOG_PID");
+        }
         let child = command.env(OFFER_VARIABLE, serde_json::to_string(&offer)?).spawn()?;
         Ok(Successor { pid: child.id().expect("the child has not been reaped yet"), child, channel })
     }

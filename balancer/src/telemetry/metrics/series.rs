@@ -27,6 +27,8 @@ pub struct Series {
     services: Services,
     /// The routes of that table, or `None` before the first table.
     routes: Option<Arc<Routes>>,
+    /// The labels of `balancer_healthy_endpoints` at the last scrape.
+    counted_services: Vec<Arc<str>>,
     /// The totals of removed series.
     gone: Traffic,
 }
@@ -156,7 +158,8 @@ impl Metrics {
             self.endpoints.with_label_values(&[health.name()]).set(count as i64);
         }
         self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
-        let series = self.series();
+        let mut series = self.series();
+        self.count_healthy(&mut series, table);
         // `table` may already be outdated. Do not recreate the series of a backend that a newer table removed.
         let is_tracked = |e: &&Entry| {
             let known = series.backends.get(&*e.endpoint.id);
@@ -175,6 +178,26 @@ impl Metrics {
             tracing::warn!(%error, "cannot render metrics");
         }
         out
+    }
+
+    /// Sets `balancer_healthy_endpoints` for each service that has endpoints or that a route names.
+    fn count_healthy(&self, series: &mut Series, table: &Table) {
+        let named = table.routes.selectors().iter().filter_map(|selector| selector.service.clone());
+        let mut counts: HashMap<Arc<str>, usize> = named.map(|service| (service, 0)).collect();
+        for (service, pool) in table.services.iter() {
+            counts.insert(
+                service.clone(),
+                pool.entries().iter().filter(|e| e.health == HealthStatus::Up).count(),
+            );
+        }
+        for gone in series.counted_services.iter().filter(|service| !counts.contains_key(*service)) {
+            // This fails only if the series is already absent.
+            let _ = self.healthy_endpoints.remove_label_values(&[&**gone]);
+        }
+        for (service, count) in &counts {
+            self.healthy_endpoints.with_label_values(&[&**service]).set(*count as i64);
+        }
+        series.counted_services = counts.into_keys().collect();
     }
 
     /// Returns the totals of all requests since startup.

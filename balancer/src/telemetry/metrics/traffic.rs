@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use prometheus::proto::{Metric, MetricFamily};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Requests completed since startup, including those of removed backends.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct Traffic {
     /// The total count.
     pub requests: u64,
@@ -19,7 +20,7 @@ pub struct Traffic {
 }
 
 /// Requests of one route.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct RouteTraffic {
     /// The total count.
     pub requests: u64,
@@ -28,7 +29,7 @@ pub struct RouteTraffic {
 }
 
 /// A bucket of a cumulative histogram.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Bucket {
     /// The inclusive upper bound.
     pub le_seconds: f64,

@@ -40,7 +40,9 @@ async fn non_retryable_request_is_not_batched() {
         for may_repeat in [true, false] {
             let mut link = upstreams.take(1, may_repeat).unwrap();
             link.stream.write_u8(1).await.unwrap();
-            assert!(matches!(&link.stream, Either::Left(socket) if socket.is_queued() == may_repeat));
+            assert!(
+                matches!(&link.stream, Either::Left(Either::Left(socket)) if socket.is_queued() == may_repeat)
+            );
             link.stream.flush().await.unwrap();
             upstreams.give_back(link);
         }

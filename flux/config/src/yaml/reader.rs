@@ -12,7 +12,7 @@ use super::problem::Problem;
 use super::tree::{Entry, Node, Value};
 use super::{Policy, scalar, syntax};
 
-const NO_VARIABLES: &str = "environment variables are expanded only in stickySecret";
+const NO_VARIABLES: &str = "environment variables are expanded only in stickySecret and registryToken";
 
 /// Deserializes `root`. Returns the value and the warnings, in the order of the file.
 pub fn read<T: DeserializeOwned>(root: &Node, policy: Policy) -> Result<(T, Vec<Problem>), Problem> {

@@ -67,8 +67,8 @@ fn instance_is_not_ready_until_its_own_incarnation_passes_a_probe() {
     assert_eq!(r.after("1000 reborn a"), "a not ready: waiting for a health check");
     assert_eq!(r.after("1001 ok a"), "");
     assert_eq!(
-        r.after("1002 put a https://a"),
-        "a not ready: scheme \"https\" is not supported, only http is"
+        r.after("1002 put a ftp://a"),
+        "a not ready: scheme \"ftp\" is not supported, only http and https are"
     );
 }
 

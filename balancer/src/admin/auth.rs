@@ -1,0 +1,34 @@
+//! Requires a bearer token (RFC 6750) if `adminTokenFile` is set.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+
+use super::problem::Problem;
+use super::state::Admin;
+
+/// The detail of the problem for a request without a token.
+pub const MISSING: &str =
+    "this operation needs a token from the balancer's adminTokenFile; send Authorization: Bearer TOKEN";
+
+/// Middleware that responds with 401 unless the request has a valid token or none is required.
+pub async fn require_token(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Response {
+    let Some(tokens) = &admin.tokens else { return next.run(request).await };
+    let value = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
+    let parts = value.and_then(|value| value.split_at_checked("Bearer ".len()));
+    let token = parts
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
+        .map(|(_, token)| token.trim_ascii());
+    let (challenge, detail) = match token.map(|token| tokens.accepts(token)) {
+        Some(true) => return next.run(request).await,
+        Some(false) => (
+            r#"Bearer error="invalid_token""#,
+            "the token is not valid; use one from the balancer's adminTokenFile",
+        ),
+        None => ("Bearer", MISSING),
+    };
+    ([(WWW_AUTHENTICATE, challenge)], Problem::unauthenticated(detail.to_owned())).into_response()
+}

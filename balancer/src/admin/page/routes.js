@@ -1,0 +1,59 @@
+// The table of routes.
+
+import { byId, decimal, element, emptyRow, fillRow, integer, span, syncChildren } from "./dom.js";
+import { perSecond } from "./traffic.js";
+
+/** @typedef {import("./api.js").Route} Route */
+
+/** The name of the built-in route for requests that match no other. */
+const NO_ROUTE = "none";
+
+/**
+ * Whether a route forwards requests and has nowhere to send them.
+ * @param {Route} route
+ */
+export const hasNoEndpoint = (route) =>
+  route.targets.length > 0 && !route.targets.some((target) => !target.is_mirror && target.percent > 0 && target.in_rotation > 0);
+
+/** @param {Route} route */
+function targetLines(route) {
+  if (route.targets.length === 0) return [span(route.takes.replace("no backend: ", ""), "dim")];
+  return route.targets.map((target) => {
+    const percent = `${Number(target.percent.toPrecision(3))} %`;
+    const share = target.is_mirror ? `${percent} copied to ` : target.percent < 100 ? `${percent} to ` : "";
+    const line = span(share + target.instances);
+    if (target.in_rotation > 0 || target.percent === 0) {
+      line.append(span(`${integer(target.in_rotation)} of ${integer(target.endpoints)} in rotation`, "why"));
+    } else {
+      const severity = hasNoEndpoint(route) && !target.is_mirror ? "bad" : "warn";
+      line.append(span(target.endpoints ? "none in rotation" : "no endpoints", `pill ${severity}`));
+    }
+    return line;
+  });
+}
+
+/** @param {Route} route */
+function matchLines(route) {
+  if (route.conditions.length) return route.conditions.map((condition) => span(condition));
+  return [span(route.name === NO_ROUTE ? "any other request" : "every request", "dim")];
+}
+
+/** @param {import("./api.js").Overview} overview */
+export function showRoutes(overview) {
+  const byName = new Map(overview.routes.map((route) => [route.name, route]));
+  // The built-in route is listed only once it has had traffic.
+  const routes = Object.keys(overview.traffic.by_route).flatMap((name) => byName.get(name) ?? []);
+  byId("no-routes").hidden = routes.length > 0;
+  const create = () => emptyRow([["", "id"], ["Match", ""], ["Target", ""], ["Requests/s", "n"], ["Failed/s", "n"], ["Requests", "n"]]);
+  syncChildren(byId("route-rows"), routes, (route) => route.name, create, (row, route) => {
+    const failed = perSecond((sample) => sample.traffic.by_route[route.name]?.errors);
+    fillRow(row, [
+      [span(route.name)],
+      [element("span", "lines", ...matchLines(route))],
+      [element("span", "lines", ...targetLines(route))],
+      [span(decimal(perSecond((sample) => sample.traffic.by_route[route.name]?.requests)))],
+      [span(decimal(failed), failed > 0 ? "is-bad" : "")],
+      [span(integer(overview.traffic.by_route[route.name].requests))],
+    ]);
+  });
+}
