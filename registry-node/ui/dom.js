@@ -64,7 +64,7 @@ function patchChildren(parent, views) {
   for (const node of parent.childNodes) {
     const view = rendered.get(node);
     const id = view ? identity(view) : node.nodeName;
-    unused.set(id, [...(unused.get(id) ?? []), node]);
+    if (!unused.get(id)?.push(node)) unused.set(id, [node]);
   }
   const nodes = views.map((view) => patch(unused.get(identity(view))?.shift(), view));
   for (const node of [...unused.values()].flat()) node.remove();

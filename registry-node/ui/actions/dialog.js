@@ -108,7 +108,9 @@ export function dialog() {
   const form = current;
   if (form?.owner !== session) return undefined;
   const { action } = form;
-  return h("dialog", { class: "card", "aria-labelledby": "dialog-title", "aria-describedby": "dialog-effect", oncancel: cancel },
+  // A browser may close a dialog without a cancel event.
+  const onclose = () => current === form && cancel();
+  return h("dialog", { class: "card", "aria-labelledby": "dialog-title", "aria-describedby": "dialog-effect", oncancel: cancel, onclose },
     h("form", { class: "fields", novalidate: true, onsubmit: submit },
       h("h2", { id: "dialog-title" }, action.title),
       h("p", { id: "dialog-effect", class: "dim" }, action.effect),
