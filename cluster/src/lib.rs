@@ -49,6 +49,7 @@ pub mod internal {
         output::{Format, columns, note, print_line},
         ports::is_free,
         program::is_run_by_cargo,
+        roles::is_cluster_process,
         security::Security,
         signals::Signals,
         stats::quantile,

@@ -32,6 +32,11 @@ pub fn role_main() -> Option<ExitCode> {
     }
 }
 
+/// Returns whether a cluster started this process.
+pub fn is_cluster_process() -> bool {
+    [LIFELINE_ENV, DETACHED_ENV].iter().any(|name| std::env::var_os(name).is_some())
+}
+
 fn run<A: Parser>(name: &str, args: impl Iterator<Item = OsString>, main: fn(A) -> ExitCode) -> ExitCode {
     let args = A::parse_from(std::iter::once(name.into()).chain(args));
     if std::env::var_os(LIFELINE_ENV).is_some() {

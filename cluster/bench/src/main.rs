@@ -26,7 +26,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use cluster::internal::{Format, Signals, is_run_by_cargo, note, print_line};
+use cluster::internal::{Format, Signals, is_cluster_process, is_run_by_cargo, note, print_line};
 
 use crate::report::Report;
 
@@ -78,7 +78,10 @@ impl Bench {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = cluster::role_main() {
+    // Otherwise `balancer` is the benchmark, not the server.
+    if is_cluster_process()
+        && let Some(code) = cluster::role_main()
+    {
         return code;
     }
     let command =
