@@ -27,8 +27,8 @@ pub enum ErrorKind {
     Unauthenticated,
     /// The client lacks a grant, which the message names. HTTP status 403.
     PermissionDenied,
-    /// The client and the node could not agree on TLS, because one rejected the other's certificate or the port does not
-    /// serve TLS.
+    /// The client and the node could not agree on TLS, because one rejected the other's certificate or only one of
+    /// them uses TLS.
     Certificate,
     /// Any other error. See [`Error::code`].
     Other,

@@ -211,6 +211,11 @@ impl Connections {
             }
             (grpc, rest) => {
                 self.grpc.forget(node);
+                if let Some(Err(Failure { error, .. })) = &rest
+                    && error.is_access_error()
+                {
+                    return Err(Failure::no_response(error.clone().annotate(&node.rest)));
+                }
                 // A rejected certificate fails quickly. After a timeout, a diagnosis would only add another.
                 if started.elapsed() < PROBE_TIMEOUT
                     && let Some(tls) = &self.credentials.tls

@@ -216,6 +216,10 @@ fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
         return Failure { unknown_call: status == StatusCode::NOT_FOUND, ..failure };
     };
     let message = if problem.detail.is_empty() { problem.title } else { problem.detail };
+    if problem.code == "TLS_REQUIRED" {
+        // The node serves no request on this connection, so it counts as unreachable.
+        return Failure::no_response(Error::certificate(message));
+    }
     let leader = problem.leader.unwrap_or_default();
     Failure {
         error: Error::from_registry(&problem.code, code_of(status), message)

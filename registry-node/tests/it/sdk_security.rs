@@ -141,6 +141,10 @@ async fn both_protocols_use_tls_and_report_denials_at_once() {
     let anonymous = secured.builder().build().expect("a client").pipeline();
     denied(ErrorKind::Unauthenticated, anonymous.register(&instance("web"), write())).await;
 
+    let plain = Client::builder([&secured.cluster.nodes[0].rest]).call_timeout(10 * TEST_TIMEOUT);
+    let message = denied(ErrorKind::Certificate, plain.build().expect("a client").list(None)).await;
+    assert!(message.contains("use https://"), "{message}");
+
     // A client that knows one node discovers the others, and reaches them over TLS.
     let first = https(&secured.cluster.nodes[0]).replace("https://", "");
     let client = Client::builder([first]).ca_file(secured.pki.ca()).token(&web).call_timeout(TEST_TIMEOUT);
