@@ -84,12 +84,15 @@ impl Configs {
     }
 }
 
+/// The files of a profile, and the version of them that new endpoints get.
+type Loaded = (Arc<Client>, Arc<Configs>);
+
 /// A profile with the contents of its files.
 #[derive(Default)]
 struct Source {
     profile: TlsProfile,
     /// `None` until it is needed, if the profile has no files. The system's bundle is large, and may be missing.
-    loaded: Option<Result<(Arc<Client>, Arc<Configs>), flux_tls::Error>>,
+    loaded: Option<Result<Loaded, flux_tls::Error>>,
 }
 
 impl Source {
@@ -118,7 +121,7 @@ impl Source {
     }
 }
 
-fn load(profile: &TlsProfile) -> Result<(Arc<Client>, Arc<Configs>), flux_tls::Error> {
+fn load(profile: &TlsProfile) -> Result<Loaded, flux_tls::Error> {
     let TlsProfile { ca, identity, .. } = profile.clone();
     let client = Client::load(ClientSettings { ca, identity, alpn: Vec::new() })?;
     let configs = Configs::new(client.config());
