@@ -98,9 +98,12 @@ impl Load {
     /// Starts a GET and a POST client for each balancer, and a writer for each transport.
     pub fn start(cluster: &Cluster) -> Result<Load> {
         let balancers = cluster.specs()?.into_iter().filter_map(|spec| match spec.kind {
-            Kind::Balancer { http, .. } => {
-                Some(Balancer { name: spec.name, url: http, in_service: RwLock::default(), requests: 0.into() })
-            }
+            Kind::Balancer { http, .. } => Some(Balancer {
+                name: spec.name,
+                url: http,
+                in_service: RwLock::default(),
+                requests: 0.into(),
+            }),
             _ => None,
         });
         let shared = Arc::new(Shared {
@@ -259,6 +262,7 @@ impl Shared {
         loop {
             match client.put(instance, WriteOptions::default()).await {
                 Err(error) if error.is_retryable() && Instant::now() < deadline => {
+                    println!("repeating the write of {}: {error}", instance.id);
                     self.repeated.fetch_add(1, Ordering::Relaxed);
                     sleep(PAUSE).await;
                 }

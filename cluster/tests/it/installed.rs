@@ -13,7 +13,8 @@ use crate::{
 fn installed_program_needs_no_checkout_and_no_cargo() {
     run(async {
         let mut shell = Shell::new("installed");
-        shell.exe = shell.home.join("flux-cluster");
+        fs::create_dir(shell.home.join("bin")).expect("the directory is writable");
+        shell.exe = shell.home.join("bin/flux-cluster");
         fs::hard_link(EXE, &shell.exe).expect("the test's directory is in the target directory");
 
         assert_eq!(shell.ok("--version").await, format!("cluster {}\n", flux_runtime::VERSION));

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-const OPERATORS: [&str; 6] = ["and", "or", "unless", "bool", "offset", "atan2"];
+/// Operators and numbers that look like names.
+const KEYWORDS: [&str; 8] = ["and", "or", "unless", "bool", "offset", "atan2", "Inf", "NaN"];
 /// Keywords that are followed by a list of labels in parentheses.
 const LABELLING: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
 
@@ -28,7 +29,7 @@ pub fn metrics(expression: &str) -> BTreeSet<String> {
                 } else {
                     // `sum by (x) (...)`: an aggregation is followed by its labels.
                     let aggregates = LABELLING.iter().any(|word| tail.trim_start().starts_with(word));
-                    if !calls && !aggregates && !OPERATORS.contains(&name) {
+                    if !calls && !aggregates && !KEYWORDS.contains(&name) {
                         names.insert(name.to_owned());
                     }
                     tail
@@ -59,5 +60,6 @@ fn functions_labels_and_keywords_are_not_metrics() {
     check("histogram_quantile(0.99, sum(rate(a_bucket[5m])) by (le))", &["a_bucket"]);
     check("a / on(instance) group_left b offset 5m and c > 1e3", &["a", "b", "c"]);
     check("sum without (x) (a) or vector(0)", &["a"]);
+    check("a or vector(+Inf)", &["a"]);
     check("max(registry_role == 1) * 100", &["registry_role"]);
 }
