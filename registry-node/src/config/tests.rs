@@ -59,7 +59,26 @@ fn errors_give_the_position_and_the_fix() {
         "id: 1\nrootToken:hunter2\nname: a",
     ];
     let errors: Vec<String> = files.iter().map(|text| load(text.as_bytes()).expect_err(text)).collect();
-    expect![[""]].assert_eq(&errors.join("\n"));
+    expect![[r#"
+        node.yaml:2:1: unknown key "heartbeat_ms", did you mean "heartbeatMs"?
+        node.yaml:1:1: unknown key "tls"; keys are not nested, so write "tlsCert" without indentation
+        node.yaml:1:1: unknown key "limits"; keys are not nested, so write "connectionsMax" without indentation
+        node.yaml:2:14: heartbeatMs: invalid value "100ms": expected a whole number from 10 to 600000, without a unit
+        node.yaml:2:1: duplicate key "id", first used on line 1; remove one, or add the - that starts a new list entry
+        node.yaml:1:1: dir: has no value; give it one, or remove it
+        node.yaml:1:6: dir: variables are not expanded; remove the key and set its REGISTRY_ variable instead
+        node.yaml:1:7: rest: expected one value, not a list; put a value that starts with [ in quotes
+        node.yaml:1:11: invalid YAML in "rest: [::]:8081": an IPv6 address in brackets needs quotes, as in "[::]:8080"
+        node.yaml:1:11: logStore: invalid value "rocks": unknown log store "rocks": expected sled or journal
+        node.yaml:1:20: noInstanceMetrics: expected true or false, not "maybe"
+        node.yaml:1:10: members: lists no node; remove the key for a cluster of one
+        node.yaml:3:3: members: invalid value "2=b": "b" has no port: expected HOST:PEER_PORT, such as 10.0.0.2:7091 or [fd00::2]:7091
+        node.yaml:2:1: members and join exclude each other: members creates a cluster, and join enters a running one
+        node.yaml:2:1: node 3 is not among members [1]: add 3=HOST:PEER_PORT, or use --join to join a running cluster
+        node.yaml:2:1: --election-min-ms 300 must be at least twice --heartbeat-ms 100 and below electionMaxMs 100
+        node.yaml:1:1: tlsCert needs --tls-key: set both, or neither
+        node.yaml:1:1: unknown key "rootToken", did you mean "rootTokenFile"?
+        node.yaml:2:1: a key must be followed by a colon and a space; write "rootToken: VALUE""#]].assert_eq(&errors.join("\n"));
 }
 
 #[test]

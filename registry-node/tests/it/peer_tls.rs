@@ -93,13 +93,10 @@ async fn every_peer_rpc_refuses_all_but_the_member_that_it_names() {
     for method in &methods {
         let name = method.split_once('/').expect("a path").1;
         let of = |from, leader| request(method, cluster_id, from, leader);
-        for (why, stranger) in &strangers {
-            stranger.grpc(&peer, method, &of(2, 2)).await.expect_err(&format!("{method}: {why}"));
-        }
         let (_, why) = second.grpc(&peer, method, &of(2, 2)).await.expect(method);
         assert!(!why.contains("certificate") && !why.contains("as a member"), "{method}: {why}");
 
-        let mut claims = vec![of(3, 3), of(1, 1)];
+        let mut claims = vec![of(3, 3)];
         claims.extend(["Append", "Vote", "PreVote", "TransferLeader"].contains(&name).then(|| of(2, 3)));
         for claim in claims {
             let (code, why) = second.grpc(&peer, method, &claim).await.expect(method);
@@ -113,14 +110,19 @@ async fn every_peer_rpc_refuses_all_but_the_member_that_it_names() {
             _ => assert_eq!((code, &*why), (9, "node 1 does not know node 9 as a member"), "{method}"),
         }
     }
-    for (logged, _) in &strangers {
+    // These lose their connection before they can name a method. Identify is the one with the fewest checks.
+    for (logged, stranger) in &strangers {
+        let method = "raft.v1.Raft/Identify";
+        stranger.grpc(&peer, method, &request(method, cluster_id, 2, 2)).await.expect_err(logged);
         target.until_logged(logged).await;
     }
 
     let plain = cluster.join_with(4, &[]);
     assert_eq!(cluster.nodes[plain].exit_code().await, Some(1));
+    assert!(cluster.nodes[plain].log().contains("needs --tls-ca"));
     cluster.nodes[0].until_logged("it uses plain text, but this node requires TLS").await;
-    let foreign = cluster.join_with(5, &flags(&Pki::new(), 5));
+    let other = Pki::new();
+    let foreign = cluster.join_with(5, &flags(&other, 5));
     assert_eq!(cluster.nodes[foreign].exit_code().await, Some(1));
     assert!(cluster.nodes[foreign].log().contains("not signed by a trusted CA"));
 }

@@ -111,6 +111,7 @@ impl TlsClient {
         (config.alpn_protocols, config.resumption) =
             (vec![alpn.to_vec()], flux_tls::rustls::client::Resumption::disabled());
         let tcp = TcpStream::connect(uri.authority().expect("an address").as_str()).await?;
+        tcp.set_nodelay(true)?;
         let name = flux_tls::server_name(uri.host().expect("a host"))?;
         let stream = Box::pin(TlsConnector::from(Arc::new(config)).connect(name, tcp)).await?;
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(alpn));

@@ -180,7 +180,7 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
     let answer = tokio::time::timeout(JOIN_TIMEOUT, client.identify(question))
         .await
         .map_err(|_| refused("the request timed out".into()))?
-        .map_err(|e| refused(tls_failure(&e).unwrap_or_else(|| e.message().into())))?
+        .map_err(|e| refused(join_failure(config, &e)))?
         .into_inner();
     if answer.cluster_id.is_empty() {
         return Err(refused("the peer is not a member of a cluster yet".into()));
@@ -211,6 +211,18 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
         answer.cluster_id, answer.rest, at.rest, at.rest
     );
     Ok(Bootstrapped { cluster_id: answer.cluster_id.into(), found_with: None })
+}
+
+fn join_failure(config: &Config, status: &tonic::Status) -> String {
+    let is_plain = config.tls.as_ref().is_none_or(|tls| tls.peer_mode.is_none());
+    // Only a status that the peer did not send has a source.
+    let hint = match std::error::Error::source(status) {
+        Some(_) if is_plain => {
+            "; check that this is the peer port of a running node. If that uses TLS, this node needs --tls-ca"
+        }
+        _ => "",
+    };
+    tls_failure(status).unwrap_or_else(|| format!("{}{hint}", status.message()))
 }
 
 /// Creates the cluster. Runs on the founder.
