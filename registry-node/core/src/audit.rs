@@ -15,7 +15,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use registry_catalog::InstanceId;
@@ -204,7 +204,7 @@ fn append(mut file: &File, lines: &[u8], torn: &mut bool) -> (usize, io::Result<
 
 /// Encodes a line. Fields that are null or empty are omitted.
 fn line(event: &str, mut fields: Value) -> Vec<u8> {
-    fields["time"] = humantime::format_rfc3339_millis(SystemTime::now()).to_string().into();
+    fields["time"] = humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string().into();
     fields["event"] = event.into();
     if let Some(object) = fields.as_object_mut() {
         object.retain(|_, value| !value.is_null() && value.as_str() != Some(""));

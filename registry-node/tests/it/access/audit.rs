@@ -39,7 +39,23 @@ async fn changes_and_denials_are_logged_without_secrets() {
         responses.push(text(&node.call(token, request, body).await));
     }
     eventually("the lease has expired", async || lines(&path).contains("\"expire\"")).await;
-    expect![[r#""#]].assert_eq(&lines(&path));
+    expect![[r#"
+        {"address":"127.0.0.1","by":"rest 127.0.0.1","event":"change","grants":["register:web"],"identity":"root","operation":"create_token","result":"ok","revision":0,"token":"web"}
+        {"address":"127.0.0.1","event":"change","identity":"web","instance":"web-1","operation":"register","result":"ok","revision":1,"service":"web"}
+        {"address":"127.0.0.1","by":"ann","event":"change","identity":"web","instance":"web-1","operation":"set_status","result":"ok","revision":1,"service":"web","status":"UP","why":"a \"b\"\nc"}
+        {"address":"127.0.0.1","by":"ann","event":"change","force":false,"identity":"web","instance":"web-1","operation":"drain","result":"ok","service":"web"}
+        {"address":"127.0.0.1","by":"ann","event":"change","identity":"web","instance":"web-1","operation":"deregister","result":"REFUSED","service":"web"}
+        {"address":"127.0.0.1","event":"denial","grant":"operate:web","identity":"web","operation":"set_settings","reason":"missing_grant"}
+        {"address":"127.0.0.1","by":"ann","event":"change","identity":"root","minReady":1,"operation":"set_settings","result":"ok","revision":2,"service":"web"}
+        {"address":"127.0.0.1","event":"denial","operation":"metrics","reason":"missing_token"}
+        {"address":"127.0.0.1","event":"denial","operation":"deregister","reason":"invalid_token"}
+        {"address":"127.0.0.1","event":"change","identity":"root","node":9,"operation":"promote","result":"REFUSED"}
+        {"address":"127.0.0.1","event":"change","identity":"root","operation":"backup","result":"ok"}
+        {"address":"127.0.0.1","event":"change","identity":"root","operation":"snapshot","result":"ok"}
+        {"address":"127.0.0.1","event":"change","identity":"web","instance":"web-2","operation":"register","result":"ok","revision":3,"service":"web"}
+        {"event":"change","identity":"registry","instance":"web-2","operation":"expire","result":"ok","revision":4}
+    "#]]
+    .assert_eq(&lines(&path));
     assert_eq!(fs::metadata(&path).expect("the log exists").permissions().mode() & 0o777, 0o600);
 
     // A rotation loses no line, and neither does a shutdown.

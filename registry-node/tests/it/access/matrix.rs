@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::body::Body;
+use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::Request;
 use prost::Message;
@@ -141,29 +142,50 @@ async fn every_call_follows_its_rule_for_every_role() {
     callers.push(("root", ROOT.to_owned()));
     let peer = secured.cluster.nodes[0].peer();
 
-    let mut wrong = Vec::new();
-    for (role, node) in [("leader", &secured.leader), ("follower", &secured.follower)] {
-        for call in &calls {
-            let name = call.name();
-            let (allowed, _) =
-                RULES.iter().find(|(_, calls)| calls.contains(&&*name)).expect("checked above");
-            let mut is_prepared = false;
-            for (grant, token) in &callers {
-                if !is_prepared {
-                    prepare(node, *allowed).await;
-                }
-                let (verdict, response) = match call {
-                    Call::Rest(route) => rest(node, token, route, &peer).await,
-                    Call::Grpc(method) => grpc(node, token, method, &peer).await,
-                };
-                is_prepared = verdict != Verdict::Served;
-                if verdict != expected(*allowed, grant) {
-                    wrong.push(format!("{name} on the {role} with {grant}: {verdict:?}, {response}"));
-                }
-            }
+    // Each check has its own id, so that all can run at once.
+    let nodes = [("leader", &secured.leader), ("follower", &secured.follower)];
+    let checks = nodes.into_iter().flat_map(|node| calls.iter().map(move |call| (node, call)));
+    let checks = checks.enumerate().map(|(number, ((role, node), call))| {
+        check(Target { node, id: format!("{role}-{number}"), peer: &peer }, call, &callers)
+    });
+    let wrong: Vec<String> = stream::iter(checks).buffer_unordered(32).concat().await;
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The node that receives a call, and what the call is about.
+struct Target<'a> {
+    node: &'a Http,
+    /// The id of the instance or participant.
+    id: String,
+    /// A member's peer URL.
+    peer: &'a str,
+}
+
+/// Makes `call` as each caller, and describes the responses that break its rule.
+async fn check(target: Target<'_>, call: &Call, callers: &[(&str, String)]) -> Vec<String> {
+    let (name, Target { node, id, .. }) = (call.name(), &target);
+    let (allowed, _) =
+        RULES.iter().find(|(_, calls)| calls.contains(&&*name)).expect("every call has a rule");
+    let deregisters = name == "DELETE /v1/instances/{id}" || name.to_lowercase().contains("deregister");
+    let joins = name == "PUT /v1/balancers/{id}" || name == "Deploys/Join";
+    let (mut wrong, mut needs_instance) = (Vec::new(), [READ, REGISTER, STATUS].contains(allowed));
+    for (grant, token) in callers {
+        if needs_instance {
+            assert_eq!(node.register(ROOT, id, "web").await.status, 201);
+        }
+        let (verdict, response) = match call {
+            Call::Rest(route) => rest(&target, token, route).await,
+            Call::Grpc(method) => grpc(&target, token, method).await,
+        };
+        if verdict != expected(*allowed, grant) {
+            wrong.push(format!("{name} on {id} with {grant}: {verdict:?}, {response}"));
+        }
+        needs_instance = deregisters && verdict == Verdict::Served;
+        if joins && verdict == Verdict::Served {
+            assert_eq!(node.call(ROOT, &format!("DELETE /v1/balancers/{id}"), "").await.status, 200);
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    wrong
 }
 
 fn expected(allowed: Allowed, grant: &str) -> Verdict {
@@ -174,17 +196,6 @@ fn expected(allowed: Allowed, grant: &str) -> Verdict {
         (Only(grants), _) if grants.contains(&grant) => Verdict::Served,
         (AllBut(grants), _) if !grants.contains(&grant) => Verdict::Served,
         _ => Verdict::Denied,
-    }
-}
-
-/// Undoes what an earlier call may have changed.
-async fn prepare(node: &Http, allowed: Allowed) {
-    if [BALANCE, LEAVE].contains(&allowed) {
-        assert_eq!(node.call(ROOT, "DELETE /v1/balancers/web-1", "").await.status, 200);
-    } else if [READ, REGISTER, STATUS].contains(&allowed)
-        && node.call(ROOT, "GET /v1/instances/web-1", "").await.status != 200
-    {
-        assert_eq!(node.register(ROOT, "web-1", "web").await.status, 201);
     }
 }
 
@@ -217,7 +228,7 @@ async fn all_calls() -> Vec<Call> {
         if services.iter().any(|service| path.starts_with(&format!("/{}/", service.full_name()))) {
             continue;
         }
-        let request = Request::trace(fill(path)).body(Body::empty()).expect("valid");
+        let request = Request::trace(fill(path, "web-1")).body(Body::empty()).expect("valid");
         let response = router.clone().oneshot(request).await.expect("a response");
         let allow = response.headers().get("allow").and_then(|allow| allow.to_str().ok());
         let methods = allow.unwrap_or_else(|| panic!("{path} has no list of methods")).split(',');
@@ -229,23 +240,23 @@ async fn all_calls() -> Vec<Call> {
 }
 
 /// Replaces the parameters of a route pattern.
-fn fill(route: &str) -> String {
-    let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", "web-1");
+fn fill(route: &str, id: &str) -> String {
+    let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", id);
     route.replace("{service}", "web").replace("{name}", "absent").replace("{*file}", "index.html")
 }
 
-async fn rest(node: &Http, token: &str, route: &str, peer: &str) -> (Verdict, String) {
+async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) -> (Verdict, String) {
     let url = "http://127.0.0.1:1";
     let body = match route {
         "PUT /v1/instances/{id}" => json!({ "service": "web", "url": url, "ttlMs": 600_000 }),
         "POST /api/v1/services/register" => {
-            json!({ "id": "web-1", "serviceName": "web", "url": url, "healthPath": "/" })
+            json!({ "id": id, "serviceName": "web", "url": url, "healthPath": "/" })
         }
         "PUT /v1/instances/{id}/status" => json!({ "status": "UP" }),
         "PUT /v1/balancers/{id}" => json!({ "service": "web" }),
         "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
         "POST /v1/members" => {
-            json!({ "id": NO_NODE, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
+            json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
         }
         "POST /v1/leader/transfer" | "POST /v1/cluster/leader" => json!({ "to": NO_NODE }),
         "POST /v1/snapshot/restore" => json!({ "mode": "KEEP" }),
@@ -255,7 +266,7 @@ async fn rest(node: &Http, token: &str, route: &str, peer: &str) -> (Verdict, St
     };
     let body = if route.starts_with("GET") { String::new() } else { body.to_string() };
     let query = if route == "GET /v1/watch" { "?service=web" } else { "" };
-    let reply = node.call(token, &(fill(route) + query), &body).await;
+    let reply = node.call(token, &(fill(route, id) + query), &body).await;
     let verdict = match reply.status {
         401 if reply.header("www-authenticate").starts_with("Bearer") => Verdict::Unauthenticated,
         403 => Verdict::Denied,
@@ -265,11 +276,11 @@ async fn rest(node: &Http, token: &str, route: &str, peer: &str) -> (Verdict, St
     (verdict, format!("{} {}", reply.status, reply.json()["detail"]))
 }
 
-async fn grpc(node: &Http, token: &str, method: &MethodDescriptor, peer: &str) -> (Verdict, String) {
+async fn grpc(target: &Target<'_>, token: &str, method: &MethodDescriptor) -> (Verdict, String) {
     let path = format!("{}/{}", method.parent_service().full_name(), method.name());
     let is_health = method.parent_service().name() == "Health";
-    let message = if is_health { Vec::new() } else { sample(method.input(), peer).encode_to_vec() };
-    let (head, mut body) = node.grpc(token, &path, &[], &message).await.into_parts();
+    let message = if is_health { Vec::new() } else { sample(method.input(), target).encode_to_vec() };
+    let (head, mut body) = target.node.grpc(token, &path, &[], &message).await.into_parts();
     let mut headers = head.headers;
     // A stream may never end, so its first message counts as success.
     match body.frame().await.map(|frame| frame.expect("a frame").into_data()) {
@@ -297,13 +308,15 @@ async fn grpc(node: &Http, token: &str, method: &MethodDescriptor, peer: &str) -
     (verdict, status.message().to_owned())
 }
 
-/// Builds a valid request about the instance `web-1` from the names of its fields.
-fn sample(descriptor: MessageDescriptor, peer: &str) -> DynamicMessage {
+/// Builds a valid request about the target from the names of its fields.
+fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {
         let text = |text: &str| Value::String(text.to_owned());
         let value = match (field.name(), field.kind()) {
-            ("id" | "instanceId", Kind::String) => text("web-1"),
+            ("id" | "instanceId", Kind::String) => text(&target.id),
+            // An existing id with another name cannot be added.
+            ("id", _) if descriptor.name() == "Member" => Value::U64(1),
             ("id" | "to", _) => Value::U64(NO_NODE),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
             ("url", _) => text("http://127.0.0.1:1"),
@@ -311,12 +324,12 @@ fn sample(descriptor: MessageDescriptor, peer: &str) -> DynamicMessage {
             ("name", _) => text("spare"),
             ("grants", _) => text("read"),
             ("list_services", _) => text("*"),
-            ("peer" | "grpc" | "rest", _) => text(peer),
+            ("peer" | "grpc" | "rest", _) => text(target.peer),
             ("seq", _) => Value::U64(1),
             ("deadline_ms", _) => Value::U32(0),
             ("status" | "mode", _) => Value::EnumNumber(1),
             ("instance" | "member" | "beats" | "open" | "register", Kind::Message(inner)) => {
-                Value::Message(sample(inner, peer))
+                Value::Message(sample(inner, target))
             }
             _ => continue,
         };

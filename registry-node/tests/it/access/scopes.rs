@@ -131,7 +131,7 @@ async fn reads_are_filtered(secured: &Secured) {
         assert_eq!(node.call(ROOT, &settings, r#"{"minReady":1}"#).await.status, 200);
         let join = json!({ "service": service }).to_string();
         assert_eq!(node.call(ROOT, &format!("PUT /v1/balancers/{service}-client"), &join).await.status, 200);
-        node.call(ROOT, &format!("POST /v1/instances/{service}-1/wait"), r#"{"deadlineMs":0}"#).await;
+        node.call(ROOT, &format!("POST /v1/instances/{service}-1/wait"), r#"{"deadlineMs":50}"#).await;
     }
     let revision = node.call(ROOT, "GET /v1/instances", "").await.json()["header"]["revision"].clone();
     let past = format!("GET /v1/instances?at={}", revision.as_str().expect("a revision"));
