@@ -101,6 +101,12 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     let answer = members(session).await?;
     let statuses = fetch_statuses(session, answer.value).await;
+    // The table would show the nodes as down.
+    let denials: Vec<_> =
+        statuses.iter().filter_map(|node| node.status.as_ref().err()).filter(|e| e.is_denial()).collect();
+    if let Some(&denial) = denials.first().filter(|_| denials.len() == statuses.len()) {
+        return Err(CliError::call("cannot read the status of the nodes", denial.clone()));
+    }
     session.print(&session.output.cluster(&answer.cluster_id, &statuses))?;
     // These nodes may be healthy: this client may not ask them, or does not trust them.
     let errors = statuses.iter().filter_map(|status| status.status.as_ref().err());

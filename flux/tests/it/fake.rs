@@ -486,7 +486,10 @@ impl Registry for Node {
     }
 
     async fn history(&self, _: Request<wire::HistoryRequest>) -> Answer<wire::HistoryResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
+        let events = self.catalog.lock().history.clone();
+        let changes =
+            events.into_iter().map(|event| wire::Change { event: Some(event), previous: None }).collect();
+        Ok(Response::new(wire::HistoryResponse { header: self.header(), changes, ..Default::default() }))
     }
 
     async fn list_services(

@@ -86,6 +86,7 @@ async fn tokens_are_created_used_and_revoked() {
         ctl(format!("{web} register web --id {id} --url http://127.0.0.1:9 {flags}")).await.expect(0, id);
     }
     ctl(format!("{web} register pay --url http://127.0.0.1:9")).await.expect(5, "register:pay");
+    assert_eq!(ctl(format!("{web} cluster status")).await.expect(5, "read").out, "");
     ctl(format!("{tls} services")).await.expect(5, "--token-file");
     ctl(format!("{tls} watch web")).await.expect(5, "--token-file");
     let other_ca = pki::Pki::new();
@@ -176,6 +177,7 @@ async fn doctor_finds_faults_and_names_their_remedies() {
 
     secured.pki.issue(&Request { lifetime: Duration::from_hours(48), ..pki::node(2) });
     ctl(format!("{root} token create soon --grant read --expires 1h")).await.expect(0, "flux_");
+    until("the new certificate", async || ctl(format!("{root} doctor")).await.code == 1).await;
     assert_eq!(findings(1, "the certificate of node 2").await, "certificates problem, access warning");
 
     let leader = secured.root().status().await.expect("a status").value.leader_id;
