@@ -1,30 +1,25 @@
-//! The token API, and tokens across snapshots, backups, recovery and an incomplete upgrade.
+//! The token API, and tokens across snapshots, backups and recovery.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Command};
 
 use proto::backup;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::{
-    node::{Cluster, TEST_TIMEOUT},
+    node::Cluster,
     offline::inspected,
     wire::{Reply, call, call_with_headers},
 };
 
 const ROOT: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// Starts a cluster with authentication on. The file holds its root token.
-async fn secured(count: usize, flags: &[&str]) -> (Cluster, NamedTempFile) {
+/// Starts one node with authentication on. The file holds its root token.
+async fn secured(flags: &[&str]) -> (Cluster, NamedTempFile) {
     let file = NamedTempFile::new().expect("a temporary file");
     fs::write(&file, ROOT).expect("writable");
     let flags = [&["--root-token-file", file.path().to_str().expect("a plain path")], flags].concat();
-    let cluster = Cluster::start(count, &flags).await;
+    let cluster = Cluster::start(1, &flags).await;
     (cluster, file)
 }
 
@@ -80,7 +75,7 @@ fn assert_no_file_contains(dir: &Path, secret: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_are_created_listed_and_validated() {
-    let (cluster, _file) = secured(1, &["--anonymous", "127.0.0.0/8=admin"]).await;
+    let (cluster, _file) = secured(&["--anonymous", "127.0.0.0/8=admin"]).await;
     let rest = &cluster.nodes[0].rest;
     let request = json!({ "name": "ci", "grants": ["register:web", "read:*"], "ttlMs": "60000" });
     let reply = send(rest, ROOT, "POST /v1/tokens", request.clone()).await;
@@ -143,7 +138,7 @@ async fn tokens_are_created_listed_and_validated() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_survive_backup_and_recovery_but_stay_revoked() {
-    let (mut cluster, _file) = secured(1, &[]).await;
+    let (mut cluster, _file) = secured(&[]).await;
     let rest = cluster.nodes[0].rest.clone();
     ok(&rest, ROOT, "PUT /v1/instances/a", instance()).await;
     let plain = send(&rest, ROOT, "GET /v1/snapshot", Value::Null).await.body;
@@ -194,7 +189,7 @@ async fn tokens_survive_backup_and_recovery_but_stay_revoked() {
         assert_eq!(is_accepted(&rest, token).await, accepted);
     }
 
-    let (other, _file) = secured(1, &[]).await;
+    let (other, _file) = secured(&[]).await;
     let rest = &other.nodes[0].rest;
     let request = json!({ "name": "revoked", "grants": ["admin"] });
     let admin =
@@ -210,30 +205,4 @@ async fn tokens_survive_backup_and_recovery_but_stay_revoked() {
         json!(["alice", "revoked"]),
         "the identity that restored it"
     );
-}
-
-/// A member that has never reported its feature level could be an older binary.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_wait_for_every_member() {
-    let (mut cluster, _file) = secured(3, &[]).await;
-    for node in &mut cluster.nodes {
-        node.kill();
-        node.wipe();
-    }
-    cluster.nodes[..2].iter_mut().for_each(|node| node.spawn());
-    cluster.nodes[0].wait_ready().await;
-    let (rest, request) = (cluster.nodes[0].rest.clone(), json!({ "name": "ci", "grants": ["read"] }));
-    let early = send(&rest, ROOT, "POST /v1/tokens", request.clone()).await.json();
-    assert!(early["code"] == "UNSUPPORTED" && early.to_string().contains("upgrade all nodes"), "{early}");
-    ok(&rest, ROOT, "PUT /v1/instances/a", instance()).await;
-    assert_eq!(last_cause(&rest, "a").await["identity"], Value::Null, "an older binary could not read it");
-
-    cluster.nodes[2].spawn();
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while send(&rest, ROOT, "POST /v1/tokens", request.clone()).await.status != 201 {
-        assert!(Instant::now() < deadline, "{}", cluster.nodes[2].log());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    ok(&rest, ROOT, "PUT /v1/instances/a", instance()).await;
-    assert_eq!(last_cause(&rest, "a").await["identity"], "root");
 }

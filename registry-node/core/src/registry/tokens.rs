@@ -198,3 +198,6 @@ fn table_is_full() -> String {
 fn refused(why: String) -> Error {
     consensus::Error::Refused { why }.into()
 }
+
+#[cfg(test)]
+mod tests;
