@@ -11,12 +11,16 @@ import { expect, request } from "@playwright/test";
 /** The flags for one node and nothing else. */
 export const ONE_NODE = ["--nodes", "1", "--balancers", "0", "--backends", "0"];
 
+let started = 0;
+
 export class Cluster {
   /** Runs `cluster up` with these flags and additional environment variables. */
   static async start(flags, env = {}) {
     const cluster = new Cluster();
     cluster.dir = await mkdtemp(join(tmpdir(), "flux-ui-"));
-    cluster.process = spawn(process.env.CLUSTER, ["up", "--dir", cluster.dir, "--free-ports", ...flags], { env: { ...process.env, ...env } });
+    // Clusters that start together may choose the same free port, so each has its own loopback address.
+    const host = [127, (process.pid >> 8) & 255, process.pid & 255, ++started].join(".");
+    cluster.process = spawn(process.env.CLUSTER, ["up", "--dir", cluster.dir, "--host", host, "--free-ports", ...flags], { env: { ...process.env, ...env } });
     cluster.exited = once(cluster.process, "exit");
     process.on("exit", () => cluster.process.kill("SIGKILL"));
     // `up` prints the link to the web interface once the cluster is ready.

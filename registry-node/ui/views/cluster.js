@@ -117,7 +117,8 @@ function balancersTable(balancers) {
       state !== "CONNECTED" && note(`silent for ${duration(toNumber(silentMs))}; barriers ${state === "LOST" ? "no longer" : "still"} wait for it`),
     ] },
     { title: "Services", cell: ({ service }) => (service ? text(service) : "any") },
-    { title: "Revision", kind: "n", cell: ({ revision }) => integer(revision) },
-    { title: "Lag", kind: "n", cell: ({ lag }) => integer(lag) },
+    // A new leader knows no revision until the balancer reports.
+    { title: "Revision", kind: "n", cell: ({ revision, lag }) => (!revision && lag ? "–" : integer(revision)) },
+    { title: "Lag", kind: "n", cell: ({ revision, lag }) => (!revision && lag ? "–" : integer(lag)) },
   ]));
 }

@@ -34,12 +34,13 @@ export function servicePage(catalog, name) {
     `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     h("a", { href: `${href("deploys")}?${new URLSearchParams({ q: name })}` }, "deploys of this service"));
+  const versions = versionsCard(name, group);
+  const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
   return {
     title: name,
     content: [
       heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
-      versionsCard(name, group),
-      instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset.")),
+      versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions],
     ],
   };
 }

@@ -5,7 +5,7 @@ import { session, signIn } from "../data/session.js";
 import { h } from "../dom.js";
 import { redraw } from "../redraw.js";
 import { currentRoute, href } from "../router.js";
-import { code, explain } from "./parts.js";
+import { explain } from "./parts.js";
 
 let problem = "";
 
@@ -23,13 +23,13 @@ function submit(event) {
 
 /** @returns {Page} */
 export function signInPage() {
-  const error = problem || (session.error && `The node rejected the token. ${explain(session.error)}`);
+  const error = problem || (session.error && `The node rejected the token. ${explain(session.error).replaceAll("`", "")}`);
   return {
     title: "Sign in",
     content: [h("form", { class: "card message fields", onsubmit: submit },
       h("h1", { tabindex: -1 }, "Sign in"),
       h("p", { key: "help", class: "dim" }, "Enter a token for this registry. An administrator can create one:"),
-      h("pre", {}, code("registryctl token create NAME --grant read")),
+      h("pre", {}, "registryctl token create NAME --grant read"),
       error && h("p", { key: "error", class: "banner bad", role: "alert" }, error),
       !isSecureContext && h("p", { key: "plain", class: "banner" }, "This connection is not encrypted, so others on the network can read the token."),
       h("label", { class: "field" },

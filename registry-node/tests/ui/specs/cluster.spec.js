@@ -78,7 +78,7 @@ test("a frozen node and a frozen balancer are noticed", async ({ page, cluster }
 });
 
 test("a full disk is an alarm", async ({ page }) => {
-  const full = await Cluster.start(ONE_NODE, { REGISTRY_DISK_FREE_MIN_MIB: "1000000000" });
+  const full = await Cluster.start(ONE_NODE, { REGISTRY_DISK_FREE_MIN_MIB: "1048576" }); // 1 TiB, the maximum
   try {
     await open(page, full.nodes[0], "cluster");
     await expect(nodeRow(page, full.nodes[0]).locator(".alarm")).toContainText([/free/]);
