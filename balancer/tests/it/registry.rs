@@ -211,7 +211,8 @@ async fn answer(inner: Arc<Inner>, request: Request<Incoming>) -> Result<Respons
         .is_some_and(|expected| request.headers().get("authorization").is_none_or(|given| *given != expected))
     {
         let mut response =
-            json_of(&json!({"status": 401, "code": "UNAUTHENTICATED", "detail": "unknown token"}));
+            json_of(&json!({"status": 401, "code": "UNAUTHENTICATED", "detail": "unknown token",
+            "retryable": false, "had_no_effect": true}));
         *response.status_mut() = http::StatusCode::UNAUTHORIZED;
         response
             .headers_mut()

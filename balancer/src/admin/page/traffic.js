@@ -95,7 +95,7 @@ export function showTraffic(overview) {
     retries: decimal(perSecond((sample) => sample.retries)),
     "retries-sub": `${integer(total(overview.retries))} since start`,
     ejections: integer(overview.ejections),
-    "ejections-sub": `${plural(overview.endpoints_by_state.ejected, "endpoint")} ejected now`,
+    "ejections-sub": `${integer(overview.endpoints_by_state.ejected)} ejected now`,
   };
   for (const [id, text] of Object.entries(texts)) setText(byId(id), text);
   byId("failed").className = failedShare > 0 ? "is-bad" : "";
