@@ -118,7 +118,10 @@ type Setting<'a> = (&'a Arg, Location, Vec<OsString>);
 
 /// Parses and validates every key, also one that a flag overrides. Relative paths start at `base`.
 fn read<'a>(text: &str, settings: &'a [Arg], base: &Path) -> Result<Vec<Setting<'a>>, Problem> {
-    let Some(root) = yaml::parse(text)? else { return Ok(Vec::new()) };
+    // A failed template must not start a new, open cluster.
+    let empty =
+        || Problem { at: None, message: "the file has no settings; add one, or omit --config".into() };
+    let root = yaml::parse(text)?.ok_or_else(empty)?;
     let Value::Map(entries) = &*root.value else {
         // The text is not quoted, because a token file may have been named by mistake.
         return Err(Problem::new(root.at, "expected lines of the form \"key: value\", such as \"id: 1\""));

@@ -63,6 +63,7 @@ fn check_reads_certificates_and_warns_about_open_ports() {
     expect(TLS, 0, "not valid for the advertised host 127.0.0.1");
     expect("tlsCa: ca.pem", 78, "node.yaml:1:1: tlsCa needs --tls-cert");
     expect("\nrootTokenFile: missing", 78, "node.yaml:2:1: rootTokenFile /");
+    expect("# nothing\n", 78, "the file has no settings");
     expect(TOKENS[0], 78, "expected lines of the form");
 
     let open = "rest: 10.0.0.1:8081\ngrpc: 10.0.0.1:9091\npeer: 10.0.0.1:7091\n";
@@ -73,7 +74,7 @@ fn check_reads_certificates_and_warns_about_open_ports() {
         0,
         "accepts tokens in plain text",
     );
-    for safe in [String::new(), format!("{open}{TLS}rootTokenFile: root.token")] {
+    for safe in ["id: 1".to_owned(), format!("{open}{TLS}rootTokenFile: root.token")] {
         let (code, output) = check(pki.dir(), &safe, &[], &[]);
         assert!(code == Some(0) && !output.contains("warning"), "{output}");
     }
