@@ -29,7 +29,7 @@ class Host:
         self.name = f"host-{number}"
         self.root = site.root(self.name)
         shutil.copytree(packages, self.root / "root", dirs_exist_ok=True)
-        shutil.copytree(site.work / "ssh", self.root / "root/.ssh")
+        shutil.copytree(site.work / "ssh", self.root / "root/.ssh", dirs_exist_ok=True)
         machine = site.spawn(self.name, self.root, site.network(self.name, f"10.0.0.{number}"), "--boot")
         self.enter = enter(eventually(f"{self.name} starts", lambda: first_child(machine)))
         eventually(f"{self.name} boots", lambda: self.output("systemctl is-active ssh") == "active")
@@ -63,16 +63,25 @@ class Host:
 
 def under_load(host, url, action):
     """Runs `action` while `host` sends requests to `url`, and fails if one of them does."""
-    loop = f"for i in $(seq 20000); do [ -e /root/stop ] && break; curl -s -m 30 -o /dev/null -w '%{{http_code}}\\n' {url}; done"
-    load = subprocess.Popen([*host.enter, "sh", "-c", loop], stdout=subprocess.PIPE, text=True)
-    statuses = [load.stdout.readline().strip()]
+    request = f"curl -s -m 30 -o /dev/null -w '%{{http_code}}\\n' {url}"
+    log, stop = host.root / "root/statuses", host.root / "root/stop"
+
+    def wait_for_requests():
+        count = len(log.read_text().split())
+        eventually("more requests", lambda: len(log.read_text().split()) >= count + 5)
+
+    with log.open("w") as output:
+        loop = f"for i in $(seq 20000); do [ -e /root/stop ] && break; {request}; done"
+        load = subprocess.Popen([*host.enter, "sh", "-c", loop], stdout=output)
     try:
+        wait_for_requests()
         action()
-        statuses.append(load.stdout.readline().strip())
+        wait_for_requests()
     finally:
-        (host.root / "root/stop").touch()
-        statuses += load.communicate(timeout=60)[0].split()
-        (host.root / "root/stop").unlink()
+        stop.touch()
+        load.wait(60)
+        stop.unlink()
+    statuses = log.read_text().split()
     assert set(statuses) == {"200"}, f"{action.__name__}: {len(statuses)} requests got {set(statuses)}"
     print(f"{action.__name__}: {len(statuses)} requests, none failed")
 
@@ -94,7 +103,7 @@ def three_hosts(site, packages):
     assert first.output(status + "http://10.0.0.2/metrics") == "404"
 
     def urls():
-        return set(re.findall(r"http://10\.0\.0\.1:\d+", first.run("registryctl list web")))
+        return set(re.findall(r"http://10\.0\.0\.1:\d+", first.run("registryctl instances web")))
 
     def replace_the_service():
         old = urls()
