@@ -489,7 +489,11 @@ impl Registry for Node {
         let events = self.catalog.lock().history.clone();
         let changes =
             events.into_iter().map(|event| wire::Change { event: Some(event), previous: None }).collect();
-        Ok(Response::new(wire::HistoryResponse { header: self.header(), changes, ..Default::default() }))
+        Ok(tonic::Response::new(wire::HistoryResponse {
+            header: self.header(),
+            changes,
+            ..Default::default()
+        }))
     }
 
     async fn list_services(
