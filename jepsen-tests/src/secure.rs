@@ -5,10 +5,7 @@ mod files;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::{path::Path, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster::{
