@@ -31,6 +31,8 @@ pub fn routes(api: &Api) -> Router<Api> {
         let descriptors = [
             proto::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
+            // The details of errors.
+            tonic_types::pb::FILE_DESCRIPTOR_SET,
             pb::v1::FILE_DESCRIPTOR_SET,
             pb::v1alpha::FILE_DESCRIPTOR_SET,
         ];
