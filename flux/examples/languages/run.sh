@@ -3,7 +3,7 @@
 #
 #   flux/examples/languages/run.sh PATH/TO/cluster
 #
-# Installs missing toolchains with apt-get, which needs root. Takes about 20 seconds once Go's build cache is warm.
+# Installs missing toolchains with apt-get, which needs root. The first run also compiles Go's standard library.
 set -euo pipefail
 cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 cd "$(dirname "$0")"
