@@ -332,12 +332,12 @@ fn step_failed(step: &str, old: u64, new: u64, failed: CliError) -> CliError {
     let at = |what: String| format!("stopped at step {step}: {what}");
     match failed {
         CliError::Call { what, error, hint } => {
-            let hint = if hint.is_empty() { recovery } else { format!("{hint}\n{recovery}") };
+            let hint = if hint.is_empty() { recovery } else { format!("{hint}; {recovery}") };
             CliError::Call { what: at(what), error, hint }
         }
         CliError::TimedOut { what, .. } => CliError::TimedOut { what: at(what), hint: recovery },
         CliError::Refused { what, hint } => {
-            CliError::Refused { what: at(what), hint: format!("{hint}\n{recovery}") }
+            CliError::Refused { what: at(what), hint: format!("{hint}; {recovery}") }
         }
         other => other,
     }
