@@ -33,6 +33,12 @@ document:
     securitySchemes:
       bearer: { type: http, scheme: bearer, description: "A root token, or a token from `POST /v1/tokens`." }
     schemas:
+      # These keys are added to the generated schemas.
+      Instance: { required: [id, service, url] }
+      Obstacle: { required: [instanceId, kind] }
+      StoredToken: { required: [info, sha256] }
+      TokenInfo: { required: [name, grants] }
+
       Warnings:
         description: Input that was ignored or is probably a mistake.
         type: array
@@ -91,32 +97,81 @@ errors:
 
 # Additions to the schemas of fields. A key is MESSAGE.FIELD.
 fields:
-  Instance.id: &name { minLength: 1, maxLength: 256 }
-  Instance.service: { minLength: 1, maxLength: 256, examples: [pay] }
-  Instance.host: &label { maxLength: 256 }
+  Instance.id: &name { minLength: 1, maxLength: 256, pattern: &printable '^[^\x00-\x1f\x7f-\x9f]*$' }
+  Instance.service: { minLength: 1, maxLength: 256, pattern: *printable, examples: [pay] }
+  Instance.host: { maxLength: 256, pattern: &visible '^[^\x00-\x20\x7f-\xa0]*$' }
   Instance.port: { maximum: 65535 }
-  Instance.url: { pattern: "^[Hh][Tt][Tt][Pp][Ss]?://.", examples: ["http://127.0.0.1:9000"] }
-  Instance.ttl_ms: { maximum: 3600000, examples: [30000] }
+  Instance.url: &url { pattern: &http '^[Hh][Tt][Tt][Pp][Ss]?://[^\x00-\x20\x7f-\xa0]+$', examples: ["http://127.0.0.1:9000"] }
+  Instance.health_path: { pattern: *visible }
+  Instance.ttl_ms: { anyOf: [{ const: 0 }, { minimum: 3000 }], maximum: 3600000, examples: [30000] }
   Instance.weight: { maximum: 1000 }
+  Instance.zone: { pattern: *printable }
+  Instance.version: { pattern: *printable }
   Instance.metadata: { maxProperties: 64 }
-  RegisterRequest.by: *label
-  RegisterRequest.why: *label
-  RegisterRequest.client: *label
+  Beat.id: *name
+  SetStatusRequest.id: *name
+  DeregisterRequest.id: *name
+  GetRequest.id: *name
+  HistoryRequest.id: *name
+  JoinRequest.id: *name
+  LeaveRequest.id: *name
+  AcknowledgeRequest.id: *name
+  Obstacle.instance_id: *name
+  WaitReadyRequest.id: *name
+  DrainRequest.id: *name
+  GetServiceSettingsRequest.service: *name
+  SetServiceSettingsRequest.service: *name
+  GetRotationRequest.id: *name
+  JoinRequest.name: &label { maxLength: 256, pattern: *printable }
+  JoinRequest.service: *label
+  ListInstancesRequest.service: *label
+  WatchOpen.service: *label
+  Selector.service: *label
+  Selector.version: *label
+  ListRotationRequest.service: *label
+  ListBarriersRequest.service: *label
+  ListBarriersRequest.instance_id: *label
+  Member.name: *label
+  TokenInfo.created_by: *label
+  AcknowledgeRequest.cleared: { items: *name }
+  Member.peer: *url
+  Member.grpc: *url
+  Member.rest: *url
+  RegisterRequest.client: &short { maxLength: 256 }
+  SetStatusRequest.client: *short
+  DeregisterRequest.client: *short
+  Obstacle.reason: *short
+  RegisterRequest.by: *short
+  RegisterRequest.why: *short
+  SetStatusRequest.by: *short
+  SetStatusRequest.why: *short
+  DeregisterRequest.by: *short
+  DeregisterRequest.why: *short
+  LeaveRequest.by: *short
+  LeaveRequest.why: *short
+  DrainRequest.by: *short
+  DrainRequest.why: *short
+  SetServiceSettingsRequest.by: *short
+  SetServiceSettingsRequest.why: *short
+  MoveLeaderRequest.by: *short
+  MoveLeaderRequest.why: *short
+  CreateTokenRequest.by: *short
+  CreateTokenRequest.why: *short
+  RevokeTokenRequest.by: *short
+  RevokeTokenRequest.why: *short
   HistoryRequest.limit: { maximum: 1000 }
   RestoreRequest.instances: { maxItems: 1024 }
-  JoinRequest.id: *name
-  JoinRequest.name: *label
   WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
   SetServiceSettingsRequest.min_ready: { maximum: 3000 }
-  SetServiceSettingsRequest.traffic: { maxProperties: 32, examples: [{ v1: 90, v2: 10 }] }
+  SetServiceSettingsRequest.traffic: { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
   ListBarriersRequest.limit: { maximum: 512 }
   CreateTokenRequest.name: &token { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", examples: [web] }
   CreateTokenRequest.grants: &grants
     minItems: 1
     maxItems: 32
-    items: { pattern: "^(read|register|balance|operate|admin)(:[^,]+)?$" }
+    items: { pattern: '^(read|register|balance|operate|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?$' }
     examples: [["register:web"]]
   RevokeTokenRequest.name: *token
   TokenInfo.name: *token
@@ -183,7 +238,7 @@ routes:
     summary: List services
     rpc: Registry.ListServices
     add:
-      service: { type: string, description: Lists only this service. }
+      service: { type: string, maxLength: 256, pattern: *printable, description: Lists only this service. }
   GET /v1/watch:
     id: watch
     summary: Watch for changes
@@ -285,12 +340,12 @@ routes:
     summary: Register an instance
     tag: Legacy
     add:
-      id: &required { type: string, minLength: 1, maxLength: 256 }
+      id: &required { type: string, minLength: 1, maxLength: 256, pattern: *printable }
       serviceName: *required
-      host: { type: string, maxLength: 256 }
+      host: { type: string, maxLength: 256, pattern: *visible }
       port: { type: integer, minimum: 0, maximum: 65535 }
-      url: { type: string, pattern: "^[Hh][Tt][Tt][Pp][Ss]?://.", examples: ["http://127.0.0.1:9000"] }
-      healthPath: { type: string, minLength: 1, examples: [/health] }
+      url: { type: string, pattern: *http, examples: ["http://127.0.0.1:9000"] }
+      healthPath: { type: string, minLength: 1, pattern: *visible, examples: [/health] }
     required: [id, serviceName, url, healthPath]
     status: 201
     content:
@@ -308,7 +363,7 @@ routes:
     id: legacyListService
     summary: List the instances of a service that are up
     tag: Legacy
-    add: { service: { type: string } }
+    add: { service: *required }
     content: *instances
   GET /actuator/health:
     id: legacyHealth

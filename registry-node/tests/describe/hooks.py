@@ -1,0 +1,103 @@
+"""Schemathesis hooks: stricter responses, shorter waits, and the request rules that a schema cannot express."""
+
+import re
+from typing import Any
+
+import schemathesis
+
+# The reasons for which a node may reject a request that matches the document. The descriptions of the fields give them.
+RULES_BEYOND_SCHEMA = re.compile(
+    "|".join(
+        [
+            # Rules between fields.
+            "sequence numbers start at 1 when client is set",
+            "must start at 1 and be greater than base_seq",
+            "the shares must add up to 100",
+            "is set together with traffic",
+            # Rules that depend on the catalog.
+            "the precondition does not hold",
+            "^at_revision: .* the catalog is at revision",
+            "^page_token: ",
+            "^settings_revision: .* but the cluster is at",
+            # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
+            r"has \d+ bytes; at most",
+            r'is "\d{20}"; expected a smaller number',
+            "the maximum is 100 years",
+            "node ids start at 1",
+            # The syntax of URLs, Unicode spaces, and reserved names.
+            r'^(url|peer|grpc|rest)\b.*: (is ".*", but |has no host)',
+            "contains white space",
+            "surrounding spaces",
+            "which is reserved",
+        ]
+    )
+)
+# The document gives the canonical form of a request. A node also accepts null, numbers as strings, enum values as
+# numbers, unknown fields, a form instead of an optional JSON body, and an absent list as an empty one.
+OTHER_SPELLINGS = re.compile(
+    "[Ii]ncorrect type|unexpected properties|invalid syntax|Missing required property: (instances|tokens)"
+)
+
+# Parameters that make a node wait for this many milliseconds, or until this revision exists.
+WAITS = ("wait_ms", "min_revision", "after_revision")
+BARRIERS = ("waitReady", "drain", "waitSettings")
+
+
+def close_objects(schema: Any) -> None:
+    """Forbids undocumented fields. The served documents allow them, because later versions may add some."""
+    if isinstance(schema, list):
+        for item in schema:
+            close_objects(item)
+    elif isinstance(schema, dict):
+        if schema.get("type") == "object" and "properties" in schema and not {"allOf", "oneOf", "anyOf"} & set(schema):
+            schema.setdefault("additionalProperties", False)
+        for member in schema.values():
+            close_objects(member)
+
+
+@schemathesis.hook
+def before_load_schema(_context: schemathesis.HookContext, raw_schema: dict[str, Any]) -> None:
+    close_objects(raw_schema)
+
+
+def is_within(value: Any, maximum: int) -> bool:
+    """Returns whether a node would read `value` as an integer between 0 and `maximum`."""
+    try:
+        return 0 <= float(str(value)) <= maximum
+    except ValueError:
+        return False
+
+
+@schemathesis.hook
+def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_arguments: Any) -> None:
+    operation = case.operation.definition.raw.get("operationId")
+    if case.operation.definition.raw.get("tags", [""])[0] not in ("Registry", "Deploys"):
+        return
+    query = dict(case.query or {})
+    for name in WAITS:
+        values = query.get(name)
+        if any(is_within(value, 2**64) for value in (values if isinstance(values, list) else [values])):
+            query[name] = 1
+    if operation == "watch" and str(query.get("wait", "1"))[:1].isdigit():
+        query["wait"] = "1ms"
+    if operation in BARRIERS:
+        if not isinstance(case.body, dict):
+            query["deadline_ms"] = 1
+        elif case.body.get("deadlineMs") is None or is_within(case.body["deadlineMs"], 3_600_000):
+            case.body = {**case.body, "deadlineMs": 1}
+    if query != (case.query or {}):
+        case.query = query
+
+
+@schemathesis.hook
+def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schemathesis.Case, response: schemathesis.Response) -> bool:
+    """Keeps every failure but those that the registry's documented request rules explain."""
+    if case.operation.schema.raw_schema["info"]["title"] != "Registry API":
+        return True
+    match type(failure).__name__:
+        case "RejectedPositiveData":
+            return not RULES_BEYOND_SCHEMA.search(response.json()["detail"])
+        case "AcceptedNegativeData":
+            return response.status_code != 412 and not OTHER_SPELLINGS.search(failure.message)
+        case _:
+            return True

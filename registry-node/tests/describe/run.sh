@@ -1,0 +1,72 @@
+#!/usr/bin/env bash
+# Checks the API descriptions with independent tools: Schemathesis compares both OpenAPI documents with their servers, and
+# grpcurl lists and calls the gRPC API without a proto file.
+#
+#   registry-node/tests/describe/run.sh PATH/TO/cluster [SEED [EXAMPLES]]
+#
+# EXAMPLES is the number of random requests per operation. The cluster runs in its own network namespace, so that a
+# generated address can reach only loopback. Installs the tools into a cached directory outside the checkout.
+set -euo pipefail
+cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [SEED [EXAMPLES]]}") seed=${2:-1} examples=${3:-5}
+here=$(cd "$(dirname "$0")" && pwd)
+
+if [[ -z ${DESCRIBE_WORK:-} ]]; then
+  for tool in python3 unshare ip timeout; do
+    command -v "$tool" >/dev/null || { echo "describe: $tool is missing" >&2; exit 1; }
+  done
+  DESCRIBE_PYTHON=$("$here/../../../.ci/python-env" describe "$here/requirements.txt")
+  version=1.9.3
+  tools=${XDG_CACHE_HOME:-$HOME/.cache}/flux-grpcurl-$version
+  [[ -x $tools/bin/grpcurl ]] ||
+    { command -v micromamba >/dev/null && micromamba create -q -y -p "$tools" -c conda-forge "grpcurl=$version"; } ||
+    GOBIN=$tools/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$version"
+  DESCRIBE_WORK=$(mktemp -d)
+  trap 'rm -rf "$DESCRIBE_WORK"' EXIT
+  export DESCRIBE_PYTHON DESCRIBE_WORK PATH=$tools/bin:$PATH
+  # The process namespace ends the cluster together with the script.
+  timeout 600 unshare --map-root-user --net --pid --fork --kill-child --mount-proc "$here/run.sh" "$cluster" "$seed" "$examples"
+  exit
+fi
+
+cd "$DESCRIBE_WORK"
+ip link set lo up
+unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
+# The only voter cannot be removed, so no generated request destroys a cluster of one node.
+"$cluster" --dir system up --secure --detach --nodes 1 --balancers 1 --backends 1 >up.log 2>&1 || { cat up.log >&2; exit 1; }
+"$cluster" --dir system status -o json >status.json
+first() { python3 -c 'import json, sys; print(json.load(open("status.json"))[sys.argv[1]][0][sys.argv[2]])' "$@"; }
+rest=$(first nodes rest) grpc=$(first nodes grpc) admin=$(first balancers admin)
+ca=system/security/ca.pem root=$(<system/security/root.token)
+
+# Runs grpcurl with the given arguments, and fails unless its output contains the first.
+expect() {
+  local expected=$1 output
+  output=$(grpcurl -cacert "$ca" -max-time 20 "${@:2}" 2>&1) || true
+  [[ $output == *"$expected"* ]] || { printf 'describe: expected "%s" from grpcurl, but got:\n%s\n' "$expected" "$output" >&2; exit 1; }
+}
+node=${grpc#https://} token=(-H "authorization: Bearer $root")
+expect Unauthenticated "$node" list
+expect registry.v1.Registry "${token[@]}" "$node" list
+expect "rpc CreateToken" "${token[@]}" "$node" describe
+expect "The lease TTL" "${token[@]}" "$node" describe registry.v1.Instance.ttl_ms
+expect regRev "${token[@]}" -d '{"instance":{"id":"a","service":"web","url":"http://127.0.0.1:1"}}' "$node" registry.v1.Registry/Register
+expect '"identity": "root"' "${token[@]}" -d '{"id":"a"}' "$node" registry.v1.Catalog/InstanceHistory
+expect '"reason": "NOT_FOUND"' "${token[@]}" -d '{"id":"b"}' "$node" registry.v1.Registry/Get
+expect '"serviceName": "web"' "${token[@]}" "$node" serviceregistry.ServiceRegistry/GetHealthyServices
+expect '"SERVING"' -reflect-header "authorization: Bearer $root" "$node" grpc.health.v1.Health/Check
+echo "describe: grpcurl ok"
+
+# Runs Schemathesis against the server NAME at URL with TOKEN and further arguments.
+compare() {
+  local name=$1 url=$2 token=$3
+  PYTHONDONTWRITEBYTECODE=1 SCHEMATHESIS_HOOKS=$here/hooks.py "$DESCRIBE_PYTHON" -m schemathesis.cli run "$url/openapi.json" \
+    --header "Authorization: Bearer $token" --tls-verify "$ca" --seed "$seed" --max-examples "$examples" \
+    --phases examples,coverage,fuzzing --generation-database none --suppress-health-check all --no-shrink \
+    --continue-on-failure --request-timeout 20 --no-color "${@:4}" >"$name.log" 2>&1 || { cat "$name.log" >&2; return 1; }
+  echo "describe: $name ok:$(grep -A 1 '^Test cases' "$name.log" | tail -n 1)"
+}
+failed=0
+# This call would stop the balancer.
+compare balancer "$admin" "$(<system/security/balancer-admin.token)" --exclude-path /v1/drain || failed=1
+compare registry "$rest" "$root" || failed=1
+exit "$failed"
