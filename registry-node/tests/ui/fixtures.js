@@ -26,7 +26,7 @@ export const test = base.extend({
   secured: clusterFixture("--secure", ...ONE_NODE),
 
   /** Fails the test on an exception, a violation of the content security policy, or a call of `alert`. */
-  page: async ({ page }, use) => {
+  page: async ({ page }, use, info) => {
     const problems = [];
     page.on("pageerror", (error) => problems.push(error.stack));
     page.on("console", (message) => /Content.Security.Policy|Trusted/i.test(message.text()) && problems.push(message.text()));
@@ -35,6 +35,7 @@ export const test = base.extend({
       void dialog.dismiss();
     });
     await use(page);
+    if (info.status !== "passed") console.log(`The page after "${info.title}":\n${await page.locator("body").innerText()}`);
     expect(problems).toEqual([]);
   },
 
