@@ -68,6 +68,7 @@ step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
+step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
 step "packages" cluster/deploy/package --no-build "$logs/package"
 step "docs/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "benchmark smoke tests" benchmark_smoke_tests
