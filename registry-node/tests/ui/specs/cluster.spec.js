@@ -14,8 +14,11 @@ test("leadership is transferred through a follower, and killing the leader is vi
   await expect(row(region(page, "Balancers"), "connected")).toHaveText([/^lb-1/, /^lb-2/]);
 
   await nodeRow(page, other).getByRole("button").click();
-  await confirm(page, "reboot");
-  await expect(page.getByRole("log")).toContainText("is now the leader.");
+  // A leader refuses until the target has responded to it, which can take a while on a busy machine.
+  await expect(async () => {
+    if (await page.getByRole("dialog").isVisible()) await confirm(page, "reboot");
+    await expect(page.getByRole("log")).toContainText("is now the leader.", { timeout: 3000 });
+  }).toPass({ timeout: 30_000 });
   await expect(nodeRow(page, other).locator(".pill")).toHaveText("leader");
   expect((await cluster.roles()).leader).toBe(other);
 
