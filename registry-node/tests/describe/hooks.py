@@ -5,32 +5,28 @@ from typing import Any
 
 import schemathesis
 
-# The reasons for which a node may reject a request that matches the document. The descriptions of the fields give them.
-RULES_BEYOND_SCHEMA = re.compile(
-    "|".join(
-        [
-            # Rules between fields.
-            "sequence numbers start at 1 when client is set",
-            "must start at 1 and be greater than base_seq",
-            "the shares must add up to 100",
-            "is set together with traffic",
-            # Rules that depend on the catalog.
-            "the precondition does not hold",
-            "^at_revision: .* the catalog is at revision",
-            "^page_token: ",
-            "^settings_revision: .* but the cluster is at",
-            # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
-            r"has \d+ bytes; at most",
-            r'is "\d{20}"; expected a smaller number',
-            "the maximum is 100 years",
-            "node ids start at 1",
-            # The syntax of URLs, Unicode spaces, and reserved names.
-            r'^(url|peer|grpc|rest)\b.*: (is ".*", but |has no host)',
-            "contains white space",
-            "surrounding spaces",
-            "which is reserved",
-        ]
-    )
+# The reasons for which a node may reject a request that matches the document.
+RULES_BEYOND_SCHEMA = (
+    # Rules between fields.
+    "sequence numbers start at 1 when client is set",
+    "must start at 1 and be greater than base_seq",
+    "the shares must add up to 100",
+    "is set together with traffic",
+    # Rules that depend on the catalog.
+    "the precondition does not hold",
+    "^at_revision: .* the catalog is at revision",
+    "^page_token: ",
+    "^settings_revision: .* but the cluster is at",
+    # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
+    r"has \d+ bytes; at most",
+    r'is "\d{20}"; expected a smaller number',
+    "the maximum is 100 years",
+    "node ids start at 1",
+    # The syntax of URLs, Unicode spaces, and reserved names.
+    r'^(url|peer|grpc|rest)\b.*: (is ".*", but |has no host)',
+    "contains white space",
+    "surrounding spaces",
+    "which is reserved",
 )
 # The document gives the canonical form of a request. A node also accepts null, numbers as strings, enum values as
 # numbers, unknown fields, a form instead of an optional JSON body, and an absent list as an empty one.
@@ -91,12 +87,12 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_
 
 @schemathesis.hook
 def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schemathesis.Case, response: schemathesis.Response) -> bool:
-    """Keeps every failure but those that the registry's documented request rules explain."""
+    """Keeps every failure but those that the request rules above explain."""
     if case.operation.schema.raw_schema["info"]["title"] != "Registry API":
         return True
     match type(failure).__name__:
         case "RejectedPositiveData":
-            return not RULES_BEYOND_SCHEMA.search(response.json()["detail"])
+            return not any(re.search(rule, response.json()["detail"]) for rule in RULES_BEYOND_SCHEMA)
         case "AcceptedNegativeData":
             return response.status_code != 412 and not OTHER_SPELLINGS.search(failure.message)
         case _:
