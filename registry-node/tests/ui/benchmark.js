@@ -1,5 +1,5 @@
 // Measures the interface with 10,000 instances: the time until it is usable, and its responsiveness during 100
-// changes a second. The figures are in docs/web-interface.md.
+// changes a second.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "@playwright/test";
