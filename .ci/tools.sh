@@ -3,6 +3,12 @@
 
 deny_version=0.19.0
 deny_root=$cache/flux-cargo-deny-$deny_version
+node_root=$cache/flux-node-20
+PATH=$node_root/bin:$PATH
+
+has_node_20() {
+    node -e 'process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)' 2>/dev/null
+}
 
 # Compilers, tools for disk and network faults and for packaging, and the benchmarks' baselines, as PROGRAM:PACKAGE.
 debian_tools=(
@@ -34,9 +40,11 @@ install_tools() {
         fi
     fi
 
-    # Debian has no cargo-deny, and building it takes minutes, so prefer conda-forge's.
+    # Debian 12 lacks cargo-deny, grpcurl, Docker Compose 2 and Node.js 20, so they come from conda-forge.
+    command -v micromamba >/dev/null || { echo "micromamba is missing: see docs/testing.md#continuous-integration" && return 1; }
+    has_node_20 || micromamba create -q -y -p "$node_root" -c conda-forge "nodejs=20"
     [[ -x $deny_root/bin/cargo-deny ]] ||
-        { command -v micromamba >/dev/null && micromamba create -q -y -p "$deny_root" -c conda-forge "cargo-deny=$deny_version"; } ||
+        micromamba create -q -y -p "$deny_root" -c conda-forge "cargo-deny=$deny_version" ||
         cargo install --quiet --debug --locked --root "$deny_root" cargo-deny --version "$deny_version"
     "$deny_root/bin/cargo-deny" --version
 }

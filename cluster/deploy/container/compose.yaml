@@ -26,7 +26,6 @@ x-client: &client
 
 x-balancer: &balancer
   <<: *client
-  command: [balancer, --config, /etc/flux/balancer.yaml]
   environment:
     HEALTH_URL: http://localhost:8060/readyz
     HEALTH_CA: ""
@@ -104,12 +103,12 @@ services:
 
   lb-1:
     <<: *balancer
-    hostname: lb-1
+    command: [balancer, --config, /etc/flux/balancer.yaml, --name, lb-1]
     ports: ["127.0.0.1:8080:8080", "127.0.0.1:8060:8060"]
 
   lb-2:
     <<: *balancer
-    hostname: lb-2
+    command: [balancer, --config, /etc/flux/balancer.yaml, --name, lb-2]
     ports: ["127.0.0.1:8070:8080", "127.0.0.1:8061:8060"]
 
   backend-1:

@@ -102,6 +102,8 @@ def three_hosts(site, packages):
     assert first.output(status + "http://127.0.0.1:8060/metrics") == "401"
     assert first.output(status + "http://10.0.0.2/metrics") == "404"
 
+    assert {f"host-{n}" for n in (1, 2, 3)} <= set(first.run("registryctl balancers").split())
+
     def urls():
         return set(re.findall(r"http://10\.0\.0\.1:\d+", first.run("registryctl instances web")))
 
