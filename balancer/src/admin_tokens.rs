@@ -78,7 +78,7 @@ impl State {
 /// Returns the hash of each token. Blank lines and lines that start with `#` are ignored.
 fn read(path: &Path) -> Result<Vec<Hash>, String> {
     const REMEDY: &str = "write one token per line, such as the output of: openssl rand -hex 32";
-    let fail = |why: String| format!("adminTokenFile: cannot use {path:?}: {why}");
+    let fail = |why: String| format!("adminTokenFile: cannot use \"{}\": {why}", flux_tls::shown_path(path));
     let text = input_file::read(path, FILE_MEBIBYTES_MAX, Streams::Refuse)
         .and_then(|bytes| input_file::text(&bytes));
     let text = text.map_err(|error| fail(error.to_string()))?;

@@ -19,6 +19,9 @@ const LIFETIME_MAX: Duration = Duration::from_hours(36_500 * 24);
 /// The longest name of a token. A secret is longer.
 const NAME_BYTES_MAX: usize = 64;
 
+/// A name of this length may be a root token, so errors do not quote it.
+const SECRET_BYTES_MIN: usize = 32;
+
 const HELP: &str = "Examples:
   registryctl token create web --grant register:web --expires 90d --out web.token
   registryctl token create balancers --grant balance
@@ -146,9 +149,10 @@ async fn revoke(session: &mut Session<'_>, name: &str, reason: &Reason) -> Resul
     if name.len() > NAME_BYTES_MAX {
         return Err(CliError::Usage { what: "give the token's name, not its secret".to_owned(), hint });
     }
+    let shown = if name.len() < SECRET_BYTES_MIN { format!("{name:?}") } else { "with this name".to_owned() };
     let answer = reason.apply(&session.client).revoke_token(name).await;
-    if !answer.map_err(|error| CliError::call(format!("cannot revoke the token {name:?}"), error))?.value {
-        return Err(CliError::NotFound { what: format!("there is no token {name:?}"), hint });
+    if !answer.map_err(|error| CliError::call(format!("cannot revoke the token {shown}"), error))?.value {
+        return Err(CliError::NotFound { what: format!("there is no token {shown}"), hint });
     }
     if session.output.json {
         return session.print(&line(&json!({"name": name, "found": true})));

@@ -112,7 +112,10 @@ fn read(path: &Path) -> Result<Arc<str>, Error> {
     File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(
         |error| {
             let fix = "check the path, and that this user may read the file";
-            Error::invalid(format!("cannot read the token file {}: {error}; {fix}", shown(path)))
+            Error::invalid(format!(
+                "cannot read the token file {}: {error}; {fix}",
+                flux_tls::shown_path(path)
+            ))
         },
     )?;
     let invalid = |flaw: String| {
@@ -126,13 +129,4 @@ fn read(path: &Path) -> Result<Arc<str>, Error> {
     let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let line = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
     Ok(checked(line.unwrap_or_default()).map_err(invalid)?.into())
-}
-
-/// Returns the path of a file that cannot be read, unless it looks like a token that was given in place of a path.
-fn shown(path: &Path) -> String {
-    let path = path.display().to_string();
-    if path.len() >= 32 && !path.contains(['/', '.']) {
-        return "(the name is not shown, because it looks like a token)".to_owned();
-    }
-    path
 }

@@ -38,3 +38,13 @@ pub const HTTP1: &[u8] = b"http/1.1";
 pub fn provider() -> rustls::crypto::CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
+
+/// Returns the path of a credential file for an error message, unless it looks like a token that was given in its place.
+pub fn shown_path(path: &std::path::Path) -> String {
+    let text = path.display().to_string();
+    let is_like_base64 = text.ends_with('=') || (path.is_relative() && !text.contains('/'));
+    if text.len() >= 32 && is_like_base64 && !text.contains('.') && !path.exists() {
+        return "(the name is not shown, because it looks like a token)".to_owned();
+    }
+    text
+}

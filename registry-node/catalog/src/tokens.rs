@@ -100,7 +100,8 @@ pub fn check_token_name(name: &str) -> Result<(), Invalid> {
         format!("has {} bytes; at most {TOKEN_NAME_BYTES_MAX} are allowed", name.len())
     } else if !name.bytes().all(is_allowed) || !name.starts_with(|first: char| first.is_ascii_alphanumeric())
     {
-        format!("is {name:?}; use letters, digits, '.', '_' and '-', and start with a letter or digit")
+        // The name is not quoted, because it may be a secret that was given by mistake.
+        "is not valid; use letters, digits, '.', '_' and '-', and start with a letter or digit".to_owned()
     } else if [ROOT, ANONYMOUS, "registry"].iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
         format!("is {name:?}, which is reserved: choose another name")
     } else {

@@ -129,6 +129,11 @@ impl Access {
         !self.0.policy.load().root.is_empty()
     }
 
+    /// Returns whether `text` is a root token.
+    pub(crate) fn is_root_token(&self, text: &str) -> bool {
+        self.0.policy.load().root.contains(&TokenHash::of(text))
+    }
+
     /// Blocks until the queued audit lines are written, for at most one second.
     pub fn flush(&self) {
         self.0.audit.flush();

@@ -75,7 +75,7 @@ fn read_with<T: DeserializeOwned>(request: Request<'_>, context: &Context) -> Re
     query::parse(request.query, Source::Query, &mut entries)?;
     match (request.body, text.trim()) {
         (Body::Optional(_), "" | "null") => {}
-        (Body::Optional(_), form) if !form.starts_with('{') => {
+        (Body::Optional(_), form) if !form.starts_with(['{', '[']) => {
             query::parse(form, Source::Body, &mut entries)?
         }
         _ => json::parse_object(&text, &mut entries)?,

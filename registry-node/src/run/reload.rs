@@ -50,8 +50,16 @@ impl Reloader {
                 "rootTokenFile is no longer set: set it again, or restart the node to turn authentication off"
             );
         }
+        if old.args.security.tls_client_ca.is_some() && args.security.tls_client_ca.is_none() {
+            anyhow::bail!(
+                "tlsClientCa is no longer set: set it again, or restart the node to accept clients without a certificate"
+            );
+        }
         // Turning TLS on or off changes the advertised URLs, and certificates are checked against the node id.
-        let shape = |args: &Args| (args.id, args.security.tls_cert.is_some(), args.security.tls_ca.is_some());
+        let shape = |args: &Args| {
+            let tls = &args.security;
+            (args.id, tls.tls_cert.is_some(), tls.tls_ca.is_some(), tls.tls_client_ca.is_some())
+        };
         let can_replace_tls = shape(&old.args) == shape(&args);
         self.access.reload(&args.security.access())?;
         if let (Some(running), Some(new)) = (&old.config.tls, config.tls.and_then(Arc::into_inner))

@@ -73,6 +73,20 @@ async fn clients_need_a_valid_certificate_from_the_client_ca() {
 }
 
 #[tokio::test]
+async fn a_reload_does_not_stop_the_check_of_client_certificates() {
+    let pki = Pki::new();
+    let file = pki.dir().join("node.yaml");
+    fs::write(&file, "tlsClientCa: ca.pem").expect("written");
+    let valid = pki.client(Some(&pki.issue(&Order::new("valid"))));
+    let cluster = start(&pki, &[format!("--config={}", file.display())], &valid).await;
+    let node = &cluster.nodes[0];
+    fs::write(&file, "logKeep: 5").expect("written");
+    node.hang_up();
+    node.until_logged("tlsClientCa is no longer set").await;
+    assert!(pki.client(None).get(&format!("{}/v1/status", node.rest), HTTP1).await.is_err());
+}
+
+#[tokio::test]
 async fn only_a_usable_certificate_replaces_the_running_one() {
     let pki = Pki::new();
     let client = pki.client(None);

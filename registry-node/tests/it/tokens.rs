@@ -95,6 +95,7 @@ async fn tokens_are_created_listed_and_validated() {
     let stored =
         |name: &str, sha256: &str| json!({ "info": { "name": name, "grants": ["read"] }, "sha256": sha256 });
     let (valid, by_secret) = (stored("x", &"0".repeat(64)), format!("DELETE /v1/tokens/{secret}"));
+    let by_root_secret = format!("DELETE /v1/tokens/{ROOT}");
     for (call, body, status, detail) in [
         (post, request, 409, "a token named ci exists"),
         (post, json!({ "name": "x" }), 400, "grants: is empty"),
@@ -106,23 +107,30 @@ async fn tokens_are_created_listed_and_validated() {
         (restore, json!({ "tokens": [stored("root", &"0".repeat(64))] }), 400, "reserved"),
         ("DELETE /v1/tokens/root", Value::Null, 400, "root token file"),
         (by_secret.as_str(), Value::Null, 400, "69 bytes"),
+        (by_root_secret.as_str(), Value::Null, 400, "is a root token"),
+        (post, json!({ "name": ROOT, "grants": ["read"] }), 400, "is a root token"),
     ] {
         let reply = send(rest, ROOT, call, body).await;
         let found = reply.json()["detail"].as_str().unwrap_or_default().to_owned();
         assert!(
-            reply.status == status && found.contains(detail) && !found.contains(&secret),
+            reply.status == status
+                && found.contains(detail)
+                && !found.contains(&secret)
+                && !found.contains(ROOT),
             "{detail}: {reply:?}"
         );
     }
     // Anyone who could add a token without having one would keep that access after the cluster is secured.
     let open = Cluster::start(1, &[]).await;
     let both = json!({ "tokens": [valid] }).to_string();
-    for (rest, detail) in [(rest, "anonymous callers"), (&open.nodes[0].rest, "authentication is off")] {
+    for (rest, status, detail) in
+        [(rest, 403, "anonymous callers"), (&open.nodes[0].rest, 409, "authentication is off")]
+    {
         for (path, body) in
             [("tokens", r#"{"name":"x","grants":["admin"]}"#), ("admin/restore-tokens", both.as_str())]
         {
             let reply = call("POST", &format!("{rest}/v1/{path}"), body).await;
-            assert!(reply.status == 409 && reply.json().to_string().contains(detail), "{reply:?}");
+            assert!(reply.status == status && reply.json().to_string().contains(detail), "{reply:?}");
         }
     }
     let me = call("GET", &format!("{}/v1/whoami", open.nodes[0].rest), "").await.json();

@@ -290,7 +290,8 @@ fn certificates(cluster: &Observations, report: &mut Report) -> String {
             report.add(
                 if days < EXPIRY_PROBLEM_DAYS { Problem } else { Warning },
                 format!("{name} {}", expires(*at_ms, cluster.now_ms)),
-                "renew a certificate with `registryctl tls issue NAME --force`, or rotate a CA; no restart is needed",
+                "renew a certificate with `registryctl tls issue NAME --node-id ID --host HOST --force`, or rotate a CA; \
+                 no restart is needed",
             );
         }
     }

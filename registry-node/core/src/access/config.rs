@@ -60,7 +60,7 @@ impl AccessConfig {
         self.check_anonymous().map_err(|why| ConfigError(format!("--anonymous (anonymous) {why}")))?;
         match &self.root_token_file {
             Some(path) => read_root_tokens(path).map_err(|why| {
-                ConfigError(format!("--root-token-file (rootTokenFile) {}: {why}", path.display()))
+                ConfigError(format!("--root-token-file (rootTokenFile) {}: {why}", flux_tls::shown_path(path)))
             }),
             None if self.anonymous.is_empty() => Ok(Vec::new()),
             None => Err(ConfigError(

@@ -50,6 +50,15 @@ fn an_invalid_root_token_file_is_explained_without_its_content() {
 }
 
 #[test]
+fn a_token_given_in_place_of_its_file_is_not_shown() {
+    for token in [TOKEN, "Zm9v/YmFyYmF6cXV4Zm9vYmFyYmF6cXV4Zm9vYmFyYmE="] {
+        let config = AccessConfig { root_token_file: Some(token.into()), ..AccessConfig::default() };
+        let error = config.check().expect_err("the file does not exist").to_string();
+        assert!(error.contains("looks like a token") && !error.contains(token), "{error}");
+    }
+}
+
+#[test]
 fn a_failed_reload_changes_nothing() {
     let access = open(TOKEN.as_bytes(), &[]).expect("a valid file");
     let anonymous = vec!["0.0.0.0/0=read".parse().expect("a valid rule")];

@@ -167,6 +167,19 @@ impl Registry {
         Error::PermissionDenied { why }
     }
 
+    /// Records that an anonymous caller tried to add a token, and returns the error.
+    pub(super) fn needs_token(&self, operation: &str) -> Error {
+        let fields = json!({ "identity": self.0.identity.name() });
+        self.0.client.record_denial(&self.0.access, operation, "missing_grant", fields);
+        let why = "anonymous callers cannot add tokens: send the root token or an admin token".into();
+        Error::PermissionDenied { why }
+    }
+
+    /// Returns whether `text` is one of this node's root tokens.
+    pub(super) fn is_root_token(&self, text: &str) -> bool {
+        self.0.access.is_root_token(text)
+    }
+
     /// Starts the audit line of a change. `details` returns a JSON object, and runs only if there is an audit log.
     pub(super) fn audit(&self, operation: &str, details: impl FnOnce() -> Value) -> Entry {
         self.0.access.audit_log().change(|| {

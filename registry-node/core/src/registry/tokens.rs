@@ -51,7 +51,7 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<NewToken>, Error> {
         let core = self.authorize_issuing("create_token")?;
-        check_token_name(name)?;
+        self.check_name(name)?;
         if let Some(ttl) = ttl.filter(|ttl| *ttl > TTL_MAX) {
             let why = format!("is {}; the maximum is 100 years, and 0 means no expiry", ttl.as_millis());
             return Err(Invalid::new("ttl_ms", why).into());
@@ -93,8 +93,7 @@ impl Registry {
             let why = "is \"root\"; to revoke a root token, remove it from the root token file of every node";
             return Err(Invalid::new("name", why).into());
         }
-        // This also keeps a secret that was sent instead of the name out of the log.
-        check_token_name(name)?;
+        self.check_name(name)?;
         core.require_tokens().await?;
         let Effect { revision, outcome } =
             self.propose(core, Command::RevokeToken { name: name.into() }, caller).await?;
@@ -149,13 +148,22 @@ impl Registry {
         Ok(self.authorize("who_am_i", Need::Authenticated)?.answer(self.identity().clone()))
     }
 
+    /// Validates a token's name. This keeps a secret that was sent instead of the name out of the logs.
+    fn check_name(&self, name: &str) -> Result<(), Invalid> {
+        if self.is_root_token(name) {
+            let why = "is a root token; to revoke it, remove it from the root token file of every node";
+            return Err(Invalid::new("name", why));
+        }
+        check_token_name(name)
+    }
+
     /// Authorizes a call that adds tokens. Without a token, anyone who reaches an open cluster could keep access to it
     /// after it is secured.
     fn authorize_issuing(&self, operation: &str) -> Result<&Arc<Core>, Error> {
         let core = self.authorize(operation, Need::Admin)?;
         match (self.identity().is_authenticated(), self.identity().has_token()) {
             (_, true) => Ok(core),
-            (true, false) => Err(refused("anonymous callers cannot add tokens: send the root token or an admin token".into())),
+            (true, false) => Err(self.needs_token(operation)),
             (false, false) => Err(refused(
                 "tokens cannot be added while authentication is off: start the node with --root-token-file, and send the \
                  root token"

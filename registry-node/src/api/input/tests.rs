@@ -445,3 +445,9 @@ fn the_spelling_and_place_of_a_condition_do_not_change_it() {
         writer.assert_same(from_both(&query, &body).0, &request, &format!("seed {seed}: ?{query} {body}"));
     }
 }
+
+#[test]
+fn a_json_list_in_an_optional_body_is_not_read_as_a_form() {
+    let described = describe(from_both::<pb::DeregisterRequest>("", "[null, null]"));
+    assert!(described.starts_with("MALFORMED the request body is a list"), "{described}");
+}
