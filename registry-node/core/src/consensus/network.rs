@@ -170,7 +170,7 @@ pub struct Link {
     network: Network,
     id: u64,
     purpose: Purpose,
-    /// The time of the last append response, or of this link's creation.
+    /// The time of the last response to an append or to `check_responses_arrive`, or of this link's creation.
     answered: Instant,
 }
 
@@ -181,6 +181,24 @@ impl Link {
             Purpose::Log => option.hard_ttl().max(2 * self.network.0.timers.election_max),
             _ => option.hard_ttl(),
         }
+    }
+
+    /// Succeeds if this leader has a quorum, or if the peer responds to a call that does not reset its election timer.
+    ///
+    /// Without a quorum, openraft alternates between silence and phases of heartbeats. If the leader can send but not
+    /// receive, each phase would prevent an election for as long as it lasts.
+    async fn check_responses_arrive(&mut self, timeout: Duration) -> Result<(), RPCError<Types>> {
+        let Some(raft) = self.network.0.raft.get() else { return Ok(()) };
+        let (from, silence) = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.id, quorum_silence(&metrics))
+        };
+        if silence.is_none_or(|silence| silence >= self.network.0.timers.election_max) {
+            within(timeout, self.client.identify(pb::IdentifyRequest { from, joining: false })).await?;
+            self.answered = Instant::now();
+        }
+        Ok(())
     }
 
     async fn vote_call(
@@ -220,13 +238,17 @@ impl RaftNetworkV2<Types> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
-        if self.purpose == Purpose::Log && self.answered.elapsed() >= self.network.0.timers.election_max {
+        let is_silent = self.answered.elapsed() >= self.network.0.timers.election_max;
+        if is_silent && self.purpose == Purpose::Log {
             self.network.wait_for_quorum(self.answered, timeout).await?;
         }
         if !self.append_stream.is_open()
             && let Some(client) = self.network.current_client(self.id, self.purpose)
         {
             self.client = client;
+        }
+        if is_silent && self.purpose == Purpose::Heartbeat {
+            self.check_responses_arrive(timeout).await?;
         }
         let call = pb::AppendRequest {
             header: self.header.clone(),

@@ -34,10 +34,11 @@ async fn leader_without_responses_stops_sending() {
                 let _ = consensus.propose(registration(&format!("i{number}")), until).await; // cannot be acknowledged
             });
         }
-        sleep_until(deaf + 5 * ELECTION_MAX).await;
+        // This includes a phase in which openraft sends heartbeats again.
+        sleep_until(deaf + 7 * ELECTION_MAX).await;
         let appends = trio.appends_of(leader.id);
         assert!(appends.iter().any(|at| *at > deaf), "the leader's appends still arrive");
-        let silence = deaf + ELECTION_MAX + LATE..deaf + 3 * ELECTION_MAX;
+        let silence = deaf + ELECTION_MAX + LATE..;
         let heard: Vec<_> = appends.iter().filter(|at| silence.contains(at)).map(|at| *at - deaf).collect();
         assert!(
             heard.is_empty(),
