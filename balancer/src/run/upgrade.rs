@@ -70,7 +70,9 @@ impl Upgrader {
     pub async fn run(&mut self) -> anyhow::Result<()> {
         let Parts { requests, listeners, admin, reloads, predecessor, .. } = &mut self.parts;
         if let Some(old) = predecessor {
-            ignoring(requests, old.take_over(admin, listeners)).await?;
+            ignoring(requests, old.wait_until_ready(admin)).await?;
+            // The old process now publishes this pid, so a request that arrives from here on is for the next upgrade.
+            old.take_over(listeners).await?;
             *predecessor = None;
             admin.open.cancel();
             info!("took over from the previous process");

@@ -52,13 +52,16 @@ pub fn inherit() -> anyhow::Result<Option<(Predecessor, Sockets)>> {
 }
 
 impl Predecessor {
-    /// Reports to the old process once this one can serve requests, and returns when it may start accepting. The old
-    /// process limits the wait.
-    pub async fn take_over(&mut self, admin: &Admin, listeners: &Listeners) -> anyhow::Result<()> {
+    /// Waits until this process can serve requests. The old process limits the wait.
+    pub async fn wait_until_ready(&mut self, admin: &Admin) -> anyhow::Result<()> {
         tokio::select! {
-            () = can_serve(admin, self.has_registry) => {}
+            () = can_serve(admin, self.has_registry) => Ok(()),
             _ = self.channel.read_u8() => bail!(CANCELLED),
         }
+    }
+
+    /// Reports to the old process that this one is ready, and returns when it may start accepting.
+    pub async fn take_over(&mut self, listeners: &Listeners) -> anyhow::Result<()> {
         listeners.listen()?;
         let line = serde_json::to_string(&Ready { adopted: self.adopted.clone() })? + "\n";
         let is_sent = self.channel.write_all(line.as_bytes()).await.is_ok();
