@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tonic_types::StatusExt;
 
 use super::node::{Cluster, Node, TEST_TIMEOUT};
-use super::wire::{call, try_call};
+use super::wire::{call, try_call, try_call_within};
 
 const MIB: u64 = 1 << 20;
 /// Prefix of these tests' temporary directories. It lets a run unmount what a killed run left behind.
@@ -177,7 +177,9 @@ async fn register(node: &Node, id: usize) -> Option<u16> {
 }
 
 async fn listed(node: &Node) -> BTreeSet<String> {
-    let list = call("GET", &format!("{}/v1/services/web", node.rest), "").await;
+    // The list has over 20 MB, which takes a busy machine longer than an ordinary call.
+    let (timeout, url) = (TEST_TIMEOUT, format!("{}/v1/services/web", node.rest));
+    let list = try_call_within(timeout, "GET", &url, "").await.expect("a response");
     assert_eq!(list.status, 200, "{}", list.json());
     let list = list.json();
     let instances = list["instances"].as_array().cloned().unwrap_or_default();

@@ -54,7 +54,7 @@ pub async fn call_with_long_timeout(method: &str, url: &str, body: &str) -> Repl
     reply.unwrap_or_else(|error| panic!("{method} {url}: {error:#}"))
 }
 
-async fn try_call_within(limit: Duration, method: &str, url: &str, body: &str) -> anyhow::Result<Reply> {
+pub async fn try_call_within(limit: Duration, method: &str, url: &str, body: &str) -> anyhow::Result<Reply> {
     let request = Request::builder().method(method).uri(url).body(Full::new(Bytes::from(body.to_owned())))?;
     send(request, false, limit).await
 }
