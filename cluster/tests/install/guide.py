@@ -28,6 +28,7 @@ class Host:
     def __init__(self, site, number, packages):
         self.name = f"host-{number}"
         self.root = site.root(self.name)
+        (self.root / "etc/hostname").write_text(self.name)
         shutil.copytree(packages, self.root / "root", dirs_exist_ok=True)
         shutil.copytree(site.work / "ssh", self.root / "root/.ssh", dirs_exist_ok=True)
         machine = site.spawn(self.name, self.root, site.network(self.name, f"10.0.0.{number}"), "--boot")
