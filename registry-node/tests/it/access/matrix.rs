@@ -38,7 +38,7 @@ const GRANTS: [&str; 12] = [
     "admin",
 ];
 
-/// Who may make a call. Root tokens and `admin` may make all.
+/// The callers that may make a call. Root tokens and `admin` tokens may make every call.
 #[derive(Clone, Copy, PartialEq)]
 enum Allowed {
     /// No token is needed.
