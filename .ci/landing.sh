@@ -3,6 +3,11 @@
 
 bin=$CARGO_TARGET_DIR/debug
 
+dependency_policy() {
+    PATH=$(.ci/need --conda cargo-deny=0.19.0):$PATH
+    cargo-deny check --hide-inclusion-graph bans licenses sources
+}
+
 cpu_bound_steps() {
     step "clippy" cargo lint
     # With examples and all features, rustdoc reuses the dependencies that clippy has just checked.
@@ -38,11 +43,11 @@ END
 }
 
 step "rustfmt" cargo fmt --all --check
-step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/lint-python .ci/python-env \
+step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/{lint-python,need,python-env} \
     cluster/tests/install/*.sh cluster/deploy/{package,debian/*,container/setup,systemd/first-start} \
     registry-node/tests/{ui,describe}/run.sh flux/examples/languages/run.sh
 step "ruff and mypy" .ci/lint-python
-step "dependency policy" "$deny_root/bin/cargo-deny" check --hide-inclusion-graph bans licenses sources
+step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "test build" cargo test --workspace --no-run
 

@@ -11,17 +11,7 @@ cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 here=$(cd "$(dirname "$0")" && pwd)
 [[ -x $cluster ]] || { echo "interop: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
-wanted=(python3:python3-venv curl:curl openssl:openssl timeout:coreutils h2load:nghttp2-client chromium:chromium)
-for tool in "${wanted[@]}"; do
-  command -v "${tool%:*}" >/dev/null && continue
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${wanted[@]#*:}"
-  break
-done
-for tool in "${wanted[@]}"; do
-  command -v "${tool%:*}" >/dev/null || { echo "interop: ${tool%:*} is missing" >&2; exit 1; }
-done
-
+"$here/../../../.ci/need" python3:python3-venv curl:curl openssl:openssl h2load:nghttp2-client chromium:chromium
 python=$("$here/../../../.ci/python-env" interop "$here/requirements.txt")
 
 work=$(mktemp -d)

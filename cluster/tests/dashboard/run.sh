@@ -10,13 +10,7 @@ cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 here=$(cd "$(dirname "$0")" && pwd)
 
 [[ -x $cluster ]] || { echo "dashboard: $cluster is not executable; run cargo build --release -p cluster" >&2; exit 1; }
-command -v prometheus >/dev/null || {
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus
-}
-for tool in python3 unshare timeout prometheus; do
-  command -v "$tool" >/dev/null || { echo "dashboard: $tool is missing" >&2; exit 1; }
-done
+"$here/../../../.ci/need" python3:python3 unshare:util-linux prometheus:prometheus
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

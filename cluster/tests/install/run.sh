@@ -7,11 +7,9 @@
 set -euo pipefail
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY}")
 cd "$(dirname "$0")"
-# shellcheck source=cluster/tests/install/tools.sh
-source ./tools.sh
-need debootstrap:debootstrap systemd-nspawn:systemd-container ssh-keygen:openssh-client readelf:binutils ip:iproute2
+../../../.ci/need debootstrap:debootstrap systemd-nspawn:systemd-container ssh-keygen:openssh-client readelf:binutils ip:iproute2
 
-base=$cache/flux-debian-12
+base=${XDG_CACHE_HOME:-$HOME/.cache}/flux-debian-12
 if [[ ! -d $base ]]; then
     rm -rf "$base.new"
     debootstrap --variant=minbase --include=systemd,procps,curl,python3,openssh-server bookworm "$base.new" >/dev/null
@@ -21,7 +19,7 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 mkdir "$work/guide" "$work/compose"
-compose -f ../../deploy/container/compose.yaml config --format json >"$work/compose.json"
+./compose.sh -f ../../deploy/container/compose.yaml config --format json >"$work/compose.json"
 export PYTHONDONTWRITEBYTECODE=1
 timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

@@ -4,9 +4,7 @@
 #   cluster/tests/install/validate.sh
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
-# shellcheck source=cluster/tests/install/tools.sh
-source cluster/tests/install/tools.sh
-need promtool:prometheus systemd-analyze:systemd
+.ci/need promtool:prometheus systemd-analyze:systemd
 deploy=cluster/deploy
 
 promtool test rules $deploy/prometheus/alerts_test.yml
@@ -21,7 +19,7 @@ while read -r anchor; do
     grep -qix "## ${anchor//-/ }" docs/monitoring.md || { echo "docs/monitoring.md has no section $anchor" && exit 1; }
 done < <(sed -n 's/.*runbook: docs\/monitoring.md#//p' $deploy/prometheus/alerts.yml)
 
-compose -f $deploy/container/compose.yaml config --quiet
+cluster/tests/install/compose.sh -f $deploy/container/compose.yaml config --quiet
 
 # systemd-analyze requires the units' programs to exist, and only warns about a misspelt setting.
 root=$(mktemp -d)

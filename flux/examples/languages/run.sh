@@ -9,14 +9,7 @@ cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
 cd "$(dirname "$0")"
 [[ -x $cluster ]] || { echo "examples: $cluster is not executable; run: cargo build -p cluster" >&2; exit 1; }
 
-missing=()
-for tool in curl:curl go:golang-go gofmt:golang-go python3:python3 node:nodejs javac:default-jdk-headless; do
-  command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
-done
-if ((${#missing[@]})); then
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
-fi
+../../../.ci/need curl:curl go:golang-go gofmt:golang-go python3:python3 node:nodejs javac:default-jdk-headless
 
 work=$(mktemp -d)
 declare -A pids=() urls=()

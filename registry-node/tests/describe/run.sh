@@ -11,18 +11,12 @@ cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [SEED [EXAMPLES]]}") seed=${2
 here=$(cd "$(dirname "$0")" && pwd)
 
 if [[ -z ${DESCRIBE_WORK:-} ]]; then
-  for tool in python3 unshare ip timeout; do
-    command -v "$tool" >/dev/null || { echo "describe: $tool is missing" >&2; exit 1; }
-  done
+  "$here/../../../.ci/need" python3:python3-venv unshare:util-linux ip:iproute2
   DESCRIBE_PYTHON=$("$here/../../../.ci/python-env" describe "$here/requirements.txt")
-  version=1.9.3
-  tools=${XDG_CACHE_HOME:-$HOME/.cache}/flux-grpcurl-$version
-  [[ -x $tools/bin/grpcurl ]] ||
-    { command -v micromamba >/dev/null && micromamba create -q -y -p "$tools" -c conda-forge "grpcurl=$version"; } ||
-    GOBIN=$tools/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$version"
+  PATH=$("$here/../../../.ci/need" --conda grpcurl=1.9.3):$PATH
   DESCRIBE_WORK=$(mktemp -d)
   trap 'rm -rf "$DESCRIBE_WORK"' EXIT
-  export DESCRIBE_PYTHON DESCRIBE_WORK PATH=$tools/bin:$PATH
+  export DESCRIBE_PYTHON DESCRIBE_WORK
   # The process namespace ends the cluster together with the script.
   timeout 600 unshare --map-root-user --net --pid --fork --kill-child --mount-proc "$here/run.sh" "$cluster" "$seed" "$examples"
   exit

@@ -4,18 +4,16 @@
 #
 #   tests/lifecycle/run.sh PATH/TO/cluster
 #
-# Starts a local cluster on free ports and stops it afterwards. Fails if a tool is missing. Installs the Python packages
-# into a cached directory outside the checkout. Takes about 40 s, because it waits for 30 s legacy leases to expire.
+# Starts a local cluster on free ports and stops it afterwards. Installs missing tools, and caches the Python packages
+# outside the checkout. Takes about 40 s, because it waits for 30 s legacy leases to expire.
 set -euo pipefail
 cluster=${1:?usage: $0 PATH/TO/cluster}
 here=$(cd "$(dirname "$0")" && pwd)
 protos=$(cd "$here/../../../proto/proto" && pwd)
 
-for tool in python3 curl timeout sha256sum; do
-  command -v "$tool" >/dev/null || { echo "lifecycle: $tool is missing" >&2; exit 1; }
-done
 [[ -x $cluster ]] || { echo "lifecycle: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
+"$here/../../../.ci/need" python3:python3-venv curl:curl
 python=$("$here/../../../.ci/python-env" lifecycle "$here/requirements.txt")
 
 work=$(mktemp -d)

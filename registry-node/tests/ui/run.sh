@@ -6,20 +6,17 @@
 #
 # Playwright arguments, such as `-g drain`, select tests and skip the static checks. With SCREENSHOTS=DIR, each view
 # that is checked for accessibility is also saved to DIR. Installs missing tools with apt-get, which needs root, and
-# npm packages into a cached directory outside the checkout. Needs Node.js 20 or later.
+# npm packages into a cached directory outside the checkout.
 set -euo pipefail
 cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [--benchmark | PLAYWRIGHT_ARGUMENT...]}")
 shift
 here=$(cd "$(dirname "$0")" && pwd)
 [[ -x $cluster ]] || { echo "ui: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
-missing=()
-for tool in node:nodejs npm:npm chromium:chromium; do
-  command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
-done
-if ((${#missing[@]})); then
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+"$here/../../../.ci/need" chromium:chromium
+# Debian 12 has only Node.js 18.
+if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)'; then
+  PATH=$("$here/../../../.ci/need" --conda nodejs=20):$PATH
 fi
 
 work=$(mktemp -d)
