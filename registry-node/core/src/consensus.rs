@@ -59,7 +59,7 @@ use std::{
 
 use failpoints::Bug;
 use openraft::{Config, Raft, RaftMetrics, ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver};
-use registry_catalog::{Effect, InstanceId, Proposal, Provenance};
+use registry_catalog::{Effect, InstanceId, NAME_BYTES_MAX, Proposal, Provenance};
 use registry_storage::{Recovered, Store};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -440,6 +440,11 @@ impl Consensus {
         }
     }
 
+    /// Spawns a background task that the node waits for at shutdown.
+    pub(crate) fn spawn(&self, task: impl Future<Output: Send + 'static> + Send + 'static) {
+        self.0.tracker.spawn(scoped(task));
+    }
+
     /// The cluster's id.
     pub fn cluster_id(&self) -> Arc<str> {
         self.0.cluster_id.clone()
@@ -522,7 +527,11 @@ async fn changed_or<T>(until: Instant, value: &mut ordered_watch::Receiver<T>) {
 }
 
 /// Builds a proposal's provenance: its author, reason and this node's wall-clock time. It is informational only.
-pub fn provenance(by: String, why: String) -> Arc<Provenance> {
+/// Both texts are cut to the length that a restore accepts.
+pub fn provenance(mut by: String, mut why: String) -> Arc<Provenance> {
+    for text in [&mut by, &mut why] {
+        text.truncate(text.floor_char_boundary(NAME_BYTES_MAX));
+    }
     let at_ms = crate::sim_context::wall_ms();
     Arc::new(Provenance { by: by.into(), why: why.into(), at_ms, identity: "".into() })
 }

@@ -33,6 +33,7 @@ pub use self::nodes::NodeReport;
 use crate::{
     audit::AuditLog,
     consensus::{self, Consensus, Error, LeaderState},
+    health::CheckKeeper,
     metrics::Metrics,
     ordered_watch,
     watch::WatchableStore,
@@ -55,6 +56,8 @@ struct Inner {
     consensus: Consensus,
     watchable: WatchableStore,
     metrics: Arc<Metrics>,
+    /// Serves the calls about checks, which reach the leader the same way.
+    checks: CheckKeeper,
     audit: OnceLock<AuditLog>,
     lost_after: Duration,
     /// `None` unless this node is the leader.
@@ -99,11 +102,12 @@ impl Coordinator {
         consensus: Consensus,
         watchable: WatchableStore,
         metrics: Arc<Metrics>,
+        checks: CheckKeeper,
         lost_after: Duration,
     ) -> Self {
         let (changed, _) = ordered_watch::channel(());
         let (audit, memory) = (OnceLock::new(), Mutex::default());
-        Self(Arc::new(Inner { consensus, watchable, metrics, audit, lost_after, memory, changed }))
+        Self(Arc::new(Inner { consensus, watchable, metrics, checks, audit, lost_after, memory, changed }))
     }
 
     /// Sets the log that records the removal of lost participants.
@@ -163,6 +167,7 @@ impl Coordinator {
             Call::ListBarriers(filter) => Ok(Response::Barriers(
                 inner.read(|term, _, now| term.log.list(&term.tracker, filter, now)).await?,
             )),
+            Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
             Call::MoveLeader { to } => {
                 Ok(Box::pin(inner.consensus.transfer(*to)).await.map(|()| Response::Moved)?)

@@ -3,3 +3,4 @@
 mod keeper;
 
 pub use self::keeper::{Beat, LeaseKeeper};
+pub(crate) use self::keeper::{STALL, TICK};

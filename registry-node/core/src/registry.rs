@@ -10,10 +10,12 @@
 mod admin;
 mod backup;
 mod blocking;
+mod checks;
 mod deploys;
 mod error;
 mod gate;
 mod handle;
+mod lookups;
 mod overview;
 mod pages;
 mod participants;
@@ -38,6 +40,7 @@ pub use self::{
     error::Error,
     gate::Gate,
     handle::{Client, Registry},
+    lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
     tokens::{NewToken, RestoredTokens},
@@ -49,6 +52,7 @@ use crate::{
     config::Limits,
     consensus::{self, Consensus},
     deploys::Coordinator,
+    health::CheckKeeper,
     lease::LeaseKeeper,
     watch::WatchableStore,
 };
@@ -82,6 +86,7 @@ struct Core {
     consensus: Consensus,
     watchable: WatchableStore,
     keeper: LeaseKeeper,
+    checks: CheckKeeper,
     deploys: Arc<Deploys>,
     limits: Arc<Limits>,
     watcher_quota: ClientQuota,
@@ -98,10 +103,16 @@ impl Core {
     ) -> Self {
         let (watcher_quota, blocking_slot) = (ClientQuota::default(), Arc::new(Semaphore::new(1)));
         let lost_after = limits.participant_lost_after;
-        let coordinator =
-            Coordinator::new(consensus.clone(), watchable.clone(), keeper.metrics(), lost_after);
+        let checks = CheckKeeper::new(consensus.clone(), watchable.clone());
+        let coordinator = Coordinator::new(
+            consensus.clone(),
+            watchable.clone(),
+            keeper.metrics(),
+            checks.clone(),
+            lost_after,
+        );
         let deploys = Deploys::new(coordinator, &limits);
-        Self { consensus, watchable, keeper, deploys, limits, watcher_quota, blocking_slot }
+        Self { consensus, watchable, keeper, checks, deploys, limits, watcher_quota, blocking_slot }
     }
 
     /// Returns a response header for this node's current state.
@@ -127,6 +138,17 @@ impl Core {
             why: format!("the applied revision is {at}, but the read needs {min_revision}"),
         })?;
         Ok(())
+    }
+
+    /// Returns whether every member of the cluster supports feature level `level`.
+    async fn has_level(&self, level: u32) -> Result<bool, Error> {
+        let supported = || self.watchable.read(Catalog::feature_level) >= level;
+        if !supported() {
+            // This node may be behind, or the cluster may be new.
+            self.fresh(Consistency::Linearizable, 0).await?;
+            self.consensus.await_initial_level(Instant::now() + self.limits.call_timeout).await?;
+        }
+        Ok(supported())
     }
 
     /// Wraps `value` with the current header.

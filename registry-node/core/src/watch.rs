@@ -6,6 +6,6 @@ mod topic;
 pub use registry_catalog::history::{Batch, History, Slice};
 
 pub use self::{
-    store::{Changes, InstanceHistory, TooManyResets, Update, WatchableStore, Watcher},
+    store::{Changes, InstanceHistory, Recent, TooManyResets, Update, Waiter, WatchableStore, Watcher},
     topic::{Shared, Snapshot},
 };

@@ -13,12 +13,15 @@ use std::{
 };
 
 use registry_catalog::{Catalog, Command, Event, EventKind, InstanceId, Proposal, Record, ServiceName};
-use registry_core::consensus::{
-    NodeStatus, Role,
-    test_support::{Entry, What},
+use registry_core::{
+    consensus::{
+        NodeStatus, Role,
+        test_support::{Entry, What},
+    },
+    registry::Lookup,
 };
 
-use crate::{deploys::Ledger, disk::SimDisk, trace::Trace};
+use crate::{checks::CheckHistory, deploys::Ledger, disk::SimDisk, trace::Trace};
 
 /// The shortest lease that simulated clients request.
 pub const TTL: Duration = Duration::from_millis(1_500);
@@ -69,6 +72,7 @@ struct State {
     pending: Vec<Claim>,
     counts: Counts,
     ledger: Ledger,
+    checks: CheckHistory,
 }
 
 /// The records and events of the reference catalog at one revision, and the request that produced it.
@@ -107,6 +111,11 @@ pub struct Counts {
     pub drains_with_lost: u64,
     /// Guarded drains that reached their deadline.
     pub budget_waits: u64,
+    /// Acknowledged reports of TTL checks, missed TTLs, and removals of critical instances.
+    pub reports: u64,
+    pub misses: u64,
+    pub removals: u64,
+    pub lookups: u64,
 }
 
 /// The content of a response, to be verified against the reference catalog.
@@ -114,6 +123,8 @@ pub struct Counts {
 pub enum Claim {
     /// These are the records at a revision.
     Records { revision: u64, of: Filter, records: Vec<Arc<Record>> },
+    /// This is the lookup of the check workload's service at a revision.
+    Lookup { revision: u64, found: Lookup },
     /// A node's catalog is at this revision and has this hash after a log index.
     Catalog { index: u64, node: u64, revision: u64, hash: u64 },
     /// This request took effect at this revision.
@@ -147,6 +158,7 @@ impl Claim {
     fn revision(&self) -> u64 {
         match self {
             Self::Records { revision, .. }
+            | Self::Lookup { revision, .. }
             | Self::Write { revision, .. }
             | Self::Catalog { revision, .. }
             | Self::Took { revision, .. } => *revision,
@@ -189,6 +201,7 @@ impl Checker {
             pending: Vec::new(),
             counts: Counts::default(),
             ledger: Ledger::default(),
+            checks: CheckHistory::default(),
         })))
     }
 
@@ -199,6 +212,12 @@ impl Checker {
     /// Returns the history of the deploy workload.
     pub fn ledger(&self) -> Ledger {
         self.state().ledger.clone()
+    }
+
+    /// Adds to the history of the check workload, and records the violation that this reveals.
+    pub fn checks(&self, add: impl FnOnce(&mut CheckHistory) -> Result<(), String>) {
+        let state = &mut *self.state();
+        state.violations.extend(add(&mut state.checks).err());
     }
 
     /// Records a violation.
@@ -213,7 +232,10 @@ impl Checker {
 
     pub fn counts(&self) -> Counts {
         let state = self.state();
+        let (misses, removals) = state.checks.counts();
         Counts {
+            misses,
+            removals,
             entries: state.log.len() as u64,
             revisions: state.reference.revision(),
             leaders: state.leaders.len() as u64,
@@ -492,6 +514,14 @@ impl State {
                     if let Err(violation) = self.ledger.committed(proposal, &self.reference) {
                         self.fail(violation);
                     }
+                    let began = self.term_began.get(&entry.term).copied().unwrap_or_default();
+                    let checked = self.checks.committed(
+                        proposal,
+                        &applied.events,
+                        &self.reference,
+                        (entry.term, began, seen),
+                    );
+                    self.violations.extend(checked.err());
                     self.note_gone(&applied.events);
                     if applied.revision != self.states.len() as u64 {
                         self.fail(format!(
@@ -570,6 +600,9 @@ impl State {
     ) {
         if term != entry.term {
             self.fail(format!("E4: an expiry of term {term} took effect in term {}", entry.term));
+        }
+        if events.iter().all(|event| event.record.spec.is_persistent()) {
+            return; // K2 applies instead
         }
         let began = self.term_began.get(&entry.term).copied().unwrap_or_default();
         if seen < began + TTL {
@@ -669,6 +702,12 @@ impl State {
                         "S3: a read at revision {revision} returned {records:?}, expected {expected:?}"
                     ));
                 }
+            }
+            Claim::Lookup { revision, found } => {
+                self.counts.lookups += 1;
+                let checked =
+                    self.checks.looked_up(revision, &self.states[revision as usize].records, &found);
+                self.violations.extend(checked.err());
             }
             Claim::Catalog { index, node, revision, hash } => {
                 let expected = self.catalogs[index as usize];

@@ -268,6 +268,7 @@ impl Cluster {
         }));
         let registry = Registry::new(consensus.clone(), watchable, keeper, Arc::new(config.limits.clone()));
         registry.start_deploys(&server, &tracker, CancellationToken::new());
+        registry.start_checks(&tracker, CancellationToken::new());
         let process = Process { id, registry, consensus, scope, gone };
         if let Some(node) = self.state().nodes.get_mut(&id) {
             node.process = Some(process);

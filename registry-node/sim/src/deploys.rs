@@ -6,19 +6,15 @@ mod ledger;
 mod participant;
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
 use registry_catalog::{ServiceName, SettingsChange};
-use registry_core::registry::{Caller, Error, Registry};
-use tokio::time::{sleep, timeout};
+use registry_core::registry::{Caller, Registry};
 
 pub use self::ledger::Ledger;
-use crate::{checker::Checker, cluster::Cluster, trace::Trace};
+use crate::{actor::Actor, cluster::Cluster, trace::Trace};
 
 /// The silence after which a participant is lost. It is short enough to occur within a run.
 pub const LOST_AFTER: Duration = Duration::from_millis(3_500);
@@ -32,9 +28,7 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
     if !seed.is_multiple_of(EVERY) {
         return;
     }
-    let rng = fastrand::Rng::with_seed(!seed);
-    let mut actor =
-        Actor { number: 600, cluster: cluster.clone(), trace: trace.clone(), rng, stop: stop.clone() };
+    let mut actor = Actor::new(600, seed, cluster, trace, stop);
     tokio::spawn(async move {
         let change = SettingsChange { min_ready: Some(actor.rng.u32(1..INSTANCES)), traffic: None };
         let set = |registry: Registry| {
@@ -53,52 +47,4 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
 
 fn service() -> ServiceName {
     ServiceName::new("deployed").expect("a valid name")
-}
-
-/// One task of the workload.
-struct Actor {
-    number: u64,
-    cluster: Cluster,
-    trace: Trace,
-    rng: fastrand::Rng,
-    stop: Arc<AtomicBool>,
-}
-
-impl Actor {
-    fn fork(&mut self, number: u64) -> Actor {
-        let (cluster, trace, stop) = (self.cluster.clone(), self.trace.clone(), self.stop.clone());
-        Actor { number, cluster, trace, rng: self.rng.fork(), stop }
-    }
-
-    fn stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
-    }
-
-    fn checker(&self) -> &Checker {
-        self.cluster.checker()
-    }
-
-    fn up_to_ms(&mut self, most: u64) -> Duration {
-        Duration::from_millis(self.rng.u64(1..=most))
-    }
-
-    /// Makes a call through a random node, allowing it one second more than `waits`. After a failure, pauses briefly and
-    /// returns `None`.
-    async fn call<T, F: Future<Output = Result<T, Error>>>(
-        &mut self,
-        what: &str,
-        waits: Duration,
-        call: impl FnOnce(Registry) -> F,
-    ) -> Option<T> {
-        let mut value = None;
-        if let Some(node) = self.rng.choice(self.cluster.processes()) {
-            let call = Box::pin(node.call(call(node.registry.clone())));
-            value = timeout(waits + Duration::from_secs(1), call).await.ok().flatten().and_then(Result::ok);
-            self.trace.note(&[17, self.number, node.id, u64::from(value.is_some())], what);
-        }
-        if value.is_none() {
-            sleep(self.up_to_ms(100)).await;
-        }
-        value
-    }
 }

@@ -9,12 +9,14 @@
 //!     cargo planted             bugs injected into the node's code, each to be detected within its limit of seeds
 //!
 //! The simulation runs the production code for Raft, the log, the state machine, the store, the proposer, bootstrap,
-//! leases, watches, deploy barriers and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
+//! leases, checks, watches, deploy barriers and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
 //! paused), the TCP connections between nodes (`net`), the database (`disk`) and the writer thread, through interfaces
 //! that the server also uses. A seed always produces the same trace, regardless of the nodes' wall clocks. The program
 //! verifies this on a few seeds first.
 
+mod actor;
 mod checker;
+mod checks;
 mod clients;
 mod cluster;
 mod deploys;
@@ -340,6 +342,10 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.drains), "drains confirmed"),
         (sum(|r| r.counts.drains_with_lost), "with a lost participant"),
         (sum(|r| r.counts.budget_waits), "drains over budget"),
+        (sum(|r| r.counts.reports), "check reports"),
+        (sum(|r| r.counts.misses), "missed TTLs"),
+        (sum(|r| r.counts.removals), "critical instances removed"),
+        (sum(|r| r.counts.lookups), "lookups"),
         (sum(|r| r.faults.power_cuts), "power cuts"),
         (sum(|r| r.faults.torn), "in the middle of a write"),
         (sum(|r| r.faults.kills), "kills"),

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     checker::{Counts, TTL},
+    checks,
     clients::Client,
     cluster::{Cluster, ClusterParams, Process},
     deploys,
@@ -158,6 +159,7 @@ impl World {
         }
         self.start_clients();
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
+        checks::start(seed, &self.cluster, &self.trace, &self.stop);
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.chaos(chaos).await;
         // After a membership change the voter set is uncertain, so a majority cannot be chosen.

@@ -1,6 +1,8 @@
-//! Helpers for tests: decoders for stored log entries and votes, a single-node cluster and an example store.
+//! Helpers for tests: decoders for stored log entries and votes, a single-node cluster, an example store and
+//! instances with checks.
 
 pub mod example_store;
+mod foreign;
 mod single_node;
 
 use std::collections::BTreeSet;
@@ -9,7 +11,10 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use registry_catalog::Proposal;
 
-pub use self::single_node::SingleNode;
+pub use self::{
+    foreign::{check, persistent},
+    single_node::SingleNode,
+};
 use super::codec;
 
 /// A log entry.

@@ -24,6 +24,7 @@ use super::{
 use crate::watch::WatchableStore;
 
 mod channels;
+mod checks;
 mod crash;
 mod disk_space;
 mod elections;
@@ -33,6 +34,7 @@ mod forwarding;
 mod founding;
 mod heartbeats;
 mod leases;
+mod lookups;
 mod malformed_messages;
 mod membership;
 mod one_way_partition;

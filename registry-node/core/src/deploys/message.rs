@@ -1,5 +1,5 @@
-//! The deploy calls that a node sends to the leader or to another member. Nodes of different versions exchange them, so
-//! a change to their encoding needs a new feature level.
+//! The calls that a node sends to the leader or to another member. Nodes of different versions exchange them, so a
+//! change to their encoding needs a new feature level.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use registry_catalog::{
 use serde::{Deserialize, Serialize};
 
 use super::NodeReport;
-use crate::consensus;
+use crate::{consensus, health::CheckCall};
 
 /// A call to the leader. Each is safe to repeat unless noted. `hold` is how long the leader may wait for a positive
 /// result.
@@ -37,6 +37,8 @@ pub enum Call {
     Status,
     /// Returns [`Response::Moved`]. It must not be repeated.
     MoveLeader { to: Option<u64> },
+    /// Returns [`Response::Checked`]. Needs feature level 3.
+    Check(CheckCall),
 }
 
 /// The actor of a call. The fields are those of [`Provenance`].
@@ -49,7 +51,7 @@ pub struct Cause {
 
 impl Cause {
     /// Returns the provenance of an action that happens now.
-    pub(super) fn now(&self) -> Arc<Provenance> {
+    pub fn now(&self) -> Arc<Provenance> {
         let anonymous = Arc::unwrap_or_clone(consensus::provenance(self.by.clone(), self.why.clone()));
         Arc::new(Provenance { identity: self.identity.as_str().into(), ..anonymous })
     }
@@ -82,4 +84,8 @@ pub enum Response {
     Barriers(BarrierList),
     Status(Box<NodeReport>),
     Moved,
+    /// Whether the incarnation and its check exist.
+    Checked {
+        found: bool,
+    },
 }

@@ -40,9 +40,9 @@ use crate::{
 pub type Beat = (InstanceId, Option<u64>);
 
 /// The interval between expiry checks. Well below the shortest TTL.
-const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// If a tick is later than this, heartbeats were delayed too, so all deadlines are extended by the delay.
-const STALL: Duration = Duration::from_millis(200);
+pub(crate) const STALL: Duration = Duration::from_millis(200);
 /// The maximum number of instances in one expiry proposal. Bounds the log entry and the resulting watch message.
 const VICTIMS_MAX: usize = 100;
 /// The maximum number of expiry proposals per tick. In the largest supported registry, any expiry that does not trigger
@@ -287,6 +287,10 @@ impl Inner {
                     for event in &batch.events {
                         let (id, record) = (&event.record.spec.id, &event.record);
                         match event.kind {
+                            // A persistent instance has no lease, but it may replace an instance that had one.
+                            EventKind::Put if record.spec.is_persistent() => {
+                                event.previous.iter().for_each(|old| table.lessor.revoke(id, old.reg_rev));
+                            }
                             EventKind::Put if record.mod_rev == record.reg_rev => {
                                 table.lessor.grant(
                                     id.clone(),
@@ -316,7 +320,8 @@ impl Inner {
             let lease = |record: &Arc<Record>| {
                 (record.spec.id.clone(), record.reg_rev, Duration::from_millis(record.spec.ttl_ms.into()))
             };
-            (catalog.revision(), catalog.records().map(lease).collect())
+            let leased = catalog.records().filter(|record| !record.spec.is_persistent());
+            (catalog.revision(), leased.map(lease).collect())
         });
         let (now, grace) = (Instant::now().into_std(), self.consensus.election_max());
         if table.term == Some(term) {

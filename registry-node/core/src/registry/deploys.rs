@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
+    Command, DEPLOYS_LEVEL, Effect, InstanceId, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
     ServiceName, Settings, SettingsChange,
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
 };
@@ -238,7 +238,7 @@ impl Registry {
         Ok(Some(record))
     }
 
-    fn cause(&self, by: String, why: String) -> Cause {
+    pub(super) fn cause(&self, by: String, why: String) -> Cause {
         Cause { by, why, identity: self.recorded_identity().to_owned() }
     }
 }
@@ -269,14 +269,7 @@ impl Core {
 
     /// Fails unless every member of the cluster supports deploy calls.
     pub(super) async fn require_deploys(&self) -> Result<(), Error> {
-        let supported = || self.watchable.read(Catalog::feature_level) >= DEPLOYS_LEVEL;
-        if supported() {
-            return Ok(());
-        }
-        // This node may be behind, or the cluster may be new.
-        self.fresh(Consistency::Linearizable, 0).await?;
-        self.consensus.await_initial_level(Instant::now() + self.limits.call_timeout).await?;
-        if supported() { Ok(()) } else { Err(Error::UpgradeIncomplete) }
+        if self.has_level(DEPLOYS_LEVEL).await? { Ok(()) } else { Err(Error::UpgradeIncomplete) }
     }
 
     fn wait_permit<'a>(&self, permits: &'a Semaphore, what: &str) -> Result<SemaphorePermit<'a>, Error> {

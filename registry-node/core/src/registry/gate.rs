@@ -1,6 +1,7 @@
 //! The entry point of protocol adapters. It authenticates a request and returns its caller's [`Registry`].
 
 use std::{
+    net::IpAddr,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -12,7 +13,7 @@ use tokio::{
 
 use super::{Client, Consistency, Core, Header, NodeStatus, Registry, error::Error};
 use crate::{
-    access::{self, Access, Need, Rejection},
+    access::{self, Access, Credential, Need, Rejection},
     consensus,
 };
 
@@ -46,6 +47,7 @@ impl Gate {
         let core = registry.authorize("start", Need::Admin).expect("the handle is unrestricted").clone();
         core.keeper.set_audit_log(access.audit_log().clone());
         core.deploys.coordinator.set_audit_log(access.audit_log().clone());
+        core.checks.set_audit_log(access.audit_log().clone());
         let inner = Arc::new(Inner { core, access, last_round: Mutex::default() });
         tokio::spawn(follow_tokens(Arc::downgrade(&inner)));
         Gate(inner)
@@ -63,6 +65,15 @@ impl Gate {
             identified = Registry::identify(core, access, client);
         }
         identified.map_err(|rejection| client.reject(access, operation, &rejection))
+    }
+
+    /// Returns the handle of a caller without a token, or `None` if `address` has no anonymous grants. A denial is
+    /// counted but not written to the audit log, because the source address of a datagram can be forged.
+    pub fn anonymous(&self, address: IpAddr) -> Option<Registry> {
+        let Inner { core, access, .. } = &*self.0;
+        let client = Client { credential: Credential::Absent, address: Some(address) };
+        let identified = Registry::identify(core, access, client);
+        identified.inspect_err(|rejection| access.metrics().denied(rejection.reason())).ok()
     }
 
     /// Returns whether authentication is on.
@@ -111,12 +122,16 @@ impl Gate {
     }
 }
 
-/// Starts a new access epoch whenever a token is created, is revoked or expires.
+/// Starts a new access epoch whenever a token is created, is revoked or expires. Also ends the blocking queries of a
+/// node that has stopped serving, so that they need no timers of their own.
 async fn follow_tokens(gate: Weak<Inner>) {
     let mut last = None;
     loop {
         sleep(TOKEN_CHECK_INTERVAL).await;
         let Some(gate) = gate.upgrade() else { return };
+        if gate.core.consensus.check_serving().is_err() {
+            gate.core.watchable.wake_waiters();
+        }
         if !gate.access.is_enabled() {
             continue;
         }

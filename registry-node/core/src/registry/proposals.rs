@@ -192,6 +192,7 @@ fn operation(command: &Command) -> &'static str {
         Command::Register { .. } => "register",
         Command::Deregister { .. } => "deregister",
         Command::SetStatus { .. } => "set_status",
+        Command::SetHealth { .. } => "set_health",
         Command::Join { .. } => "join",
         Command::Leave { .. } => "leave",
         Command::SetSettings { .. } => "set_settings",
@@ -211,7 +212,7 @@ fn describe(core: &Core, command: &Command) -> Value {
         Command::Register { spec, .. } => {
             json!({ "instance": spec.id.as_str(), "service": spec.service.as_str() })
         }
-        Command::Deregister { id, .. } | Command::Drain { id, .. } => {
+        Command::Deregister { id, .. } | Command::Drain { id, .. } | Command::SetHealth { id, .. } => {
             json!({ "instance": id.as_str(), "service": service_of(id) })
         }
         Command::SetStatus { id, status, .. } => {

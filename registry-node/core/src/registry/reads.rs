@@ -107,7 +107,7 @@ impl Registry {
         Ok(core)
     }
 
-    fn readable(&self, mut records: Vec<Arc<Record>>) -> Vec<Arc<Record>> {
+    pub(super) fn readable(&self, mut records: Vec<Arc<Record>>) -> Vec<Arc<Record>> {
         let identity = self.identity();
         if !identity.allows_all(Role::Read) {
             records.retain(|record| identity.allows(Role::Read, record.service()));

@@ -9,7 +9,7 @@ use futures_util::{
 use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
-use super::{Registry, error::Error, quota};
+use super::{Core, Registry, error::Error, quota};
 use crate::{
     access::Need,
     consensus::{self, Consensus},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// How long a watch waits for a revision that this node has not applied yet.
-const WATCH_CATCH_UP: Duration = Duration::from_secs(2);
+pub(super) const WATCH_CATCH_UP: Duration = Duration::from_secs(2);
 
 /// How long a watcher may receive nothing while only services that it cannot read change. With the next progress update,
 /// that stays below the 3 s of silence after which clients close a stream.
@@ -37,14 +37,7 @@ impl Registry {
     ) -> Result<Watcher, Error> {
         let core = self.authorize("watch", Need::read(service.as_ref()))?;
         core.consensus.caught_up()?;
-        let limits = &core.limits;
-        let permit = core.watcher_quota.acquire(peer, limits.watchers_per_client_max).ok_or_else(|| {
-            let what = format!(
-                "watchers of one client: the limit per address is {}",
-                limits.watchers_per_client_max
-            );
-            consensus::Error::Overloaded { what }
-        })?;
+        let permit = core.watcher_permit(peer)?;
         let ours = cluster_id == &*core.consensus.cluster_id();
         let resume = after_revision.filter(|_| ours);
         // Revisions of another cluster do not apply to this one.
@@ -55,19 +48,31 @@ impl Registry {
                 "the applied revision is {at}, but the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
             ),
         })?;
-        let too_many = || consensus::Error::Overloaded {
-            what: format!("watchers: the limit for this node is {}", limits.watchers_max),
-        };
         let identity = self.identity();
         let is_filtered = service.is_none() && !identity.allows_all(Role::Read);
         Ok(Watcher {
-            cursor: core.watchable.watcher(service, resume).ok_or_else(too_many)?,
+            cursor: core.watchable.watcher(service, resume).ok_or_else(|| core.too_many_watchers())?,
             consensus: core.consensus.clone(),
             caller: self.clone(),
             filter: is_filtered.then(|| identity.grants().clone()),
             ended: identity.is_authenticated().then(|| self.ended().boxed()),
             _permit: permit,
         })
+    }
+}
+
+impl Core {
+    /// Counts a watcher of the client at `peer` until the permit is dropped.
+    pub(super) fn watcher_permit(&self, peer: Option<IpAddr>) -> Result<quota::Permit, consensus::Error> {
+        let max = self.limits.watchers_per_client_max;
+        self.watcher_quota.acquire(peer, max).ok_or_else(|| consensus::Error::Overloaded {
+            what: format!("watchers of one client: the limit per address is {max}"),
+        })
+    }
+
+    pub(super) fn too_many_watchers(&self) -> consensus::Error {
+        let what = format!("watchers: the limit for this node is {}", self.limits.watchers_max);
+        consensus::Error::Overloaded { what }
     }
 }
 

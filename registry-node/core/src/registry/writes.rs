@@ -32,15 +32,30 @@ pub struct Caller {
 impl Registry {
     /// Registers a validated `spec` and grants its lease. With `expected`, the record must be at that revision, where 0
     /// means not registered.
+    ///
+    /// A spec with [`Spec::foreign`] needs feature level 3. If it equals the stored record, the call only restarts the
+    /// instance's lease, TTL checks and removal delays.
     pub async fn register(
         &self,
         spec: Spec,
         expected: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
+        let spec = Arc::new(spec);
+        match spec.foreign {
+            None => self.propose_registration(spec, expected, caller).await,
+            Some(_) => Box::pin(self.register_foreign(spec, expected, caller)).await,
+        }
+    }
+
+    pub(super) async fn propose_registration(
+        &self,
+        spec: Arc<Spec>,
+        expected: Option<u64>,
+        caller: Caller,
+    ) -> Result<Answer<Arc<Record>>, Error> {
         let id = spec.id.clone();
-        let (core, effect) =
-            self.write_instance(Command::Register { spec: Arc::new(spec), expected }, caller).await?;
+        let (core, effect) = self.write_instance(Command::Register { spec, expected }, caller).await?;
         match effect {
             Effect { outcome: Outcome::Registered(record), .. } => Ok(core.answer_at(record.mod_rev, record)),
             other => Err(refusal(&id, other.outcome)),

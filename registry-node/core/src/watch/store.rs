@@ -3,6 +3,7 @@
 
 mod commit_times;
 mod historical;
+mod waiter;
 mod watcher;
 
 use std::{
@@ -20,9 +21,10 @@ use registry_catalog::{
 };
 use tokio::{sync::Semaphore, time::Instant};
 
-use self::commit_times::CommitTimes;
+use self::{commit_times::CommitTimes, waiter::Waiters};
 pub use self::{
-    historical::{Changes, InstanceHistory},
+    historical::{Changes, InstanceHistory, Recent},
+    waiter::Waiter,
     watcher::{TooManyResets, Update, Watcher},
 };
 use super::topic::Topic;
@@ -65,6 +67,7 @@ struct State {
     history: History,
     /// Topics by service. The key `None` is for watchers of all services. Every topic has at least one watcher.
     topics: HashMap<Option<ServiceName>, Topic>,
+    waiters: Waiters,
     /// The history's compact revision at the last sweep of the topics.
     swept: u64,
     commit_times: CommitTimes,
@@ -100,7 +103,7 @@ impl WatchableStore {
         proposals: impl IntoIterator<Item = &'a Proposal>,
     ) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let mut notifiers = Vec::new();
+        let (mut notifiers, mut waiting) = (Vec::new(), Vec::new());
         let (revision, settings_revision) = {
             let mut state = self.write();
             let before = revisions(&state.catalog);
@@ -112,6 +115,7 @@ impl WatchableStore {
                 if !applied.events.is_empty() {
                     let batch = Arc::new(Batch { revision: applied.revision, events: applied.events });
                     state.notify_topics(&batch, &mut notifiers);
+                    state.waiters.collect(&batch, &mut waiting);
                     state.history.push(batch);
                 }
                 effects.push(Effect { revision: applied.revision, outcome: applied.outcome });
@@ -129,6 +133,7 @@ impl WatchableStore {
         };
         self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
+        waiting.iter().for_each(|channel| channel.send_replace(()));
         effects
     }
 
@@ -145,7 +150,8 @@ impl WatchableStore {
         let notifiers: Vec<_> = {
             let mut state = self.write();
             (state.catalog, state.index) = (Arc::new(catalog), index);
-            (state.commit_times, state.settings_commit_times) = Default::default();
+            state.commit_times = CommitTimes::after_snapshot(revision, Instant::now());
+            state.settings_commit_times = CommitTimes::default();
             if failpoints::is(Bug::SilentInstall) {
                 drop(state);
                 return self.publish(revision, settings_revision);
@@ -159,6 +165,7 @@ impl WatchableStore {
         };
         self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
+        self.wake_waiters();
     }
 
     fn publish(&self, revision: u64, settings_revision: u64) {
@@ -251,6 +258,12 @@ impl WatchableStore {
     pub async fn wait_for_change_from(&self, revision: u64) {
         let mut current = self.0.revision.subscribe();
         let _ = current.wait_for(|current| *current != revision).await; // the sender lives in self
+    }
+
+    /// Counts a new watcher or waiter. Returns `None` at the limit.
+    fn admit_watcher(&self) -> Option<()> {
+        let add = |count: usize| (count < self.0.watchers_max).then_some(count + 1);
+        self.0.watchers.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(drop)
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {

@@ -230,7 +230,7 @@ impl Node {
         let server = PeerServer::new(&config, store.clone(), identity, recovered.vote.is_some());
         let at = (id, server.service());
         net.lock().expect("mutex poisoned").services.insert(config.advertise.peer.clone(), at);
-        let watchable = WatchableStore::new(8);
+        let watchable = WatchableStore::new(config.limits.watchers_max);
         let parts = Parts {
             config: &config,
             store,

@@ -1,11 +1,12 @@
 //! Reads at past revisions, served from the event history.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use registry_catalog::{
     Event, InstanceId, Record, ServiceName,
     history::{self, Batch, Slice},
 };
+use tokio::time::Instant;
 
 use super::WatchableStore;
 
@@ -31,6 +32,17 @@ pub struct InstanceHistory {
     pub more: bool,
 }
 
+/// The catalog and its latest changes.
+#[derive(Debug)]
+pub struct Recent {
+    /// The catalog's revision.
+    pub revision: u64,
+    /// All records, sorted by ID.
+    pub records: Vec<Arc<Record>>,
+    /// The batches in revision order, or `None` if some of them are no longer known.
+    pub batches: Option<Vec<Arc<Batch>>>,
+}
+
 impl WatchableStore {
     /// Returns all events after `after_revision`.
     pub fn since(&self, after_revision: u64) -> Changes {
@@ -38,6 +50,18 @@ impl WatchableStore {
             Slice::Batches(batches) => Changes::Batches(batches.cloned().collect()),
             Slice::Compacted { .. } => Changes::Compacted,
         }
+    }
+
+    /// Returns the catalog and the changes that this node applied `within` the time before now.
+    pub fn recent(&self, within: Duration) -> Recent {
+        let state = self.state();
+        let revision = state.catalog.revision();
+        let before = state.commit_times.revision_before(within, Instant::now(), revision);
+        let batches = before.and_then(|before| match state.history.since(before) {
+            Slice::Batches(batches) => Some(batches.cloned().collect()),
+            Slice::Compacted { .. } => None,
+        });
+        Recent { revision, records: state.catalog.list(None), batches }
     }
 
     /// Returns the records at `revision`, sorted by ID. The catalog must have reached `revision`. If it is compacted,

@@ -48,10 +48,7 @@ impl Subscription {
         watchable: &WatchableStore,
         service: Option<ServiceName>,
     ) -> Option<(Self, ordered_watch::Receiver<u64>)> {
-        if watchable.0.watchers.fetch_add(1, Ordering::Relaxed) >= watchable.0.watchers_max {
-            watchable.0.watchers.fetch_sub(1, Ordering::Relaxed);
-            return None;
-        }
+        watchable.admit_watcher()?;
         let mut state = watchable.write();
         let revision = state.catalog.revision();
         let topic = state.topics.entry(service.clone());
