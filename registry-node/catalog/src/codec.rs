@@ -6,29 +6,34 @@
 
 mod access;
 mod convert;
+mod foreign;
 
 use std::borrow::Cow;
 
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
-use self::access::ScopeV3;
-pub use self::access::TokenV3;
+use self::{access::ScopeV3, foreign::HealthV4};
+pub use self::{
+    access::TokenV3,
+    foreign::{ForeignV4, decode_foreign, encode_foreign},
+};
 use super::{
     metadata::Metadata,
     settings::Traffic,
-    types::{Command, Invalid, Outcome, Proposal, Refusal, Status},
+    types::{Command, Health, Invalid, Outcome, Proposal, Refusal, Status},
 };
 
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
-/// adds those of level 2, and appends the identity to both and the guard to a proposal.
-const VERSION: u16 = 3;
+/// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
+/// variant of level 3, and appends the foreign part of the spec to both.
+const VERSION: u16 = 4;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 2;
+pub const FEATURE_LEVEL: u32 = 3;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -36,10 +41,15 @@ pub const DEPLOYS_LEVEL: u32 = 1;
 /// The feature level that adds tokens, identities and guards.
 pub const AUTH_LEVEL: u32 = 2;
 
+/// The feature level that adds foreign instances, their checks, and a revision for each service.
+pub const HEALTH_LEVEL: u32 = 3;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
-    let identity = proposal.cause.identity.as_str();
+    let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        Command::SetHealth { .. } => 4,
+        _ if foreign.is_some() => 4,
         _ if !identity.is_empty() || proposal.guard.is_some() => 3,
         Command::Register { .. }
         | Command::Deregister { .. }
@@ -57,13 +67,21 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
         return envelope::seal(Kind::COMMAND, version, &base);
     }
     let guard = proposal.guard.as_ref().map(|guard| guard.scopes().iter().map(ScopeV3::from).collect());
-    envelope::seal(Kind::COMMAND, version, &ProposalV3 { base, identity, guard })
+    let base = ProposalV3 { base, identity, guard };
+    match version {
+        3 => envelope::seal(Kind::COMMAND, version, &base),
+        _ => envelope::seal(Kind::COMMAND, version, &ProposalV4 { base, foreign: foreign.map(Into::into) }),
+    }
 }
 
 /// Decodes the output of [`encode_proposal`].
 pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, envelope::Error> {
     let proposal = match open(bytes, Kind::COMMAND)? {
-        (..3, payload) => ProposalV3 { base: envelope::decode(payload)?, identity: "", guard: None },
+        (..3, payload) => {
+            let base = ProposalV3 { base: envelope::decode(payload)?, identity: "", guard: None };
+            ProposalV4 { base, foreign: None }
+        }
+        (3, payload) => ProposalV4 { base: envelope::decode(payload)?, foreign: None },
         (_, payload) => envelope::decode(payload)?,
     };
     proposal.try_into().map_err(invalid)
@@ -74,13 +92,18 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
     let (base, identity) = (OutcomeV1::from(outcome), outcome.identity());
     match outcome_version(outcome) {
         version @ ..3 => envelope::seal(Kind::OUTCOME, version, &base),
-        version => envelope::seal(Kind::OUTCOME, version, &OutcomeV3 { base, identity }),
+        3 => envelope::seal(Kind::OUTCOME, 3, &OutcomeV3 { base, identity }),
+        version => {
+            let (base, foreign) = (OutcomeV3 { base, identity }, outcome.foreign().map(Into::into));
+            envelope::seal(Kind::OUTCOME, version, &OutcomeV4 { base, foreign })
+        }
     }
 }
 
 /// Returns the lowest version that can encode `outcome`.
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
+        _ if outcome.foreign().is_some() => 4,
         _ if !outcome.identity().is_empty() => 3,
         Outcome::TokenCreated
         | Outcome::TokenRevoked { .. }
@@ -95,11 +118,14 @@ pub fn outcome_version(outcome: &Outcome) -> u16 {
 
 /// Decodes the output of [`encode_outcome`].
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, envelope::Error> {
-    let OutcomeV3 { base, identity } = match open(bytes, Kind::OUTCOME)? {
-        (..3, payload) => OutcomeV3 { base: envelope::decode(payload)?, identity: "" },
+    let OutcomeV4 { base: OutcomeV3 { base, identity }, foreign } = match open(bytes, Kind::OUTCOME)? {
+        (..3, payload) => {
+            OutcomeV4 { base: OutcomeV3 { base: envelope::decode(payload)?, identity: "" }, foreign: None }
+        }
+        (3, payload) => OutcomeV4 { base: envelope::decode(payload)?, foreign: None },
         (_, payload) => envelope::decode(payload)?,
     };
-    base.into_outcome(identity).map_err(invalid)
+    base.into_outcome(identity, foreign.map(ForeignV4::into_foreign)).map_err(invalid)
 }
 
 /// Returns the version and the payload.
@@ -141,6 +167,24 @@ struct OutcomeV3<'a> {
     base: OutcomeV1<'a>,
     /// The identity in the provenance of the outcome's record.
     identity: &'a str,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ProposalV4<'a> {
+    #[serde(borrow)]
+    base: ProposalV3<'a>,
+    /// The foreign part of the spec that the command registers.
+    #[serde(borrow)]
+    foreign: Option<ForeignV4<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OutcomeV4<'a> {
+    #[serde(borrow)]
+    base: OutcomeV3<'a>,
+    /// The foreign part of the outcome's record.
+    #[serde(borrow)]
+    foreign: Option<ForeignV4<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -196,6 +240,16 @@ pub enum CommandV1<'a> {
     },
     RevokeToken {
         name: Cow<'a, str>,
+    },
+    /// Since version 4.
+    SetHealth {
+        term: u64,
+        id: &'a str,
+        reg_rev: u64,
+        check: &'a str,
+        #[serde(with = "HealthV4")]
+        health: Health,
+        output: &'a str,
     },
 }
 

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use failpoints::Bug;
 
 use super::{
-    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, InstanceId, Outcome, Provenance, Record, Refusal,
-    Spec, Status, hash::SpecHash,
+    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, Outcome, Provenance,
+    Record, Refusal, Spec, Status, clip_output, hash::SpecHash,
 };
 
 impl Catalog {
@@ -27,6 +27,9 @@ impl Catalog {
             }
             Command::Expire { victims, .. } => self.expire(victims, cause),
             Command::SetFeatureLevel { level } => {
+                if self.feature_level < HEALTH_LEVEL && *level >= HEALTH_LEVEL {
+                    self.start_service_revisions();
+                }
                 self.feature_level = self.feature_level.max(*level);
                 (Outcome::FeatureLevel(self.feature_level), Vec::new())
             }
@@ -52,7 +55,33 @@ impl Catalog {
             Command::RevokeToken { name } => {
                 (Outcome::TokenRevoked { found: self.tokens.revoke(name) }, Vec::new())
             }
+            Command::SetHealth { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
+            Command::SetHealth { id, reg_rev, check, health, output, .. } => {
+                match self.incarnation(id, Some(*reg_rev)) {
+                    Ok(record) => self.set_health(record, check, *health, output, cause),
+                    Err(refusal) => refused(refusal),
+                }
+            }
         }
+    }
+
+    /// Returns the stored record if `spec` is foreign and registering it would change nothing.
+    pub fn unchanged(&self, spec: &Spec) -> Option<&Arc<Record>> {
+        spec.foreign.as_ref()?;
+        self.get(&spec.id)
+            .filter(|record| *record.spec == self.merged(spec, self.stays_in_maintenance(record)))
+    }
+
+    /// Returns `spec` with the state that outlasts a registration: maintenance and the results of checks.
+    fn merged(&self, spec: &Spec, in_maintenance: bool) -> Spec {
+        let mut spec = spec.clone();
+        if in_maintenance {
+            spec.status = Status::Maintenance;
+        }
+        if let Some(stored) = self.get(&spec.id) {
+            spec.keep_results(&stored.spec);
+        }
+        spec
     }
 
     fn register(
@@ -68,15 +97,24 @@ impl Catalog {
                 return refused(Refusal::Precondition { current });
             }
         }
+        if let Some(record) = self.unchanged(spec) {
+            return (Outcome::Registered(record.clone()), Vec::new());
+        }
         self.revision += 1;
         let (reg_rev, mod_rev) = (self.revision, self.revision);
-        let in_maintenance = self.maintenance.remove(&spec.id).is_some()
-            || self.get(&spec.id).is_some_and(|record| self.stays_in_maintenance(record));
-        let (spec, hash) = match in_maintenance {
-            true => (Arc::new(Spec { status: Status::Maintenance, ..Spec::clone(spec) }), None),
+        let in_maintenance = self
+            .maintenance
+            .remove(&spec.id)
+            .or_else(|| self.get(&spec.id).filter(|record| self.stays_in_maintenance(record)).cloned());
+        let changed = match &in_maintenance {
+            Some(stored) if spec.foreign.is_some() => stored.changed.clone(),
+            _ => cause.clone(),
+        };
+        let (spec, hash) = match in_maintenance.is_some() || !spec.checks().is_empty() {
+            true => (Arc::new(self.merged(spec, in_maintenance.is_some())), None),
             false => (spec.clone(), hash),
         };
-        let record = Arc::new(Record { spec, reg_rev, mod_rev, changed: cause.clone() });
+        let record = Arc::new(Record { spec, reg_rev, mod_rev, changed });
         let previous = self.put(record.clone(), hash);
         let mut events = Vec::with_capacity(1);
         if let Some(moved) = previous.as_ref().filter(|previous| previous.service() != record.service()) {
@@ -125,12 +163,39 @@ impl Catalog {
             Ok(record) if record.spec.status == status => return (Outcome::StatusSet(record), Vec::new()),
             Ok(record) => record,
         };
-        self.revision += 1;
         let mut changed = Record::clone(&record);
         Arc::make_mut(&mut changed.spec).status = status;
-        changed.mod_rev = self.revision;
         changed.changed = cause.clone();
-        let record = Arc::new(changed);
+        self.modify(changed, cause)
+    }
+
+    fn set_health(
+        &mut self,
+        record: Arc<Record>,
+        check: &str,
+        health: Health,
+        output: &str,
+        cause: &Arc<Provenance>,
+    ) -> (Outcome, Vec<Event>) {
+        let mut changed = Record::clone(&record);
+        let mut foreign = Arc::make_mut(&mut changed.spec).foreign.iter_mut();
+        let found =
+            foreign.find_map(|foreign| Arc::make_mut(foreign).checks.iter_mut().find(|one| one.id == check));
+        match found {
+            None => return refused(Refusal::NotFound),
+            Some(check) if check.health == health => return (Outcome::StatusSet(record), Vec::new()),
+            Some(check) => (check.health, check.output) = (health, clip_output(output).into()),
+        }
+        if !self.stays_in_maintenance(&record) {
+            changed.changed = cause.clone();
+        }
+        self.modify(changed, cause)
+    }
+
+    /// Stores a changed record of the same incarnation at the next revision.
+    fn modify(&mut self, record: Record, cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
+        self.revision += 1;
+        let record = Arc::new(Record { mod_rev: self.revision, ..record });
         let previous = self.put(record.clone(), None);
         let event = Event { previous, ..self.event(EventKind::Put, record.clone(), cause) };
         (Outcome::StatusSet(record), vec![event])
@@ -171,11 +236,14 @@ impl Catalog {
             }
             Ok(record) => record,
         };
-        if let Some(ready) = ready {
+        // A critical instance receives no traffic, so draining it costs the service nothing.
+        if let Some(ready) = ready.filter(|_| record.spec.effective_status() == Status::Up) {
             let min_ready = self.settings.min_ready(record.service()) as usize;
             let ready: BTreeSet<&u64> = ready.iter().collect();
             let still_ready = self.members(record.service()).filter(|other| {
-                other.spec.status == Status::Up && other.spec.id != *id && ready.contains(&other.mod_rev)
+                other.spec.effective_status() == Status::Up
+                    && other.spec.id != *id
+                    && ready.contains(&other.mod_rev)
             });
             if still_ready.take(min_ready).count() < min_ready {
                 return refused(Refusal::BudgetNotMet);

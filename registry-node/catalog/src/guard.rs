@@ -9,9 +9,10 @@ impl Catalog {
         let owns = |id: &str| self.roster.get(id).is_none_or(|participant| participant.belongs_to(identity));
         match command {
             Command::Register { spec, .. } => guard.allows(&spec.service) && may_change(&spec.id),
-            Command::Deregister { id, .. } | Command::SetStatus { id, .. } | Command::Drain { id, .. } => {
-                may_change(id)
-            }
+            Command::Deregister { id, .. }
+            | Command::SetStatus { id, .. }
+            | Command::Drain { id, .. }
+            | Command::SetHealth { id, .. } => may_change(id),
             Command::SetSettings { service, .. } => guard.allows(service),
             Command::Join { id, service: Some(service), .. } => guard.allows(service) && owns(id),
             Command::Join { id, service: None, .. } => guard.scopes().contains(&Scope::All) && owns(id),

@@ -2,14 +2,14 @@
 //! node whose state differs from its peers'.
 //!
 //! Each hash is 64-bit FNV-1a over the version 1 encoding, followed by a mixing step. The result is the same on every
-//! node and architecture.
+//! node and architecture. An identity and the foreign part of a spec are hashed separately and chained to it.
 
 use registry_envelope as envelope;
 use serde::Serialize;
 
 use super::{
-    codec::{CommandV1, OutcomeV1, RecordTailV1, RecordV1, SpecV1},
-    types::{Command, Outcome, Record, Spec},
+    codec::{CommandV1, ForeignV4, OutcomeV1, RecordTailV1, RecordV1, SpecV1},
+    types::{Command, Foreign, Outcome, Record, Spec},
 };
 
 /// Version of the definition of [`Catalog::hash`](super::Catalog::hash). Hashes of different versions are not
@@ -47,7 +47,12 @@ pub fn record_hash(record: &Record, spec: Option<SpecHash>) -> u64 {
         Some(spec) => hash_on(spec.in_record, &RecordTailV1::from(record)),
         None => hash_on(FNV_OFFSET, &RecordV1::from(record)),
     };
-    with_identity(hash, &record.changed.identity)
+    with_foreign(with_identity(hash, &record.changed.identity), record.spec.foreign.as_deref())
+}
+
+/// Adds the foreign part of a spec to the hash of an item. An item without one hashes as it does below feature level 3.
+fn with_foreign(hash: u64, foreign: Option<&Foreign>) -> u64 {
+    foreign.map_or(hash, |foreign| chain(&[hash, item_hash(tag::FOREIGN, &ForeignV4::from(foreign))]))
 }
 
 /// Adds an authenticated identity to the hash of an item. An item without one hashes as it does below feature level 2.
@@ -60,10 +65,11 @@ pub fn with_identity(hash: u64, identity: &str) -> u64 {
 
 /// Returns a digest that identifies a command. `spec` is the hash of its spec, if already computed.
 pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
-    match (command, spec) {
+    let hash = match (command, spec) {
         (Command::Register { expected, .. }, Some(spec)) => hash_on(spec.in_first, expected),
         _ => hash_on(FNV_OFFSET, &CommandV1::from(command)),
-    }
+    };
+    with_foreign(hash, command.foreign())
 }
 
 /// Hashes an outcome. `spec` is the hash of the registered spec, if already computed.
@@ -74,7 +80,7 @@ pub fn outcome_hash(outcome: &Outcome, spec: Option<SpecHash>) -> u64 {
         }
         _ => hash_on(FNV_OFFSET, &OutcomeV1::from(outcome)),
     };
-    with_identity(hash, outcome.identity())
+    with_foreign(with_identity(hash, outcome.identity()), outcome.foreign())
 }
 
 /// Hashes a client name.
@@ -97,6 +103,9 @@ pub mod tag {
     pub const TOKEN: u64 = 11;
     pub const REVOKED_TOKEN: u64 = 12;
     pub const TOKENS_STATE: u64 = 13;
+    pub const FOREIGN: u64 = 14;
+    pub const SERVICE_REVISION: u64 = 15;
+    pub const ABSENT_REVISION: u64 = 16;
 }
 
 /// Hashes the encoding of an item of the kind `tag`.

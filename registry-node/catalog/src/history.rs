@@ -10,7 +10,7 @@ use std::{
 
 use failpoints::Bug;
 
-use crate::{Event, EventKind, InstanceId, Record};
+use crate::{Event, EventKind, Foreign, InstanceId, Record};
 
 /// Memory limit of the history. With 300-byte records it holds at least the last 50 000 changes.
 pub const BYTES_MAX: usize = 64 << 20;
@@ -37,7 +37,12 @@ impl Batch {
         /// A tag's vector entry, plus allocator overhead.
         const TAG: usize = 32;
         let record = |Record { spec, .. }: &Record| {
-            OVERHEAD + PAIR * spec.metadata.len() + TAG * spec.tags.len() + spec.bytes()
+            let foreign = spec.foreign.as_ref().map_or(0, |foreign| {
+                size_of::<Foreign>()
+                    + PAIR * foreign.attributes.len()
+                    + size_of_val(foreign.checks.as_slice())
+            });
+            OVERHEAD + PAIR * spec.metadata.len() + TAG * spec.tags.len() + foreign + spec.bytes()
         };
         // Count the previous record too. An earlier event often shares it, but that event is evicted first.
         let event = |event: &Event| {

@@ -7,7 +7,8 @@
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
 //! catalog. `maintenance`, `roster`, `settings` and `tokens` hold state that changes without a revision, because
-//! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order.
+//! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order. `revisions`
+//! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs.
 //!
 //! [`history`] (recent events), [`lessor`] (lease deadlines) and [`barriers`] (acknowledgements) are pure too, but are
 //! not replicated.
@@ -20,9 +21,11 @@ mod guard;
 mod hash;
 pub mod history;
 pub mod lessor;
+mod lookup;
 mod maintenance;
 mod metadata;
 mod retired;
+mod revisions;
 mod roster;
 mod sessions;
 mod settings;
@@ -39,16 +42,19 @@ use std::{
 };
 
 pub use codec::{
-    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, decode_outcome, decode_proposal, encode_outcome,
-    encode_proposal,
+    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, decode_foreign, decode_outcome, decode_proposal,
+    encode_foreign, encode_outcome, encode_proposal,
 };
 use failpoints::Bug;
 pub use grants::{GRANTS_MAX, Grant, Grants, Guard, Role, Scope};
 pub use hash::HASH_VERSION;
 use hash::SpecHash;
+pub use lookup::fold_name;
+use lookup::{ForeignIndex, Index};
 use maintenance::ExpiredInMaintenance;
 pub use metadata::Metadata;
 use retired::Retired;
+use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
 pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable, Traffic};
@@ -58,9 +64,11 @@ pub use tokens::{
     check_token_name,
 };
 pub use types::{
-    Applied, Command, Effect, Event, EventKind, InstanceId, Invalid, NAME_BYTES_MAX, Origin, Outcome,
-    Proposal, Provenance, Record, Refusal, ServiceName, ServiceSummary, Spec, SpecLimits, Status,
-    WEIGHT_DEFAULT, WEIGHT_MAX, check_address, check_label, check_name,
+    ATTRIBUTES_MAX, Applied, CHECK_HEADERS_MAX, CHECK_NAME_BYTES_MAX, CHECK_OUTPUT_BYTES_MAX, CHECKS_MAX,
+    Check, CheckKind, Command, Effect, Event, EventKind, Foreign, Health, InstanceId, Invalid,
+    NAME_BYTES_MAX, Origin, Outcome, Proposal, Protocol, Provenance, Record, Refusal, ServiceName,
+    ServiceSummary, Spec, SpecLimits, Status, WEIGHT_DEFAULT, WEIGHT_MAX, check_address, check_label,
+    check_name, clip_output,
 };
 
 /// The registered instances at one revision. A clone shares its records.
@@ -71,6 +79,10 @@ pub struct Catalog {
     records: BTreeMap<InstanceId, HashedRecord>,
     /// Index of `records` by service. It contains only services that have an instance.
     services: BTreeMap<ServiceName, ServiceInstances>,
+    /// The keys of `services` by folded name.
+    names: Index<ServiceName>,
+    foreign: ForeignIndex,
+    revisions: ServiceRevisions,
     sessions: Sessions,
     retired: Retired,
     maintenance: ExpiredInMaintenance,
@@ -93,7 +105,7 @@ struct HashedRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ServiceInstances {
     ids: BTreeSet<InstanceId>,
-    /// The number of instances that are up, maintained incrementally to avoid scanning the records.
+    /// The number of instances whose effective status is up, maintained incrementally to avoid scanning the records.
     up: usize,
 }
 
@@ -118,11 +130,14 @@ impl Catalog {
             }
             _ => self.execute(entry_term, command, spec, cause),
         };
+        if self.feature_level >= HEALTH_LEVEL {
+            events.iter().for_each(|event| self.update_service_revision(event));
+        }
         if let Some((origin, digest)) = ticket {
-            // A registration that stays in maintenance stores another spec than the one that was hashed.
+            // A registration that is merged with the stored record stores another spec than the one that was hashed.
             let spec = spec.filter(|_| {
                 matches!((command, &outcome), (Command::Register { spec, .. }, Outcome::Registered(record))
-                    if spec.status == record.spec.status)
+                    if Arc::ptr_eq(spec, &record.spec))
             });
             self.sessions.remember(origin, self.revision, Done::new(digest, outcome.clone(), spec));
         }
@@ -135,12 +150,15 @@ impl Catalog {
         self.revision
     }
 
-    /// Raises the revision and the settings revision to at least `revision`, so that a recovered cluster does not reuse
+    /// Raises the revision and those of the settings and the services to at least `revision`, so that a recovered cluster does not reuse
     /// revisions.
     pub fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
         if self.feature_level >= DEPLOYS_LEVEL {
             self.settings.skip_to(revision);
+        }
+        if self.feature_level >= HEALTH_LEVEL {
+            self.revisions.skip_to(revision);
         }
     }
 
@@ -265,6 +283,7 @@ impl Catalog {
             self.roster.hash(),
             self.settings.hash(),
             self.tokens.hash(),
+            self.revisions.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }
@@ -272,6 +291,22 @@ impl Catalog {
     fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
         let ids = self.services.get(service).into_iter().flat_map(|members| &members.ids);
         ids.map(|id| self.get(id).expect("every id in `services` is in `records`"))
+    }
+
+    /// Gives every name the catalog's revision, which it has had below feature level 3.
+    fn start_service_revisions(&mut self) {
+        for service in self.services.keys() {
+            self.revisions.set(&fold_name(service.as_str()), self.revision);
+        }
+        self.revisions.set_absent(self.revision);
+    }
+
+    fn update_service_revision(&mut self, event: &Event) {
+        let name = fold_name(event.service().as_str());
+        match event.kind == EventKind::Put || self.names.contains(&name) {
+            true => self.revisions.set(&name, event.revision),
+            false => self.revisions.remove(&name, event.revision),
+        }
     }
 
     /// Inserts a record and returns the one it replaces. `spec` is the hash of its spec, if already computed.
@@ -283,8 +318,13 @@ impl Catalog {
         self.records_hash = self.records_hash.wrapping_add(hash).wrapping_sub(gone);
         let previous = replaced.map(|kept| kept.record);
         let moved = |previous: &Arc<Record>| {
-            previous.service() != record.service() || previous.spec.status != record.spec.status
+            previous.service() != record.service()
+                || previous.spec.effective_status() != record.spec.effective_status()
         };
+        if let Some(previous) = &previous {
+            self.foreign.remove(&previous.spec);
+        }
+        self.foreign.insert(&record.spec);
         if previous.as_ref().is_none_or(moved) {
             if let Some(previous) = &previous {
                 self.leave(previous);
@@ -297,6 +337,7 @@ impl Catalog {
     fn take(&mut self, id: &InstanceId) -> Option<Arc<Record>> {
         let HashedRecord { record, hash } = self.records.remove(id)?;
         self.records_hash = self.records_hash.wrapping_sub(hash);
+        self.foreign.remove(&record.spec);
         self.leave(&record);
         Some(record)
     }
@@ -304,17 +345,21 @@ impl Catalog {
     /// Adds a record to the service index.
     fn join(&mut self, record: &Record) {
         let members = self.services.entry(record.service().clone()).or_default();
+        if members.ids.is_empty() {
+            self.names.insert(&fold_name(record.service().as_str()), record.service());
+        }
         members.ids.insert(record.spec.id.clone());
-        members.up += usize::from(record.spec.status == Status::Up);
+        members.up += usize::from(record.spec.effective_status() == Status::Up);
     }
 
     /// Removes a record from the service index.
     fn leave(&mut self, record: &Record) {
         let members = self.services.get_mut(record.service()).expect("the record is indexed");
         members.ids.remove(&record.spec.id);
-        members.up -= usize::from(record.spec.status == Status::Up);
+        members.up -= usize::from(record.spec.effective_status() == Status::Up);
         if members.ids.is_empty() {
             self.services.remove(record.service());
+            self.names.remove(&fold_name(record.service().as_str()), record.service());
         }
     }
 }

@@ -19,6 +19,12 @@ impl Metadata {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
+    /// Returns the value of `key`.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        let index = self.0.binary_search_by(|(other, _)| other.as_str().cmp(key)).ok()?;
+        Some(&self.0[index].1)
+    }
+
     /// Returns the number of pairs.
     pub fn len(&self) -> usize {
         self.0.len()
@@ -92,6 +98,9 @@ mod tests {
             let map: BTreeMap<String, String> = pairs.into_iter().collect();
             prop_assert_eq!(metadata.len(), map.len());
             prop_assert!(metadata.iter().eq(map.iter().map(|(key, value)| (key.as_str(), value.as_str()))));
+            for key in ["", "a", "bc", "cc", "d"] {
+                prop_assert_eq!(metadata.get(key), map.get(key).map(String::as_str));
+            }
             let bytes = envelope::encode(&map);
             prop_assert_eq!(&envelope::encode(&metadata), &bytes);
             prop_assert_eq!(envelope::decode::<Metadata>(&bytes), Ok(metadata));

@@ -8,20 +8,20 @@ use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Catalog,
-    codec::{self, OutcomeV1, RecordV1, TokenV3},
+    Catalog, HEALTH_LEVEL,
+    codec::{self, ForeignV4, OutcomeV1, RecordV1, TokenV3},
     hash,
     roster::Participant,
     sessions::Done,
     settings::{Settings, Traffic},
     tokens::TokenHash,
-    types::ServiceName,
+    types::{Foreign, ServiceName},
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Version 3 adds the items of feature level 1, and version 4 those of level 2.
+/// 1 covers only the revision and records. Versions 3, 4 and 5 add the items of feature levels 1, 2 and 3.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 4;
+const VERSION: u16 = 5;
 
 /// Maximum chunk size including the envelope, unless a single item is larger. A store leaf of 16 such chunks fits in
 /// one file.
@@ -66,8 +66,8 @@ pub enum RestoreError {
 
 impl Catalog {
     /// Encodes the catalog as chunks of at most 7 KiB. A larger item gets its own chunk. The order is header, records
-    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens. Equal catalogs
-    /// produce equal chunks.
+    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
+    /// revisions. Equal catalogs produce equal chunks.
     pub fn to_chunks(&self) -> Vec<Vec<u8>> {
         let has_level_1_items = self.expired_in_maintenance().next().is_some()
             || self.roster.version() > 0
@@ -76,6 +76,7 @@ impl Catalog {
         chunks.push(&ItemV1::Header(HeaderV1::of(self)));
         for record in self.records() {
             chunks.push_identity(&record.changed.identity);
+            chunks.push_foreign(record.spec.foreign.as_deref());
             chunks.push(&ItemV1::Record(Box::new(RecordV1::from(record.as_ref()))));
         }
         for (client, session) in self.sessions.iter() {
@@ -83,9 +84,10 @@ impl Catalog {
             chunks.push(&ItemV1::Session { client: client.into(), used, forgotten });
             for (seq, done) in &session.outcomes {
                 if codec::outcome_version(&done.outcome) >= 3 {
-                    chunks.version = 4;
+                    chunks.require(4);
                 }
                 chunks.push_identity(done.outcome.identity());
+                chunks.push_foreign(done.outcome.foreign());
                 let (digest, outcome) = (done.digest, (&done.outcome).into());
                 chunks.push(&ItemV1::Outcome { client: client.into(), seq: *seq, digest, outcome });
             }
@@ -103,11 +105,18 @@ impl Catalog {
         if self.tokens.version() > 0 {
             self.push_tokens(&mut chunks);
         }
+        if self.feature_level >= HEALTH_LEVEL {
+            chunks.require(5);
+            chunks.push(&ItemV1::AbsentRevision(self.revisions.absent()));
+            for (name, revision) in self.revisions.iter() {
+                chunks.push(&ItemV1::ServiceRevision { name, revision });
+            }
+        }
         chunks.finish()
     }
 
     fn push_tokens(&self, chunks: &mut Chunks) {
-        chunks.version = 4;
+        chunks.require(4);
         let (revoked_floor, revoked) = self.tokens.revoked();
         chunks.push(&ItemV1::Tokens { version: self.tokens.version(), revoked_floor });
         for token in self.tokens.iter() {
@@ -121,6 +130,7 @@ impl Catalog {
     fn push_level_1_items(&self, chunks: &mut Chunks) {
         for (revision, record) in self.maintenance.iter() {
             chunks.push_identity(&record.changed.identity);
+            chunks.push_foreign(record.spec.foreign.as_deref());
             let record = Box::new(RecordV1::from(record.as_ref()));
             chunks.push(&ItemV1::ExpiredInMaintenance { revision: *revision, record });
         }
@@ -162,19 +172,21 @@ pub struct Restoring {
     chunks: usize,
     /// The identity of the next item, which may be in the next chunk.
     identity: CompactString,
+    /// The foreign part of the next item's record.
+    foreign: Option<Arc<Foreign>>,
 }
 
 impl Restoring {
     /// Adds the next chunk. After an error, the restore must be abandoned.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        let Self { catalog, header, chunks, identity: next_identity } = self;
+        let Self { catalog, header, chunks, identity: next_identity, foreign: next_foreign } = self;
         let chunk = *chunks;
         *chunks += 1;
         let unreadable = |source| RestoreError::Chunk { chunk, source };
         let invalid = |error| unreadable(codec::invalid(error));
         let (version, items) = open_chunk(bytes).map_err(unreadable)?;
         for item in items {
-            let identity = std::mem::take(next_identity);
+            let (identity, foreign) = (std::mem::take(next_identity), next_foreign.take());
             match item {
                 ItemV1::Header(said) if header.is_none() => {
                     (catalog.revision, catalog.feature_level) = (said.revision, said.feature_level);
@@ -183,19 +195,22 @@ impl Restoring {
                 ItemV1::Header(_) => return Err(RestoreError::Header { found: 2 }),
                 _ if header.is_none() => return Err(RestoreError::Header { found: 0 }),
                 ItemV1::Record(record) => {
-                    catalog.put(record.into_record(&identity).map_err(invalid)?, None);
+                    catalog.put(record.into_record(&identity, foreign).map_err(invalid)?, None);
                 }
                 ItemV1::Session { client, used, forgotten } => {
                     catalog.sessions.insert(client.into(), used, forgotten);
                 }
                 ItemV1::Outcome { client, seq, digest, outcome } => {
-                    let done = Done::new(digest, outcome.into_outcome(&identity).map_err(invalid)?, None);
+                    let done =
+                        Done::new(digest, outcome.into_outcome(&identity, foreign).map_err(invalid)?, None);
                     catalog.sessions.insert_outcome(&client, seq, done);
                 }
                 ItemV1::RetiredFloor { id, revision } => catalog.retired.set_floor((id, revision)),
                 ItemV1::Retired { id, revision } => catalog.retired.note(id, revision),
                 ItemV1::ExpiredInMaintenance { revision, record } => {
-                    catalog.maintenance.insert(revision, record.into_record(&identity).map_err(invalid)?);
+                    catalog
+                        .maintenance
+                        .insert(revision, record.into_record(&identity, foreign).map_err(invalid)?);
                 }
                 ItemV1::Versions { roster, settings } => {
                     catalog.roster.set_version(roster);
@@ -218,6 +233,11 @@ impl Restoring {
                 ItemV1::RevokedToken { created_at_ms, hash } => {
                     catalog.tokens.insert_revoked(created_at_ms, TokenHash(hash));
                 }
+                ItemV1::Foreign(foreign) => {
+                    (*next_identity, *next_foreign) = (identity, Some(foreign.into_foreign()))
+                }
+                ItemV1::AbsentRevision(revision) => catalog.revisions.set_absent(revision),
+                ItemV1::ServiceRevision { name, revision } => catalog.revisions.set(name, revision),
             }
         }
         Ok(())
@@ -255,9 +275,21 @@ impl Chunks {
     /// Records the identity of the item that is pushed next, if it has one.
     fn push_identity(&mut self, identity: &str) {
         if !identity.is_empty() {
-            self.version = 4;
+            self.require(4);
             self.push(&ItemV1::Identity(identity));
         }
+    }
+
+    /// Records the foreign part of the item that is pushed next, if it has one. It must follow the item's identity.
+    fn push_foreign(&mut self, foreign: Option<&Foreign>) {
+        if let Some(foreign) = foreign {
+            self.require(5);
+            self.push(&ItemV1::Foreign(Box::new(foreign.into())));
+        }
+    }
+
+    fn require(&mut self, version: u16) {
+        self.version = self.version.max(version);
     }
 
     fn close(&mut self) {
@@ -352,6 +384,16 @@ enum ItemV1<'a> {
     RevokedToken {
         created_at_ms: u64,
         hash: [u8; 32],
+    },
+    /// Since version 5, like the variants below. The foreign part of the next item's record.
+    #[serde(borrow)]
+    Foreign(Box<ForeignV4<'a>>),
+    /// The revision of the service names that have no instance.
+    AbsentRevision(u64),
+    /// The revision of a folded service name.
+    ServiceRevision {
+        name: &'a str,
+        revision: u64,
     },
 }
 

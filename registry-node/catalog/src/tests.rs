@@ -1,5 +1,6 @@
 mod level_1;
 mod level_2;
+mod level_3;
 
 use expect_test::{Expect, expect};
 use proptest::prelude::*;

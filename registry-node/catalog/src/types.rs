@@ -3,13 +3,20 @@
 //! Names are validated on construction. Values are stored and sent through the frozen structs in `codec`.
 
 mod commands;
+mod foreign;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
 
-pub use self::commands::{Applied, Command, Effect, Event, EventKind, Origin, Outcome, Proposal, Refusal};
+pub use self::{
+    commands::{Applied, Command, Effect, Event, EventKind, Origin, Outcome, Proposal, Refusal},
+    foreign::{
+        ATTRIBUTES_MAX, CHECK_HEADERS_MAX, CHECK_NAME_BYTES_MAX, CHECK_OUTPUT_BYTES_MAX, CHECKS_MAX, Check,
+        CheckKind, Foreign, Health, Protocol, clip_output,
+    },
+};
 use super::metadata::Metadata;
 
 /// Maximum length of an instance id or service name, in bytes. Names are used as map keys, log fields and path
@@ -134,7 +141,8 @@ pub struct Spec {
     pub host: CompactString,
     /// The port, or 0 if unknown.
     pub port: u16,
-    /// The base URL: `http://` or `https://`, an authority and an optional path.
+    /// The base URL: `http://` or `https://`, an authority and an optional path. Only a foreign instance may have
+    /// none, and then receives no requests from balancers.
     pub url: CompactString,
     /// The health check path. If empty, the balancer uses its default.
     pub health_path: CompactString,
@@ -150,8 +158,10 @@ pub struct Spec {
     pub tags: Vec<String>,
     /// Free-form key-value pairs.
     pub metadata: Metadata,
-    /// Whether the instance accepts traffic.
+    /// The status that the instance or an operator has set. Routing uses [`Spec::effective_status`].
     pub status: Status,
+    /// Set if the instance was registered through Consul's or Eureka's API.
+    pub foreign: Option<Arc<Foreign>>,
 }
 
 /// A registered instance.
@@ -163,7 +173,8 @@ pub struct Record {
     pub reg_rev: u64,
     /// The revision that last changed the record; never less than `reg_rev`.
     pub mod_rev: u64,
-    /// The provenance of the last change.
+    /// The provenance of the last change. While a foreign instance is in maintenance, it is that of the change that
+    /// began the maintenance.
     pub changed: Arc<Provenance>,
 }
 
@@ -174,7 +185,7 @@ pub struct ServiceSummary {
     pub name: ServiceName,
     /// The number of registered instances.
     pub instances: usize,
-    /// The number of instances that are up.
+    /// The number of instances whose effective status is up.
     pub up: usize,
 }
 
@@ -195,13 +206,16 @@ impl Spec {
             tags: Vec::new(),
             metadata: Metadata::default(),
             status: Status::Up,
+            foreign: None,
         }
     }
 
     /// Checks the constraints that the types do not enforce, and reports the first invalid field by its API name.
     pub fn validate(&self, limits: &SpecLimits) -> Result<(), Invalid> {
-        check_host(&self.host)?;
-        check_url("url", &self.url)?;
+        check_host("host", &self.host)?;
+        if !self.url.is_empty() || self.foreign.is_none() {
+            check_url("url", &self.url)?;
+        }
         check_visible("health_path", &self.health_path)?;
         check_range("ttl_ms", self.ttl_ms, limits.ttl_min.as_millis(), limits.ttl_max.as_millis())?;
         check_range("weight", self.weight, 1, WEIGHT_MAX.into())?;
@@ -212,6 +226,9 @@ impl Spec {
                 format!("has {} keys; at most {} are allowed", self.metadata.len(), limits.metadata_keys_max);
             return Err(Invalid::new("metadata", why));
         }
+        if let Some(foreign) = &self.foreign {
+            foreign.validate()?;
+        }
         let bytes = self.bytes();
         if bytes > limits.record_bytes_max {
             let why = format!("has {bytes} bytes; at most {} are allowed", limits.record_bytes_max);
@@ -220,13 +237,15 @@ impl Spec {
         Ok(())
     }
 
-    /// Returns the record size: the bytes of all strings, plus 8 for each string other than the id and service.
+    /// Returns the record size: the bytes of all strings, plus 8 for each string other than the id and service. A
+    /// check's output counts as [`CHECK_OUTPUT_BYTES_MAX`].
     pub fn bytes(&self) -> usize {
         let fixed = [&self.host, &self.url, &self.health_path, &self.zone, &self.version];
         let tags = self.tags.iter().map(String::len);
         let texts = fixed.into_iter().map(CompactString::len).chain(tags).map(|bytes| bytes + 8);
         let pairs = self.metadata.iter().map(|(key, value)| key.len() + value.len() + 16);
-        self.id.as_str().len() + self.service.as_str().len() + texts.chain(pairs).sum::<usize>()
+        let foreign = self.foreign.as_deref().map_or(0, Foreign::bytes);
+        self.id.as_str().len() + self.service.as_str().len() + foreign + texts.chain(pairs).sum::<usize>()
     }
 }
 
@@ -306,9 +325,9 @@ fn checked_name(field: &'static str, name: &str) -> Result<CompactString, Invali
     Ok(name.into())
 }
 
-fn check_host(host: &str) -> Result<(), Invalid> {
-    check_visible("host", host)?;
-    check_length("host", host)
+fn check_host(field: &'static str, host: &str) -> Result<(), Invalid> {
+    check_visible(field, host)?;
+    check_length(field, host)
 }
 
 fn check_length(field: &'static str, text: &str) -> Result<(), Invalid> {

@@ -44,6 +44,8 @@ impl Kind {
     pub const FRAME: Kind = Kind(10);
     /// A change to a database key.
     pub const CHANGE: Kind = Kind(11);
+    /// The foreign part of an instance in a backup.
+    pub const FOREIGN: Kind = Kind(12);
 }
 
 /// The reason that an envelope cannot be opened or decoded.

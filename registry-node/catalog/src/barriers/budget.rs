@@ -1,8 +1,8 @@
 //! Decides whether a guarded drain may proceed under its service's `min_ready`.
 //!
-//! An instance is ready if it is up and every connected participant has acknowledged its `mod_rev` without a
-//! `NotReady` obstacle. An instance that is not ready drains at once. While the leader cannot tell, the instance
-//! neither counts as ready nor drains at once.
+//! An instance is ready if it is up, no check is critical, and every connected participant has acknowledged its
+//! `mod_rev` without a `NotReady` obstacle. An instance that is not ready drains at once. While the leader cannot tell,
+//! the instance neither counts as ready nor drains at once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -85,7 +85,8 @@ impl Tracker {
         if record.spec.status != Status::Up {
             return Ok(DrainPlan::Done(record));
         }
-        if force || failpoints::is(Bug::DrainIgnoresBudget) || self.is_known_not_ready(&record) {
+        let critical = record.spec.effective_status() != Status::Up;
+        if force || critical || failpoints::is(Bug::DrainIgnoresBudget) || self.is_known_not_ready(&record) {
             return Ok(DrainPlan::Propose(record, None));
         }
         let min_ready = catalog.settings().min_ready(record.service()) as usize;
@@ -184,7 +185,7 @@ impl Tracker {
             not_ready.extend(report.not_ready());
         }
         let is_ready = |record: &&Arc<Record>| {
-            record.spec.status == Status::Up
+            record.spec.effective_status() == Status::Up
                 && record.mod_rev <= acknowledged
                 && !not_ready.contains(&record.spec.id)
                 && !self.ready_sets.proposed.contains_key(&record.mod_rev)

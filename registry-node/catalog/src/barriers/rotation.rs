@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, ObstacleKind, Report, State, Tracker, selectors::Selection, verdict::Reason};
-use crate::{Catalog, InstanceId, Record, ServiceName, Status};
+use crate::{Catalog, Health, InstanceId, Record, ServiceName, Status};
 
 /// The maximum number of instances in a [`RotationList`]. Each costs one look at every participant.
 const INSTANCES_MAX: usize = 1_000;
@@ -71,7 +71,7 @@ pub struct RotationSummary {
 pub struct RotationList {
     /// One summary for each version that has an instance that is up.
     pub versions: Vec<RotationSummary>,
-    /// The instances for which a participant reports an obstacle or is behind.
+    /// The instances that are up but critical, or for which a participant reports an obstacle or is behind.
     pub instances: Vec<RotationSummary>,
     /// Whether a limit excluded summaries.
     pub more: bool,
@@ -112,6 +112,7 @@ impl<'a> Subject<'a> {
         };
         let obstacle = self.record.and_then(|record| report.obstacles.get(&record.spec.id));
         let is_up = self.record.is_none_or(|record| record.spec.status == Status::Up);
+        let is_critical = self.record.is_some_and(|record| record.spec.health() == Health::Critical);
         let (state, reason) = match (self.selection(report), obstacle) {
             (Selection::None, None) => {
                 (RotationState::NotRouted, "no route selects this service and version")
@@ -121,6 +122,7 @@ impl<'a> Subject<'a> {
             }
             (_, Some(it)) if it.kind == ObstacleKind::InUse => (RotationState::InUse, it.reason.as_str()),
             _ if !is_up => (RotationState::Drained, ""),
+            _ if is_critical => (RotationState::NotReady, "one of the instance's checks is critical"),
             (_, Some(it)) => (RotationState::NotReady, it.reason.as_str()),
             (Selection::AnyVersion, None) if !self.has_share => (
                 RotationState::Standby,
@@ -163,14 +165,16 @@ impl Tracker {
             let subject = || Subject::of(catalog, record);
             let key = (record.service(), record.spec.version.as_str());
             let (applied, listed) = versions.entry(key).or_insert_with(|| (self.applied(&subject()), false));
-            if record.spec.status == Status::Up && !std::mem::replace(listed, true) {
+            let is_up = record.spec.effective_status() == Status::Up;
+            if is_up && !std::mem::replace(listed, true) {
                 if list.versions.len() < VERSIONS_MAX {
                     list.versions.push(self.summary(&Subject { record: None, ..subject() }, now));
                 } else {
                     list.more = true;
                 }
             }
-            if record.mod_rev > *applied || obstructed.contains(&record.spec.id) {
+            let is_critical = !is_up && record.spec.status == Status::Up;
+            if is_critical || record.mod_rev > *applied || obstructed.contains(&record.spec.id) {
                 if list.instances.len() < INSTANCES_MAX {
                     list.instances.push(self.summary(&subject(), now));
                 } else {

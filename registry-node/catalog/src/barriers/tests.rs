@@ -1,3 +1,4 @@
+mod health;
 mod overview;
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use failpoints::Bug;
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, Failure, ObstacleKind, State, Tracker, selectors::Selection};
-use crate::{Catalog, InstanceId, Refusal, ServiceName, Spec, Status};
+use crate::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
 
 /// A condition that a client waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub struct Goal {
     pub revision: u64,
     instance: Option<(InstanceId, ServiceName)>,
     reachable_only: bool,
-    /// Set if the instance's status prevents the barrier from holding.
+    /// Set if the instance's status or health prevents the barrier from holding.
     blocked: Option<&'static str>,
     /// The instance of a ready barrier.
     spec: Option<Arc<Spec>>,
@@ -127,6 +127,9 @@ impl Barrier {
             Barrier::Ready { id, reg_rev, reachable_only } => {
                 let record = catalog.incarnation(id, *reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
                 let blocked = match record.spec.status {
+                    Status::Up if record.spec.health() == Health::Critical => {
+                        Some("the instance is unhealthy: one of its checks is critical")
+                    }
                     Status::Up => None,
                     Status::Draining => Some("the instance is draining"),
                     Status::Maintenance => Some("the instance is in maintenance"),
@@ -141,6 +144,7 @@ impl Barrier {
             }
             Barrier::Drained { id, reg_rev, service } => {
                 let revision = match catalog.incarnation(id, Some(*reg_rev)) {
+                    // A critical instance that is up does not count as drained, because its check may pass again.
                     Ok(record) if record.spec.status == Status::Up => {
                         return Err(Failure::UpAgain(id.clone()));
                     }

@@ -3,10 +3,11 @@
 use std::{borrow::Cow, sync::Arc};
 
 use super::{
-    CommandV1, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProvenanceV1, RecordTailV1, RecordV1, SpecV1,
+    CommandV1, ForeignV4, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProposalV4, ProvenanceV1,
+    RecordTailV1, RecordV1, SpecV1,
 };
 use crate::{
-    Command, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
+    Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
     Settings, SettingsChange, Spec,
 };
 
@@ -23,11 +24,12 @@ impl<'a> From<&'a Proposal> for ProposalV1<'a> {
     }
 }
 
-impl TryFrom<ProposalV3<'_>> for Proposal {
+impl TryFrom<ProposalV4<'_>> for Proposal {
     type Error = Invalid;
-    fn try_from(ProposalV3 { base, identity, guard }: ProposalV3<'_>) -> Result<Proposal, Invalid> {
+    fn try_from(ProposalV4 { base, foreign }: ProposalV4<'_>) -> Result<Proposal, Invalid> {
+        let ProposalV3 { base, identity, guard } = base;
         Ok(Proposal {
-            command: base.command.try_into()?,
+            command: base.command.into_command(foreign.map(ForeignV4::into_foreign))?,
             cause: base.cause.into_provenance(identity),
             origin: base.origin.map(|OriginV1 { client, seq }| Origin { client: client.into(), seq }),
             guard: guard.map(|scopes| scopes.into_iter().map(Scope::try_from).collect()).transpose()?,
@@ -73,16 +75,24 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
             Command::RevokeToken { name } => CommandV1::RevokeToken { name: name.into() },
+            Command::SetHealth { term, id, reg_rev, check, health, output } => CommandV1::SetHealth {
+                term: *term,
+                id: id.as_str(),
+                reg_rev: *reg_rev,
+                check,
+                health: *health,
+                output,
+            },
         }
     }
 }
 
-impl TryFrom<CommandV1<'_>> for Command {
-    type Error = Invalid;
-    fn try_from(command: CommandV1<'_>) -> Result<Command, Invalid> {
-        Ok(match command {
+impl CommandV1<'_> {
+    /// `foreign` belongs to the command's spec, if it has one.
+    fn into_command(self, foreign: Option<Arc<Foreign>>) -> Result<Command, Invalid> {
+        Ok(match self {
             CommandV1::Register { spec, expected } => {
-                Command::Register { spec: Arc::new((*spec).try_into()?), expected }
+                Command::Register { spec: Arc::new(spec.into_spec(foreign)?), expected }
             }
             CommandV1::Deregister { id, reg_rev } => {
                 Command::Deregister { id: InstanceId::new(id)?, reg_rev }
@@ -111,6 +121,10 @@ impl TryFrom<CommandV1<'_>> for Command {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
             }
             CommandV1::RevokeToken { name } => Command::RevokeToken { name: name.into() },
+            CommandV1::SetHealth { term, id, reg_rev, check, health, output } => {
+                let (check, output) = (check.into(), output.into());
+                Command::SetHealth { term, id: InstanceId::new(id)?, reg_rev, check, health, output }
+            }
         })
     }
 }
@@ -149,23 +163,23 @@ impl<'a> From<&'a Spec> for SpecV1<'a> {
     }
 }
 
-impl TryFrom<SpecV1<'_>> for Spec {
-    type Error = Invalid;
-    fn try_from(spec: SpecV1<'_>) -> Result<Spec, Invalid> {
+impl SpecV1<'_> {
+    fn into_spec(self, foreign: Option<Arc<Foreign>>) -> Result<Spec, Invalid> {
         Ok(Spec {
-            id: InstanceId::new(spec.id)?,
-            service: ServiceName::new(spec.service)?,
-            host: spec.host.into(),
-            port: spec.port,
-            url: spec.url.into(),
-            health_path: spec.health_path.into(),
-            ttl_ms: spec.ttl_ms,
-            weight: spec.weight,
-            zone: spec.zone.into(),
-            version: spec.version.into(),
-            tags: spec.tags.into_owned(),
-            metadata: spec.metadata.into_owned(),
-            status: spec.status,
+            id: InstanceId::new(self.id)?,
+            service: ServiceName::new(self.service)?,
+            host: self.host.into(),
+            port: self.port,
+            url: self.url.into(),
+            health_path: self.health_path.into(),
+            ttl_ms: self.ttl_ms,
+            weight: self.weight,
+            zone: self.zone.into(),
+            version: self.version.into(),
+            tags: self.tags.into_owned(),
+            metadata: self.metadata.into_owned(),
+            status: self.status,
+            foreign,
         })
     }
 }
@@ -184,10 +198,10 @@ impl<'a> From<&'a Record> for RecordTailV1<'a> {
 }
 
 impl RecordV1<'_> {
-    /// `identity` is encoded outside the record, and is empty before version 3.
-    pub fn into_record(self, identity: &str) -> Result<Arc<Record>, Invalid> {
+    /// `identity` (since version 3) and `foreign` (since version 4) are encoded outside the record.
+    pub fn into_record(self, identity: &str, foreign: Option<Arc<Foreign>>) -> Result<Arc<Record>, Invalid> {
         let RecordTailV1 { reg_rev, mod_rev, changed } = self.tail;
-        let (spec, changed) = (Arc::new(self.spec.try_into()?), changed.into_provenance(identity));
+        let (spec, changed) = (Arc::new(self.spec.into_spec(foreign)?), changed.into_provenance(identity));
         Ok(Arc::new(Record { spec, reg_rev, mod_rev, changed }))
     }
 }
@@ -217,12 +231,12 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
 }
 
 impl OutcomeV1<'_> {
-    /// `identity` is that of the outcome's record, if it has one.
-    pub fn into_outcome(self, identity: &str) -> Result<Outcome, Invalid> {
+    /// `identity` and `foreign` belong to the outcome's record, if it has one.
+    pub fn into_outcome(self, identity: &str, foreign: Option<Arc<Foreign>>) -> Result<Outcome, Invalid> {
         Ok(match self {
-            OutcomeV1::Registered(record) => Outcome::Registered(record.into_record(identity)?),
+            OutcomeV1::Registered(record) => Outcome::Registered(record.into_record(identity, foreign)?),
             OutcomeV1::Deregistered { found } => Outcome::Deregistered { found },
-            OutcomeV1::StatusSet(record) => Outcome::StatusSet(record.into_record(identity)?),
+            OutcomeV1::StatusSet(record) => Outcome::StatusSet(record.into_record(identity, foreign)?),
             OutcomeV1::Expired { ids } => Outcome::Expired {
                 ids: ids.into_iter().map(InstanceId::new).collect::<Result<_, Invalid>>()?,
             },

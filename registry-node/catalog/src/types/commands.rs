@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use compact_str::CompactString;
 
-use super::{InstanceId, Provenance, Record, ServiceName, Spec, Status};
+use super::{Foreign, Health, InstanceId, Provenance, Record, ServiceName, Spec, Status};
 use crate::{Guard, Settings, SettingsChange, Token};
 
 /// A change to the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Registers an instance as a new incarnation.
+    /// Registers an instance as a new incarnation. A foreign instance keeps the results of its checks, and keeps its
+    /// record if nothing else differs: see [`Catalog::unchanged`](crate::Catalog::unchanged).
     Register {
         /// The instance to register.
         spec: Arc<Spec>,
@@ -90,6 +91,32 @@ pub enum Command {
         /// The token's name.
         name: String,
     },
+    /// Changes the result of a check, unless it already has this health. The outcome is [`Outcome::StatusSet`], or
+    /// [`Refusal::NotFound`] for an unknown instance or check. Needs feature level 3.
+    SetHealth {
+        /// The term of the leader that judged the health.
+        term: u64,
+        /// The instance id.
+        id: InstanceId,
+        /// The incarnation that was checked.
+        reg_rev: u64,
+        /// The check's id.
+        check: CompactString,
+        /// The new health.
+        health: Health,
+        /// The check's output. The catalog stores [`clip_output`](crate::clip_output) of it.
+        output: CompactString,
+    },
+}
+
+impl Command {
+    /// Returns the foreign part of the spec that the command registers.
+    pub(crate) fn foreign(&self) -> Option<&Foreign> {
+        match self {
+            Command::Register { spec, .. } => spec.foreign.as_deref(),
+            _ => None,
+        }
+    }
 }
 
 /// Identifies a command so that a retry is applied only once.
@@ -131,7 +158,7 @@ pub enum Outcome {
         /// False if the id was not registered.
         found: bool,
     },
-    /// The record after the status change.
+    /// The record after a change of status or health.
     StatusSet(Arc<Record>),
     /// An expiry was applied.
     Expired {
@@ -168,9 +195,18 @@ pub enum Outcome {
 impl Outcome {
     /// Returns the identity that last changed the outcome's record. Empty if there is no record or no identity.
     pub(crate) fn identity(&self) -> &str {
+        self.record().map_or("", |record| &record.changed.identity)
+    }
+
+    /// Returns the foreign part of the outcome's record.
+    pub(crate) fn foreign(&self) -> Option<&Foreign> {
+        self.record()?.spec.foreign.as_deref()
+    }
+
+    fn record(&self) -> Option<&Record> {
         match self {
-            Outcome::Registered(record) | Outcome::StatusSet(record) => &record.changed.identity,
-            _ => "",
+            Outcome::Registered(record) | Outcome::StatusSet(record) => Some(record),
+            _ => None,
         }
     }
 }
@@ -183,14 +219,14 @@ pub enum Refusal {
         /// The record's `mod_rev`, or `None` if the id is not registered.
         current: Option<u64>,
     },
-    /// The id is not registered.
+    /// The id is not registered, or the instance has no such check.
     NotFound,
     /// Another incarnation holds the id.
     Superseded {
         /// The `reg_rev` of the current incarnation.
         current: u64,
     },
-    /// The expiry or drain was proposed in an earlier term.
+    /// The expiry, drain or change of health was proposed in an earlier term.
     StaleTerm,
     /// The sequence number is older than the stored outcomes, so it is unknown whether the command was applied.
     StaleSequence,

@@ -1,0 +1,143 @@
+//! Lookups by the keys of other registries' APIs, and the indexes behind them. The indexes are derived from the records,
+//! so they are neither hashed nor stored.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use compact_str::CompactString;
+
+use super::{Catalog, HEALTH_LEVEL, InstanceId, Protocol, Record, ServiceName, Spec};
+
+/// Returns `name` in ASCII lower case, the form in which lookups compare service names.
+pub fn fold_name(name: &str) -> Cow<'_, str> {
+    match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        true => Cow::Owned(name.to_ascii_lowercase()),
+        false => Cow::Borrowed(name),
+    }
+}
+
+/// Sets of values by a string key. No set is empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Index<T>(BTreeMap<CompactString, BTreeSet<T>>);
+
+impl<T> Default for Index<T> {
+    fn default() -> Self {
+        Index(BTreeMap::new())
+    }
+}
+
+impl<T: Ord + Clone> Index<T> {
+    pub fn insert(&mut self, key: &str, value: &T) {
+        self.0.entry(key.into()).or_default().insert(value.clone());
+    }
+
+    pub fn remove(&mut self, key: &str, value: &T) {
+        let Some(values) = self.0.get_mut(key) else { return };
+        values.remove(value);
+        if values.is_empty() {
+            self.0.remove(key);
+        }
+    }
+
+    pub fn contains(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
+    fn get<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        self.0.get(key).into_iter().flatten()
+    }
+}
+
+/// The ids of the foreign instances by client id, node and check id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForeignIndex {
+    client_ids: Index<InstanceId>,
+    nodes: Index<InstanceId>,
+    checks: Index<InstanceId>,
+}
+
+impl ForeignIndex {
+    pub fn insert(&mut self, spec: &Spec) {
+        self.update(spec, Index::insert);
+    }
+
+    pub fn remove(&mut self, spec: &Spec) {
+        self.update(spec, Index::remove);
+    }
+
+    fn update(&mut self, spec: &Spec, change: impl Fn(&mut Index<InstanceId>, &str, &InstanceId)) {
+        let Some(foreign) = &spec.foreign else { return };
+        change(&mut self.client_ids, &foreign.client_id, &spec.id);
+        change(&mut self.nodes, &foreign.node, &spec.id);
+        for check in &foreign.checks {
+            change(&mut self.checks, &check.id, &spec.id);
+        }
+    }
+}
+
+impl Catalog {
+    /// Iterates over the services that have an instance and whose name equals `name`, ignoring ASCII case.
+    pub fn services_named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ServiceName> + use<'a> {
+        self.names.get(&fold_name(name))
+    }
+
+    /// Returns the records of [`Catalog::services_named`], sorted by id.
+    pub fn list_named(&self, name: &str) -> Vec<Arc<Record>> {
+        let members = self.services_named(name).flat_map(|service| self.members(service));
+        let mut records: Vec<_> = members.cloned().collect();
+        if self.services_named(name).nth(1).is_some() {
+            records.sort_by(|a, b| a.spec.id.cmp(&b.spec.id));
+        }
+        records
+    }
+
+    /// Returns a revision that rises whenever [`Catalog::list_named`] changes, removals included. It never falls, never
+    /// exceeds the catalog's revision, and is equal on nodes that have applied the same entries. It is 0 in a new catalog.
+    ///
+    /// It can also rise without such a change. All names without instances share one revision, that of the last removal
+    /// of any service's last instance. Below feature level 3, every name has the catalog's revision.
+    pub fn service_revision(&self, name: &str) -> u64 {
+        match self.feature_level >= HEALTH_LEVEL {
+            true => self.revisions.get(&fold_name(name)),
+            false => self.revision,
+        }
+    }
+
+    /// Iterates in id order over the instances of `protocol` that have this client id.
+    pub fn find_foreign<'a>(
+        &'a self,
+        protocol: Protocol,
+        client_id: &str,
+    ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        self.indexed(&self.foreign.client_ids, client_id).filter(move |record| uses(record, protocol))
+    }
+
+    /// Iterates in id order over the instances of `protocol` on this node. The name must match exactly.
+    pub fn list_node<'a>(
+        &'a self,
+        protocol: Protocol,
+        node: &str,
+    ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        self.indexed(&self.foreign.nodes, node).filter(move |record| uses(record, protocol))
+    }
+
+    /// Iterates in id order over the instances that have a check with this id.
+    pub fn find_check<'a>(&'a self, check_id: &str) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        self.indexed(&self.foreign.checks, check_id)
+    }
+
+    fn indexed<'a>(
+        &'a self,
+        index: &'a Index<InstanceId>,
+        key: &str,
+    ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        index.get(key).map(|id| self.get(id).expect("every indexed id is in `records`"))
+    }
+}
+
+fn uses(record: &Record, protocol: Protocol) -> bool {
+    record.spec.foreign.as_ref().is_some_and(|foreign| foreign.protocol == protocol)
+}
