@@ -1,0 +1,140 @@
+//! The agent endpoints that register services and checks, set maintenance and report the status of TTL checks.
+
+use axum::{
+    body::Body,
+    extract::{Path, State},
+};
+use registry_catalog::{Check, Health, Spec, Status, clip_output};
+use registry_core::registry::{Consistency, Error};
+use registry_formats::consul::{Instance, quote, registration};
+
+use super::{find, store};
+use crate::adapters::{
+    consul::{Consul, call::Call, reply::Failure},
+    read_body,
+};
+
+/// The notes of the maintenance check if the client gives no reason.
+const REASON_DEFAULT: &str = "no reason was given";
+
+/// `agent/service/register`.
+pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> Result<(), Failure> {
+    let (body, limits) = (read_body(&consul.limits, body).await?, consul.limits.spec());
+    let spec = registration::service(&body, find::agent(&call)?, &limits)?;
+    let foreign = spec.foreign.as_deref().expect("the reader returns a Consul instance");
+    let replaces = call.query.flag("replace-existing-checks")?.unwrap_or(false);
+    consul.permit_checks(&spec)?;
+    refuse_taken(&call, &foreign.node, &foreign.client_id, spec.checks()).await?;
+    let change = |stored: Option<&Spec>| match stored.filter(|_| !replaces) {
+        Some(stored) => Ok(Some(registration::keep_checks(&spec, stored, &limits)?)),
+        None => Ok(Some(spec.clone())),
+    };
+    store::update(&call, &foreign.node, &foreign.client_id, change).await
+}
+
+/// `agent/service/deregister/ID`. An unknown id succeeds.
+pub async fn deregister(call: Call, Path(id): Path<String>) -> Result<(), Failure> {
+    // The search omits what the caller may not read. The write then reports the missing grant.
+    let node = match find::service(&call, &id).await? {
+        Some(record) => Instance::of(&record).node().to_owned(),
+        None => find::agent(&call)?.to_string(),
+    };
+    store::remove(&call, &node, &id).await
+}
+
+/// `agent/service/maintenance/ID`.
+pub async fn maintenance(call: Call, Path(id): Path<String>) -> Result<(), Failure> {
+    let enable = call.query.flag("enable")?.filter(|_| call.query.get("enable") != Some(""));
+    let missing = || Failure::bad_request("Missing value for enable; add ?enable=true or ?enable=false");
+    let reason = call.query.get("reason").filter(|reason| !reason.is_empty());
+    let (status, reason) = match enable.ok_or_else(missing)? {
+        true => (Status::Maintenance, reason.unwrap_or(REASON_DEFAULT)),
+        false => (Status::Up, reason.unwrap_or_default()),
+    };
+    let record = find::service(&call, &id).await?.ok_or_else(|| find::unknown_service(&id))?;
+    let caller = store::caller(&call, clip_output(reason));
+    match call.registry.set_status(record.spec.id.clone(), status, None, caller).await {
+        Err(Error::NotFound { .. }) => Err(find::unknown_service(&id)),
+        result => Ok(result.map(drop)?),
+    }
+}
+
+/// `agent/check/register`. The service must be the caller's own, because the rules for probes trust the node's address.
+pub async fn register_check(State(consul): State<Consul>, call: Call, body: Body) -> Result<(), Failure> {
+    let (body, limits) = (read_body(&consul.limits, body).await?, consul.limits.spec());
+    let agent = find::agent(&call)?;
+    let (service, check) = registration::service_check(&body, agent, &limits)?;
+    let (node, added) = (agent.to_string(), [check]);
+    refuse_taken(&call, &node, &service, &added).await?;
+    let change = |stored: Option<&Spec>| {
+        let stored = stored.ok_or_else(|| find::unknown_service(&service))?;
+        let spec = registration::add_checks(stored, &added, &limits)?;
+        consul.permit_checks(&spec)?;
+        Ok(Some(spec))
+    };
+    store::update(&call, &node, &service, change).await
+}
+
+/// `agent/check/deregister/ID`. An unknown id succeeds.
+pub async fn deregister_check(
+    State(consul): State<Consul>,
+    call: Call,
+    Path(id): Path<String>,
+) -> Result<(), Failure> {
+    match find::check(&call, &id, Consistency::Linearizable).await? {
+        Some(record) => store::remove_check(&call, Instance::of(&record), &id, &consul.limits.spec()).await,
+        None => Ok(()),
+    }
+}
+
+/// `agent/check/pass/ID`, `warn` and `fail`.
+pub async fn report(call: Call, Path(id): Path<String>, health: Health) -> Result<(), Failure> {
+    beat(&call, &id, health, call.query.get("note").unwrap_or_default()).await
+}
+
+/// `agent/check/update/ID`.
+pub async fn update_check(
+    State(consul): State<Consul>,
+    call: Call,
+    Path(id): Path<String>,
+    body: Body,
+) -> Result<(), Failure> {
+    let (health, output) = registration::check_update(&read_body(&consul.limits, body).await?)?;
+    beat(&call, &id, health, &output).await
+}
+
+/// Reports the status of a TTL check. This node's copy nearly always has the caller's check, which saves a round trip to
+/// the leader. If the copy lags, that must not lead to an error or to another node's check.
+async fn beat(call: &Call, id: &str, health: Health, output: &str) -> Result<(), Failure> {
+    let node = find::agent(call)?.to_string();
+    let record = match find::check(call, id, Consistency::Stale).await {
+        Ok(Some(record)) if Instance::of(&record).node() == node => record,
+        _ => {
+            find::check(call, id, Consistency::Linearizable).await?.ok_or_else(|| find::unknown_check(id))?
+        }
+    };
+    match call
+        .registry
+        .report_check(record.spec.id.clone(), id, health, output, store::caller(call, ""))
+        .await
+    {
+        Err(Error::NotFound { .. }) => Err(find::unknown_check(id)),
+        result => Ok(result.map(drop)?),
+    }
+}
+
+/// Fails if another service on `node` has the id of one of `checks`, because a report could then reach only one of them.
+async fn refuse_taken(call: &Call, node: &str, service: &str, checks: &[Check]) -> Result<(), Failure> {
+    let default_id = format!("service:{service}");
+    for check in checks.iter().filter(|check| check.id != default_id) {
+        let records = call.registry.find_check(&check.id, Consistency::Linearizable).await?.value;
+        let mut holders = records.iter().map(|record| Instance::of(record));
+        if let Some(holder) = holders.find(|one| one.is_consul() && one.node() == node && one.id() != service)
+        {
+            let (check, holder) = (quote(&check.id), quote(holder.id()));
+            let why = format!("the check ID {check} belongs to the service {holder}; choose another ID");
+            return Err(Failure::bad_request(why));
+        }
+    }
+    Ok(())
+}

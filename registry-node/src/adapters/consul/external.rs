@@ -1,0 +1,85 @@
+//! `catalog/register` and `catalog/deregister`: services without an agent, such as a managed database.
+//!
+//! The catalog has no nodes, so a node check is stored with each service on its node. A request that concerns several
+//! services changes them one by one. After a failure the client can repeat it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use axum::{Router, body::Body, extract::State, response::Response, routing::put};
+use registry_catalog::{Check, Protocol, Record, Spec};
+use registry_core::registry::Consistency;
+use registry_formats::consul::{Instance, quote, registration};
+
+use super::{
+    Consul,
+    agent::store,
+    call::{Call, check_datacenter},
+    reply::{Failure, json},
+};
+use crate::adapters::read_body;
+
+/// Returns the routes.
+pub fn routes() -> Router<Consul> {
+    Router::new()
+        .route("/v1/catalog/register", put(register))
+        .route("/v1/catalog/deregister", put(deregister))
+}
+
+async fn register(State(consul): State<Consul>, call: Call, body: Body) -> Result<Response, Failure> {
+    let (body, limits) = (read_body(&consul.limits, body).await?, consul.limits.spec());
+    let request = registration::external(&body, &limits)?;
+    check_datacenter(&request.datacenter, &consul.settings.datacenter)?;
+    let new_id = request.service.as_ref().and_then(|spec| Some(spec.foreign.as_ref()?.client_id.as_str()));
+    let others = match request.checks.iter().all(|one| Some(one.service_id.as_str()) == new_id) {
+        true => Vec::new(),
+        false => on_node(&call, &request.node).await?,
+    };
+    let ids: BTreeSet<&str> = others.iter().map(|record| Instance::of(record).id()).chain(new_id).collect();
+    let applies = |target: &str, id: &str| target.is_empty() || target == id;
+    if let Some(lost) = request.checks.iter().find(|one| !ids.iter().any(|id| applies(&one.service_id, id))) {
+        let (check, node) = (quote(&lost.check.id), quote(&request.node));
+        let why = format!("the service of the check {check} is not on the node {node}; register it first");
+        return Err(Failure::bad_request(why));
+    }
+    for id in ids {
+        let checks = request.checks.iter().filter(|one| applies(&one.service_id, id));
+        let checks: Vec<Check> = checks.map(|one| one.check.clone()).collect();
+        let new = request.service.as_ref().filter(|_| new_id == Some(id));
+        if new.is_none() && checks.is_empty() {
+            continue;
+        }
+        let change = |stored: Option<&Spec>| {
+            let spec = match (new, stored) {
+                (Some(new), Some(stored)) => &registration::keep_checks(new, stored, &limits)?,
+                (Some(spec), None) | (None, Some(spec)) => spec,
+                (None, None) => return Ok(None),
+            };
+            Ok(Some(registration::add_checks(spec, &checks, &limits)?))
+        };
+        store::update(&call, &request.node, id, change).await?;
+    }
+    Ok(json(&true))
+}
+
+/// Succeeds also if the node, the service or the check is unknown.
+async fn deregister(State(consul): State<Consul>, call: Call, body: Body) -> Result<Response, Failure> {
+    let request = registration::removal(&read_body(&consul.limits, body).await?)?;
+    check_datacenter(&request.datacenter, &consul.settings.datacenter)?;
+    if !request.service_id.is_empty() {
+        store::remove(&call, &request.node, &request.service_id).await?;
+        return Ok(json(&true));
+    }
+    for record in on_node(&call, &request.node).await? {
+        let instance = Instance::of(&record);
+        if request.check_id.is_empty() {
+            store::remove(&call, &request.node, instance.id()).await?;
+        } else if record.spec.check(&request.check_id).is_some() {
+            store::remove_check(&call, instance, &request.check_id, &consul.limits.spec()).await?;
+        }
+    }
+    Ok(json(&true))
+}
+
+async fn on_node(call: &Call, node: &str) -> Result<Vec<Arc<Record>>, Failure> {
+    Ok(call.registry.list_node(Protocol::Consul, node, Consistency::Linearizable).await?.value)
+}
