@@ -1,0 +1,43 @@
+package example;
+
+import java.util.List;
+
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.cloud.client.discovery.DiscoveryClient;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PathVariable;
+import org.springframework.web.bind.annotation.RestController;
+
+/** Reports what its discovery client sees. The starter on the class path registers it. */
+@SpringBootApplication
+@RestController
+public class Application {
+    private final DiscoveryClient discovery;
+    private final String port;
+
+    Application(DiscoveryClient discovery, @Value("${server.port}") String port) {
+        this.discovery = discovery;
+        this.port = port;
+    }
+
+    public static void main(String[] arguments) {
+        SpringApplication.run(Application.class, arguments);
+    }
+
+    @GetMapping("/port")
+    String port() {
+        return port;
+    }
+
+    @GetMapping("/services")
+    List<String> services() {
+        return discovery.getServices();
+    }
+
+    @GetMapping("/services/{service}")
+    List<String> instances(@PathVariable String service) {
+        return discovery.getInstances(service).stream().map(instance -> instance.getUri().toString()).sorted().toList();
+    }
+}
