@@ -49,7 +49,8 @@ build_released() {
 
 # Runs every section to its end. The figures mean something only on an idle machine.
 benchmark_smoke_tests() {
-    "$bin/cluster" bench registry --quick --require-etcd
+    PATH=$(.ci/need --conda consul=1.7.3):$PATH
+    "$bin/cluster" bench registry --quick --require-etcd --require-consul
     "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
 }
 
@@ -69,9 +70,11 @@ step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --s
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
+step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
 step "packages" cluster/deploy/package --no-build "$logs/package"
 step "docs/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "benchmark smoke tests" benchmark_smoke_tests
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
 step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
+step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "installation from a git URL" cluster/tests/install/from-git.sh

@@ -45,7 +45,7 @@ END
 step "rustfmt" cargo fmt --all --check
 step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/{lint-python,need,python-env} \
     cluster/tests/install/*.sh cluster/deploy/{package,debian/*,container/setup,systemd/first-start} \
-    registry-node/tests/{ui,describe}/run.sh flux/examples/languages/run.sh
+    registry-node/tests/{ui,describe,clients}/run.sh flux/examples/languages/run.sh
 step "ruff and mypy" .ci/lint-python
 step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
@@ -60,6 +60,7 @@ step "Python gRPC client and curl against the registry" registry-node/tests/life
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
 step "web interfaces in Chromium, ESLint and tsc" registry-node/tests/ui/run.sh "$bin/cluster"
 step "Schemathesis and grpcurl" registry-node/tests/describe/run.sh "$bin/cluster"
+step "Prometheus, DNS, Consul and Eureka clients" registry-node/tests/clients/run.sh "$bin/cluster"
 step "examples in Go, Python, Node.js and Java" flux/examples/languages/run.sh "$bin/cluster"
 step "fault runs of 20 s" short_fault_runs
 step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
