@@ -1,0 +1,53 @@
+//! Consul's HTTP API: its requests, and catalog records in the shapes that its clients read.
+//!
+//! `registration` turns a request into a spec, and [`Instance`] presents any record in Consul's terms. `view` has the
+//! JSON objects, and `listing` builds the response of each read from them. [`Query`] and `filter` read the parameters.
+
+pub mod duration;
+pub mod filter;
+mod instance;
+pub mod listing;
+mod query;
+pub mod registration;
+#[cfg(test)]
+mod tests;
+pub mod view;
+
+use registry_catalog::Health;
+
+pub use self::{
+    instance::{Instance, Weights},
+    query::{Blocking, QUERY_BYTES_MAX, Query, WAIT_MAX},
+};
+
+/// Maximum number of characters of a client's input that an error message repeats.
+const QUOTE_CHARS_MAX: usize = 64;
+
+/// An invalid request. The message names the cause and the fix.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub String);
+
+/// Returns Consul's name for the status of a check.
+pub fn status_name(health: Health) -> &'static str {
+    match health {
+        Health::Passing => "passing",
+        Health::Warning => "warning",
+        Health::Critical => "critical",
+    }
+}
+
+/// Reads the status of a check.
+pub fn parse_status(name: &str) -> Option<Health> {
+    [Health::Passing, Health::Warning, Health::Critical]
+        .into_iter()
+        .find(|&health| status_name(health) == name)
+}
+
+/// Quotes the start of a client's input for an error message.
+pub fn quote(text: &str) -> String {
+    match text.char_indices().nth(QUOTE_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}

@@ -1,0 +1,188 @@
+//! Builds the response of a catalog or health read from records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use registry_catalog::{Health, Record};
+use serde::Serialize;
+
+use super::{
+    Error, Instance, Query,
+    filter::{Filter, Subject},
+    view::{self, CatalogEntry, Check, HealthEntry, Node, Service},
+};
+
+/// A read that lists records. The paths are under `/v1/`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Endpoint {
+    /// `catalog/services`.
+    Services,
+    /// `catalog/service/NAME`.
+    CatalogService(String),
+    /// `catalog/nodes`.
+    Nodes,
+    /// `catalog/node/NODE`.
+    Node(String),
+    /// `catalog/node-services/NODE`.
+    NodeServices(String),
+    /// `health/service/NAME`.
+    HealthService(String),
+    /// `health/checks/NAME`.
+    ServiceChecks(String),
+    /// `health/node/NODE`.
+    NodeChecks(String),
+    /// `health/state/STATE`. `None` stands for `any`.
+    State(Option<Health>),
+}
+
+/// An endpoint and the parameters that select among its results. Equal listings of equal records have equal bodies, so
+/// a listing can be a cache key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Listing {
+    endpoint: Endpoint,
+    tags: Vec<String>,
+    passing: bool,
+    node_meta: Vec<(String, String)>,
+    filter: Filter,
+}
+
+/// The response of `catalog/node/NODE` and `catalog/node-services/NODE`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeWith<'a, S> {
+    node: Node<'a>,
+    services: S,
+}
+
+impl Listing {
+    /// Reads `tag`, `passing`, `node-meta` and `filter`. As in Consul, the first two apply only to the instances of one
+    /// service, and `passing` only to the health endpoint.
+    pub fn new(endpoint: Endpoint, query: &Query) -> Result<Listing, Error> {
+        let subject = match endpoint {
+            Endpoint::Services | Endpoint::CatalogService(_) => Subject::CatalogEntry,
+            Endpoint::Nodes => Subject::Node,
+            Endpoint::Node(_) | Endpoint::NodeServices(_) => Subject::Service,
+            Endpoint::HealthService(_) => Subject::HealthEntry,
+            Endpoint::ServiceChecks(_) | Endpoint::NodeChecks(_) | Endpoint::State(_) => Subject::Check,
+        };
+        let is_health = matches!(endpoint, Endpoint::HealthService(_));
+        let has_tags = is_health || matches!(endpoint, Endpoint::CatalogService(_));
+        let pairs = query.all("node-meta").map(|pair| pair.split_once(':').unwrap_or((pair, "")));
+        Ok(Listing {
+            tags: query.all("tag").filter(|_| has_tags).map(str::to_owned).collect(),
+            passing: is_health && query.flag("passing")?.unwrap_or(false),
+            node_meta: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            filter: query.filter(subject)?,
+            endpoint,
+        })
+    }
+
+    /// Returns the service whose records the listing needs, or `None` if it needs all records.
+    pub fn service(&self) -> Option<&str> {
+        match &self.endpoint {
+            Endpoint::CatalogService(name)
+            | Endpoint::HealthService(name)
+            | Endpoint::ServiceChecks(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Returns whether encoding evaluates a filter expression, which takes several times longer.
+    pub fn has_filter(&self) -> bool {
+        !self.filter.is_empty()
+    }
+
+    /// Encodes the response from the records of [`Listing::service`].
+    pub fn encode(&self, records: &[Arc<Record>], datacenter: &str) -> Vec<u8> {
+        let instances = records.iter().map(|record| Instance::of(record)).filter(|&one| self.selects(one));
+        match &self.endpoint {
+            Endpoint::Services => {
+                let mut services: BTreeMap<&str, BTreeSet<&String>> = BTreeMap::new();
+                let matches = |&one: &Instance<'_>| {
+                    self.filter.is_empty() || self.filter.matches(&CatalogEntry::of(one, datacenter))
+                };
+                for spec in instances.filter(matches).map(Instance::spec) {
+                    services.entry(spec.service.as_str()).or_default().extend(&spec.tags);
+                }
+                json(&services)
+            }
+            Endpoint::CatalogService(_) => self.array(instances.map(|one| CatalogEntry::of(one, datacenter))),
+            Endpoint::HealthService(_) => self.array(instances.map(|one| HealthEntry::of(one, datacenter))),
+            Endpoint::Nodes => self.array(one_per_node(instances).map(|one| Node::of(one, datacenter))),
+            Endpoint::Node(_) | Endpoint::NodeServices(_) => self.node(instances.collect(), datacenter),
+            Endpoint::ServiceChecks(_) => self.array(instances.flat_map(view::checks)),
+            Endpoint::NodeChecks(_) | Endpoint::State(None) => self.array(all_checks(instances.collect())),
+            Endpoint::State(Some(health)) => {
+                self.array(all_checks(instances.collect()).filter(|check| check.health == *health))
+            }
+        }
+    }
+
+    fn selects(&self, instance: Instance<'_>) -> bool {
+        let is_on_node = match &self.endpoint {
+            Endpoint::Node(name) | Endpoint::NodeServices(name) | Endpoint::NodeChecks(name) => {
+                instance.node().eq_ignore_ascii_case(name)
+            }
+            _ => true,
+        };
+        let has_pair = |(key, value): &(String, String)| {
+            instance.node_meta().any(|pair| pair == (key.as_str(), value.as_str()))
+        };
+        is_on_node
+            && (!self.passing || instance.health() == Health::Passing)
+            && self.tags.iter().all(|tag| instance.has_tag(tag))
+            && self.node_meta.iter().all(has_pair)
+    }
+
+    /// Encodes the items that match the filter.
+    fn array<T: Serialize>(&self, items: impl Iterator<Item = T>) -> Vec<u8> {
+        let mut body = Vec::new();
+        let matching = items.filter(|item| self.filter.matches(item));
+        serde::Serializer::collect_seq(&mut serde_json::Serializer::new(&mut body), matching)
+            .expect("the views have only string keys");
+        body
+    }
+
+    /// Encodes a node with its instances. An unknown node is `null`, as in Consul.
+    fn node(&self, instances: Vec<Instance<'_>>, datacenter: &str) -> Vec<u8> {
+        let Some(latest) = one_per_node(instances.iter().copied()).next() else {
+            return match self.endpoint {
+                Endpoint::Node(_) => b"null".to_vec(),
+                _ => br#"{"Node":null,"Services":null}"#.to_vec(),
+            };
+        };
+        let node = Node::of(latest, datacenter);
+        let services = instances.iter().map(|&instance| (instance.id(), Service::of(instance)));
+        let services = services.filter(|(_, service)| self.filter.matches(service));
+        match self.endpoint {
+            Endpoint::Node(_) => json(&NodeWith { node, services: services.collect::<BTreeMap<_, _>>() }),
+            _ => json(&NodeWith { node, services: services.map(|(_, service)| service).collect::<Vec<_>>() }),
+        }
+    }
+}
+
+/// Returns the most recently registered instance of each node, sorted by node. Each instance carries its own copy of the
+/// node's address and metadata, and the latest one describes the node.
+fn one_per_node<'a>(instances: impl Iterator<Item = Instance<'a>>) -> impl Iterator<Item = Instance<'a>> {
+    let mut nodes = BTreeMap::new();
+    for instance in instances {
+        let latest = nodes.entry(instance.node()).or_insert(instance);
+        if instance.record().reg_rev > latest.record().reg_rev {
+            *latest = instance;
+        }
+    }
+    nodes.into_values()
+}
+
+/// Returns the checks of the nodes, then those of the instances.
+fn all_checks<'a>(instances: Vec<Instance<'a>>) -> impl Iterator<Item = Check<'a>> {
+    let with_agent = instances.iter().copied().filter(|instance| !instance.is_external());
+    let of_nodes: Vec<_> = one_per_node(with_agent).filter_map(Check::of_node).collect();
+    of_nodes.into_iter().chain(instances.into_iter().flat_map(view::checks))
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("the views have only string keys")
+}

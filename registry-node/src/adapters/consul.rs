@@ -1,0 +1,53 @@
+//! Consul's HTTP API, on a listener of its own. `docs/consul-api.md` lists the endpoints.
+//!
+//! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from `cache`,
+//! `agent` and `external` serve registrations, and `servers` describes the registry itself. `unsupported` answers the
+//! rest. Errors are plain text, as in Consul.
+
+mod agent;
+mod cache;
+mod call;
+mod external;
+mod reads;
+mod reply;
+mod servers;
+mod unsupported;
+
+use std::{ops::Deref, sync::Arc};
+
+use axum::{Router, middleware};
+
+use self::cache::Cache;
+use super::Context;
+
+/// State shared by the handlers. It is a single pointer, because every blocking query holds a clone.
+#[derive(Clone)]
+struct Consul(Arc<Shared>);
+
+struct Shared {
+    context: Context,
+    cache: Cache<reads::Key>,
+}
+
+impl Deref for Consul {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.0.context
+    }
+}
+
+/// Builds the router of the Consul port.
+pub fn router(context: Context) -> Router {
+    let consul = Consul(Arc::new(Shared { context, cache: Cache::new(cache::BYTES_MAX) }));
+    Router::new()
+        .merge(reads::routes())
+        .merge(servers::routes())
+        .merge(agent::routes())
+        .merge(external::routes())
+        .merge(unsupported::routes())
+        .fallback(unsupported::path)
+        .method_not_allowed_fallback(unsupported::method)
+        .layer(middleware::from_fn_with_state(consul.clone(), call::admit))
+        .with_state(consul)
+}

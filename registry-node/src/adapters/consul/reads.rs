@@ -1,0 +1,204 @@
+//! The catalog and health endpoints, with blocking queries.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    body::{self, Body},
+    extract::{Path, Request, State},
+    http::{HeaderValue, header},
+    response::{IntoResponse, Response},
+    routing::{MethodRouter, get},
+};
+use bytes::Bytes;
+use registry_catalog::Record;
+use registry_core::{
+    consensus,
+    registry::{Answer, Consistency, Error, Header, Registry, Visibility},
+};
+use registry_formats::consul::{
+    Blocking,
+    listing::{Endpoint, Listing},
+    parse_status, quote,
+};
+use tokio::time::Instant;
+
+use super::{
+    Consul,
+    cache::Entry,
+    call::Call,
+    reply::{Failure, read_headers},
+};
+use crate::{
+    adapters::Operation,
+    api::{self, Encoding},
+};
+
+/// Maximum number of records to filter on a worker thread. This many take a few milliseconds.
+const INLINE_FILTER_MAX: usize = 256;
+
+/// The size that the cache counts for an entry, besides its bodies and the parameters in its key.
+const ENTRY_BYTES: usize = 1 << 10;
+
+/// The most memory that one byte of a URL takes in a key, once it is parsed.
+const KEY_BYTES_PER_URL_BYTE: usize = 16;
+
+/// Everything that a response depends on, apart from the index.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    listing: Arc<Listing>,
+    visibility: Visibility,
+}
+
+pub(super) fn routes() -> Router<Consul> {
+    Router::new()
+        .route("/v1/catalog/services", unnamed(Endpoint::Services))
+        .route("/v1/catalog/service/{*name}", named(Endpoint::CatalogService))
+        .route("/v1/catalog/nodes", unnamed(Endpoint::Nodes))
+        .route("/v1/catalog/node/{*name}", named(Endpoint::Node))
+        .route("/v1/catalog/node-services/{*name}", named(Endpoint::NodeServices))
+        .route("/v1/health/service/{*name}", named(Endpoint::HealthService))
+        .route("/v1/health/checks/{*name}", named(Endpoint::ServiceChecks))
+        .route("/v1/health/node/{*name}", named(Endpoint::NodeChecks))
+        .route("/v1/health/state/{*name}", get(checks_in_state))
+}
+
+fn unnamed(endpoint: Endpoint) -> MethodRouter<Consul> {
+    get(move |State(consul): State<Consul>, call: Call, request: Request| {
+        read(consul, call, endpoint, Transfer::of(request))
+    })
+}
+
+fn named(endpoint: fn(String) -> Endpoint) -> MethodRouter<Consul> {
+    get(move |State(consul): State<Consul>, Path(name): Path<String>, call: Call, request: Request| {
+        read(consul, call, endpoint(name), Transfer::of(request))
+    })
+}
+
+async fn checks_in_state(
+    State(consul): State<Consul>,
+    Path(state): Path<String>,
+    call: Call,
+    request: Request,
+) -> Result<Response, Failure> {
+    let health = parse_status(&state);
+    if health.is_none() && state != "any" {
+        let message = format!("invalid state {}: use any, passing, warning or critical", quote(&state));
+        return Err(Failure::bad_request(message));
+    }
+    read(consul, call, Endpoint::State(health), Transfer::of(request)).await
+}
+
+/// What a read keeps of its request.
+#[derive(Clone, Copy)]
+struct Transfer {
+    accepts_gzip: bool,
+    url_bytes: usize,
+}
+
+impl Transfer {
+    fn of(request: Request) -> Transfer {
+        let url_bytes = request.uri().path_and_query().map_or(0, |url| url.as_str().len());
+        Transfer { accepts_gzip: Encoding::of(&request, false) == Encoding::Gzip, url_bytes }
+    }
+}
+
+async fn read(
+    consul: Consul,
+    call: Call,
+    endpoint: Endpoint,
+    transfer: Transfer,
+) -> Result<Response, Failure> {
+    let Call { registry, peer, query } = call;
+    let listing = Arc::new(Listing::new(endpoint, &query)?);
+    let consistency = if query.allows_stale()? { Consistency::Stale } else { Consistency::Linearizable };
+    let blocking = query.blocking()?;
+    if let Some(Blocking { index, wait }) = blocking {
+        let change = registry.wait_for_change(listing.service(), index, deadline(wait), peer);
+        until_shutdown(&consul, change).await??;
+    }
+    let key = Key { listing, visibility: registry.visibility() };
+    let key_bytes = ENTRY_BYTES + KEY_BYTES_PER_URL_BYTE * transfer.url_bytes;
+    let (header, entry, plain) = current(&consul, &registry, &key, key_bytes, consistency).await?;
+    let gzip = match transfer.accepts_gzip {
+        true => entry.gzip.get_or_init(|| compress(&consul, &key, &entry, plain.clone())).await.clone(),
+        false => None,
+    };
+    let content = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    let head = (read_headers(entry.index, &header), content);
+    let mut response = match gzip {
+        Some(gzip) => {
+            let encoding = [(header::CONTENT_ENCODING, "gzip"), (header::VARY, "accept-encoding")];
+            (head, encoding, api::in_chunks(Body::from(gzip))).into_response()
+        }
+        None => (head, Body::from(plain)).into_response(),
+    };
+    response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
+    Ok(response)
+}
+
+/// Returns when a blocking query ends. Up to 1/16 is added at random, so that clients do not all return together.
+pub(super) fn deadline(wait: Duration) -> Instant {
+    Instant::now() + wait + wait.mul_f64(fastrand::f64() / 16.0)
+}
+
+/// Fails if the node starts to shut down first. After an error, clients back off instead of asking again at once.
+pub(super) async fn until_shutdown<T>(consul: &Consul, wait: impl Future<Output = T>) -> Result<T, Error> {
+    let stopping = || consensus::Error::NotReady { why: "shutdown is in progress".into() }.into();
+    consul.stop.run_until_cancelled(wait).await.ok_or_else(stopping)
+}
+
+/// Returns the entry at the current index and its uncompressed body. The registry checks the grants and the consistency
+/// of every read, also when the body comes from the cache.
+async fn current(
+    consul: &Consul,
+    registry: &Registry,
+    key: &Key,
+    key_bytes: usize,
+    consistency: Consistency,
+) -> Result<(Header, Arc<Entry>, Bytes), Error> {
+    let (cache, service) = (&consul.0.cache, key.listing.service());
+    let cached = cache.get(key).and_then(|entry| Some((entry.plain.get()?.clone(), entry)));
+    let Answer { header, value: lookup } = match cached {
+        Some((plain, entry)) => match registry.lookup_if_changed(service, consistency, entry.index).await? {
+            Answer { header, value: None } => return Ok((header, entry, plain)),
+            Answer { header, value: Some(value) } => Answer { header, value },
+        },
+        None => registry.lookup(service, consistency).await?,
+    };
+    let entry = cache.entry(key, key_bytes, lookup.revision);
+    let fill = || async {
+        let plain = encode(consul, registry, key.listing.clone(), lookup.records).await?;
+        cache.grow(key, &entry, plain.len());
+        Ok::<_, Error>(plain)
+    };
+    let plain = entry.plain.get_or_try_init(fill).await?.clone();
+    Ok((header, entry, plain))
+}
+
+async fn encode(
+    consul: &Consul,
+    registry: &Registry,
+    listing: Arc<Listing>,
+    records: Vec<Arc<Record>>,
+) -> Result<Bytes, Error> {
+    let is_slow = listing.has_filter() && records.len() > INLINE_FILTER_MAX;
+    let settings = consul.settings.clone();
+    let encode = move |records: &[Arc<Record>]| {
+        // The cache counts the length, so release the spare capacity.
+        Bytes::from(listing.encode(records, &settings.datacenter).into_boxed_slice())
+    };
+    match is_slow {
+        true => registry.run_blocking(move || encode(&records)).await,
+        false => consul.encode(registry, &records, encode).await,
+    }
+}
+
+/// Compresses a body for `entry`, unless it is too small.
+async fn compress(consul: &Consul, key: &Key, entry: &Arc<Entry>, plain: Bytes) -> Option<Bytes> {
+    let response = Encoding::Gzip.apply(Response::new(Body::from(plain))).await;
+    response.headers().get(header::CONTENT_ENCODING)?;
+    let gzip = body::to_bytes(response.into_body(), usize::MAX).await.expect("the body is in memory");
+    consul.0.cache.grow(key, entry, gzip.len());
+    Some(Bytes::copy_from_slice(&gzip))
+}

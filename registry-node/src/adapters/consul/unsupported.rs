@@ -1,0 +1,103 @@
+//! Answers the parts of Consul's API that the registry does not have.
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use registry_formats::consul::quote;
+use tokio::time::sleep_until;
+
+use super::{
+    Consul,
+    call::Call,
+    reads::{deadline, until_shutdown},
+    reply::{Failure, read_headers},
+};
+use crate::adapters::{self, Operation};
+
+/// The index of the key-value store, which is always empty.
+const KV_INDEX: u64 = 1;
+
+/// The feature behind each prefix of an unsupported path under `/v1/`.
+const FEATURES: &[(&str, &str)] = &[
+    ("kv", "writing to the key-value store"),
+    ("txn", "transactions"),
+    ("session", "sessions and locks"),
+    ("event", "user events"),
+    ("query", "prepared queries"),
+    ("acl", "ACL management (use `registryctl token`)"),
+    ("snapshot", "Consul snapshots (use `registryctl snapshot`)"),
+    ("operator", "the operator API (use `registryctl`)"),
+    ("coordinate", "network coordinates"),
+    ("config", "configuration entries"),
+    ("connect", "the service mesh"),
+    ("discovery-chain", "the service mesh"),
+    ("agent/connect", "the service mesh"),
+    ("catalog/connect", "the service mesh"),
+    ("catalog/gateway-services", "the service mesh"),
+    ("health/connect", "the service mesh"),
+    ("health/ingress", "the service mesh"),
+    ("peering", "cluster peering"),
+    ("namespace", "namespaces"),
+    ("partition", "admin partitions"),
+    ("internal", "the API of Consul's web interface"),
+    ("agent", "this agent endpoint"),
+];
+
+/// The paths under `/v1/` that must be followed by a name.
+const NAMED: &[&str] = &[
+    "catalog/service",
+    "catalog/node",
+    "catalog/node-services",
+    "health/service",
+    "health/checks",
+    "health/node",
+    "health/state",
+];
+
+pub(super) fn routes() -> Router<Consul> {
+    let kv = || get(read_key).put(path).delete(path);
+    Router::new().route("/v1/kv/", kv()).route("/v1/kv/{*key}", kv())
+}
+
+/// Reports that the key does not exist. Clients such as Fabio watch optional keys, and would ask in a tight loop unless
+/// the response has an index and a blocking query waits.
+async fn read_key(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
+    call.query.allows_stale()?;
+    let blocking = call.query.blocking()?;
+    if let Some(blocking) = blocking {
+        until_shutdown(&consul, sleep_until(deadline(blocking.wait))).await?;
+    }
+    let mut response =
+        (StatusCode::NOT_FOUND, read_headers(KV_INDEX, &call.registry.header())).into_response();
+    response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
+    Ok(response)
+}
+
+/// Responds to a path without a handler.
+pub(super) async fn path(State(consul): State<Consul>, request: Request) -> Failure {
+    let path = request.uri().path();
+    let endpoint = path.strip_prefix("/v1/").unwrap_or_default();
+    let failure = if NAMED.contains(&endpoint.trim_end_matches('/')) {
+        Failure::bad_request(format!("the name is missing: use /v1/{}/NAME", endpoint.trim_end_matches('/')))
+    } else if let Some((_, feature)) = FEATURES.iter().find(|(prefix, _)| endpoint.starts_with(prefix)) {
+        let message =
+            format!("{}: this registry does not support {feature}; see docs/consul-api.md", quote(path));
+        Failure::new(StatusCode::NOT_IMPLEMENTED, message)
+    } else {
+        let hint = "this port serves the part of Consul's API that docs/consul-api.md lists";
+        Failure::not_found(format!("no route for {}: {hint}", quote(path)))
+    };
+    adapters::discard_body(&consul.limits, request);
+    failure
+}
+
+/// Responds to a method that the path does not have. The router adds the `Allow` header.
+pub(super) async fn method(State(consul): State<Consul>, request: Request) -> Failure {
+    let message = format!("method {} is not allowed for {}", request.method(), quote(request.uri().path()));
+    adapters::discard_body(&consul.limits, request);
+    Failure::new(StatusCode::METHOD_NOT_ALLOWED, message)
+}
