@@ -5,7 +5,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `registry` | Measures the registry, using `load` as the load generator and `etcd` as the baseline |
+//! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
 //! | `balancer` | Measures the balancer against HAProxy and nginx |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `machine` | Reads CPU and memory usage from the kernel |
@@ -13,6 +13,7 @@
 //! | `report` | Compares results with their bounds and formats them |
 
 mod balancer;
+mod consul;
 mod deploys;
 mod etcd;
 mod external;

@@ -1,8 +1,8 @@
 //! Free ports and gRPC connections.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use cluster::internal::{Access, is_free};
 use hyper_util::client::legacy::connect::HttpConnector;
 use tonic::transport::{Channel, Endpoint};
@@ -11,6 +11,16 @@ use tonic::transport::{Channel, Endpoint};
 pub(crate) fn free_port() -> Result<u16> {
     let mut ports = (0..1_000).map(|_| fastrand::u16(12_000..30_000));
     ports.find(|port| is_free(Ipv4Addr::LOCALHOST, *port)).context("no free port found")
+}
+
+/// Returns `count` different loopback addresses that are currently free for TCP and UDP.
+pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+    // Each socket stays bound until the end, so that no port is chosen twice.
+    let candidates = (0..1_000).map_while(|_| free_port().ok());
+    let sockets = candidates.filter_map(|port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok());
+    let sockets: Vec<UdpSocket> = sockets.take(count).collect();
+    ensure!(sockets.len() == count, "no free port found");
+    sockets.iter().map(|socket| Ok(socket.local_addr()?)).collect()
 }
 
 /// Like [`connect`], but accepts an `https` URL if `access` has a CA.

@@ -1,9 +1,10 @@
-//! `cluster bench registry`: measures a three-node registry, and a three-node etcd cluster if etcd is installed.
+//! `cluster bench registry`: measures a three-node registry, beside three nodes of etcd or Consul if they are installed.
 //!
-//! The nodes, etcd and the load generator (this process) share the machine's CPUs. The systems are measured in short
+//! The nodes, the baselines and the load generator (this process) share the machine's CPUs. The systems are measured in short
 //! alternating windows within one run. Each round yields one ratio, and the result is the median over the rounds. Each
 //! section starts new nodes, so it inherits no state from another.
 
+mod consul;
 mod fanout;
 mod heartbeats;
 mod kills;
@@ -69,6 +70,9 @@ pub(crate) struct Args {
     /// Fail if etcd is not installed, instead of skipping the comparison.
     #[arg(long)]
     require_etcd: bool,
+    /// Fail if Consul is not installed, instead of skipping the comparison.
+    #[arg(long)]
+    require_consul: bool,
     /// Fail if a result misses its required bound.
     #[arg(long)]
     pub check: bool,
@@ -91,6 +95,8 @@ enum Section {
     Scale,
     /// Committed writes per second with TLS and tokens, compared with the rate without them.
     Security,
+    /// Health reads and DNS answers per second compared with Consul, and the CPU of idle blocking queries.
+    Consul,
 }
 
 impl Args {
@@ -111,6 +117,7 @@ impl Section {
             Self::Kills => kills::NAME,
             Self::Scale => scale::NAME,
             Self::Security => security::NAME,
+            Self::Consul => consul::NAME,
         }
     }
 
@@ -123,6 +130,7 @@ impl Section {
             Self::Kills => kills::estimate(run),
             Self::Scale => scale::estimate(run),
             Self::Security => security::estimate(run),
+            Self::Consul => consul::estimate(run),
         }
     }
 
@@ -135,6 +143,7 @@ impl Section {
             Self::Kills => kills::measure(run).await,
             Self::Scale => scale::measure(run).await,
             Self::Security => security::measure(run).await,
+            Self::Consul => consul::measure(run).await,
         }
     }
 }
@@ -144,6 +153,7 @@ struct Run<'a> {
     args: &'a Args,
     dir: PathBuf,
     has_etcd: bool,
+    has_consul: bool,
     note: fn(&str),
     report: Report,
     begun: Instant,
@@ -174,12 +184,21 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         [] => Section::value_variants(),
         only => only,
     };
-    let peers = vec![Baseline { name: "etcd", version: etcd.clone(), package: "etcd-server" }];
+    let mut peers = vec![Baseline { name: "etcd", version: etcd.clone(), package: "etcd-server" }];
+    let consul = crate::consul::version();
+    let how = "Consul is not installed: put `consul` in PATH, for example from conda-forge";
+    match &consul {
+        Some(_) => peers.push(Baseline { name: "Consul", version: consul.clone(), package: "consul" }),
+        None if args.require_consul => bail!("{how}"),
+        None if sections.contains(&Section::Consul) => note(&format!("{how}; measuring without it")),
+        None => {}
+    }
     let report = Report { cores: machine::cores(), peers, ..Report::default() };
     let mut run = Run {
         args,
         dir: dir.path().to_owned(),
         has_etcd: etcd.is_some(),
+        has_consul: consul.is_some(),
         note,
         report,
         begun: Instant::now(),
@@ -210,6 +229,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         run.report.failed.push(failed);
     }
     run.report.method = run.method();
+    run.report.method.extend(sections.contains(&Section::Consul).then(consul::method));
     run.report.seconds = run.begun.elapsed().as_secs_f64();
     Ok(run.report)
 }
@@ -281,7 +301,7 @@ impl Run<'_> {
                 self.connections(),
             ),
             format!("log store: {}", self.args.log_store.join(" and ")),
-            format!("nodes, etcd and load generator share the machine; data in {}", parent(&self.dir)),
+            format!("nodes, baselines and load generator share the machine; data in {}", parent(&self.dir)),
         ]
     }
 }

@@ -12,9 +12,10 @@ use tokio::{task::JoinSet, time::Instant};
 use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Channel};
 
 use crate::{
+    consul::Server,
     load::{Caller, explain},
     machine,
-    net::{connect, connect_with},
+    net::{connect, connect_with, free_addresses},
 };
 
 /// The size of an instance record, and of a value in etcd.
@@ -84,7 +85,32 @@ impl Nodes {
         Self::launch_with(dir, log_store, Cluster::launch_secure).await
     }
 
-    async fn launch_with<F>(dir: &Path, log_store: &str, launch: fn(Options) -> F) -> Result<Self>
+    /// Like [`Nodes::launch`], with Consul's API and DNS. Also returns their addresses, with the leader's first.
+    pub async fn launch_with_consul(dir: &Path, log_store: &str) -> Result<(Self, Vec<Server>)> {
+        let addresses = free_addresses(6)?;
+        let mut servers: Vec<_> =
+            addresses.chunks(2).map(|pair| Server { http: pair[0], dns: pair[1] }).collect();
+        let launch = |options: Options| {
+            let servers = &servers;
+            async move {
+                let mut specs = Cluster::plan(&options, options.dir.as_deref().unwrap_or(dir))?;
+                for (spec, server) in specs.iter_mut().zip(servers) {
+                    spec.set_flag("--consul", &server.http.to_string());
+                    spec.set_flag("--dns", &server.dns.to_string());
+                }
+                let cluster = Cluster::launch_specs(options, specs).await?;
+                cluster.wait_ready().await?;
+                Ok(cluster)
+            }
+        };
+        let nodes = Self::launch_with(dir, log_store, launch).await?;
+        let leader = nodes.leader().await?.name;
+        let position = nodes.cluster.specs()?.iter().position(|spec| spec.name == leader);
+        servers.swap(0, position.context("the leader is not a node of the cluster")?);
+        Ok((nodes, servers))
+    }
+
+    async fn launch_with<F>(dir: &Path, log_store: &str, launch: impl Fn(Options) -> F) -> Result<Self>
     where
         F: Future<Output = Result<Cluster, Error>>,
     {
