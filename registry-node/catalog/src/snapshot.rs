@@ -1,19 +1,21 @@
 //! Catalog snapshots, encoded as items in checksummed chunks. The first item is a header with the expected counts and
 //! hash.
 
+mod items;
+
 use std::{borrow::Cow, sync::Arc};
 
 use compact_str::CompactString;
 use registry_envelope::{self as envelope, Kind};
-use serde::{Deserialize, Serialize};
 
+use self::items::{HeaderV1, ItemV1};
 use super::{
     Catalog, HEALTH_LEVEL,
-    codec::{self, ForeignV4, OutcomeV1, RecordV1, TokenV3},
+    codec::{self, RecordV1},
     hash,
     roster::Participant,
     sessions::Done,
-    settings::{Settings, Traffic},
+    settings::Settings,
     tokens::TokenHash,
     types::{Foreign, ServiceName},
 };
@@ -318,93 +320,6 @@ fn open_chunk(bytes: &[u8]) -> Result<(u16, Vec<ItemV1<'_>>), envelope::Error> {
         rest = after;
     }
     Ok((version, items))
-}
-
-// ---- frozen: version 1, except where noted ----
-
-#[derive(Serialize, Deserialize)]
-enum ItemV1<'a> {
-    Header(HeaderV1),
-    #[serde(borrow)]
-    Record(Box<RecordV1<'a>>),
-    Session {
-        #[serde(borrow)]
-        client: Cow<'a, str>,
-        used: u64,
-        forgotten: u64,
-    },
-    Outcome {
-        #[serde(borrow)]
-        client: Cow<'a, str>,
-        seq: u64,
-        digest: u64,
-        #[serde(borrow)]
-        outcome: OutcomeV1<'a>,
-    },
-    /// Since version 2. Every node id up to this one is retired.
-    RetiredFloor {
-        id: u64,
-        revision: u64,
-    },
-    /// Since version 2.
-    Retired {
-        id: u64,
-        revision: u64,
-    },
-    /// Since version 3, like the variants below. The header's hash detects a missing one.
-    ExpiredInMaintenance {
-        revision: u64,
-        #[serde(borrow)]
-        record: Box<RecordV1<'a>>,
-    },
-    Versions {
-        roster: u64,
-        settings: u64,
-    },
-    Participant {
-        id: Cow<'a, str>,
-        name: Cow<'a, str>,
-        service: Option<Cow<'a, str>>,
-        revision: u64,
-        version: u64,
-    },
-    Settings {
-        service: Cow<'a, str>,
-        min_ready: u32,
-        traffic: Cow<'a, Traffic>,
-    },
-    /// Since version 4, like the variants below. The identity in the next item's record, or the owner of the next
-    /// participant.
-    Identity(&'a str),
-    Tokens {
-        version: u64,
-        revoked_floor: Option<u64>,
-    },
-    Token(Box<TokenV3<'a>>),
-    RevokedToken {
-        created_at_ms: u64,
-        hash: [u8; 32],
-    },
-    /// Since version 5, like the variants below. The foreign part of the next item's record.
-    #[serde(borrow)]
-    Foreign(Box<ForeignV4<'a>>),
-    /// The revision of the service names that have no instance.
-    AbsentRevision(u64),
-    /// The revision of a folded service name.
-    ServiceRevision {
-        name: &'a str,
-        revision: u64,
-    },
-}
-
-#[derive(Serialize, Deserialize)]
-struct HeaderV1 {
-    revision: u64,
-    feature_level: u32,
-    hash: u64,
-    records: u64,
-    sessions: u64,
-    outcomes: u64,
 }
 
 impl HeaderV1 {
