@@ -118,6 +118,9 @@ impl Core {
             );
             return Err(Error::Invalid { field: "instances".into(), why });
         }
+        if records.iter().any(|(spec, _)| spec.foreign.is_some()) {
+            self.require_health().await?;
+        }
         if mode == RestoreMode::IntoEmpty {
             self.fresh(Consistency::Linearizable, 0).await?;
             let there = self.watchable.read(Catalog::len);
