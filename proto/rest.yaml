@@ -233,6 +233,24 @@ routes:
     tag: Registry
     rpc: Catalog.ListInstances
     errors: [410]
+  GET /v1/discovery/prometheus:
+    id: listPrometheusTargets
+    summary: List instances as Prometheus targets
+    description: Returns one target group for each instance, in id order, in the format of Prometheus's `http_sd_configs`.
+    tag: Registry
+    add:
+      service: { type: string, maxLength: 256, pattern: *printable, description: Lists only this service. }
+      tag: { type: string, description: Lists only the instances with this tag. }
+      consistency: { type: string, enum: [LINEARIZABLE, STALE], description: The default is `LINEARIZABLE`. }
+    content:
+      application/json:
+        type: array
+        items:
+          type: object
+          required: [targets, labels]
+          properties:
+            targets: { type: array, items: { type: string } }
+            labels: { type: object, additionalProperties: { type: string } }
   GET /v1/services:
     id: listServices
     summary: List services

@@ -8,7 +8,8 @@
 //!
 //! `input` reads the fields of a REST request, `url` and `suspicious` check a registration, and `paging` splits lists.
 //! `observe` applies `origin` to each request, and `warnings`, `event_source` and `compression` to its response.
-//! `deploys` serves the barriers and service settings over gRPC and REST, and `tokens` the tokens.
+//! `deploys` serves the barriers and service settings over gRPC and REST, and `tokens` the tokens. `discovery` lists
+//! the instances as targets for Prometheus.
 //!
 //! `observe` also runs `auth`, which identifies the caller, and `deadline`. `ui` serves the web interface, and `openapi`
 //! and `reflection` describe the API.
@@ -18,6 +19,7 @@ mod compression;
 mod convert;
 mod deadline;
 mod deploys;
+mod discovery;
 mod event_source;
 mod grpc;
 mod health;
@@ -48,12 +50,15 @@ mod watch;
 
 use std::{ops::Deref, sync::Arc};
 
+pub use auth::credential;
 use axum::{
     Router,
     http::{HeaderMap, Method, Uri},
     middleware,
     response::Response,
 };
+pub use compression::Encoding;
+pub use origin::check as check_origin;
 pub use overload::REJECTIONS_MAX;
 use registry_catalog::Record;
 use registry_core::{
@@ -61,13 +66,24 @@ use registry_core::{
     metrics::Metrics,
     registry::{Answer, Error, Gate, Registry},
 };
-use reply::Problem;
-pub use serve::serve;
+pub use reply::Problem;
+pub use request::{Connection, discard, read};
+pub use serve::{accept, serve};
+pub use slow_consumer::in_chunks;
 pub use startup::Startup;
 
-/// Maximum number of records to encode on a worker thread. This many take a few milliseconds, and peers expect a
+/// Maximum size of a list to encode on a worker thread. This much takes a few milliseconds, and peers expect a
 /// heartbeat every 100 ms.
-const INLINE_ENCODE_MAX: usize = 4_096;
+const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
+
+/// Size counted for each record besides its text, for the field names, revisions and timestamps.
+const RECORD_OVERHEAD_BYTES: usize = 256;
+
+/// Returns whether `records` are small enough to encode on a worker thread.
+pub fn encodes_inline(records: &[Arc<Record>]) -> bool {
+    let size = |record: &Arc<Record>| RECORD_OVERHEAD_BYTES + record.spec.bytes();
+    records.iter().try_fold(INLINE_ENCODE_BYTES_MAX, |left, record| left.checked_sub(size(record))).is_some()
+}
 
 /// State shared by all handlers. It is a single pointer, because every stream holds a clone.
 #[derive(Clone)]
@@ -90,16 +106,16 @@ impl Deref for Api {
 }
 
 impl Api {
-    /// Encodes a list response. A long list is encoded on a blocking thread so that it does not delay other tasks.
+    /// Encodes a list response. A large list is encoded on a blocking thread so that it does not delay other tasks.
     async fn encoded<T: Send + 'static>(
         &self,
         registry: &Registry,
         list: Answer<Vec<Arc<Record>>>,
         encode: impl FnOnce(Answer<Vec<Arc<Record>>>) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        match list.value.len() {
-            0..=INLINE_ENCODE_MAX => Ok(encode(list)),
-            _ => registry.run_blocking(move || encode(list)).await,
+        match encodes_inline(&list.value) {
+            true => Ok(encode(list)),
+            false => registry.run_blocking(move || encode(list)).await,
         }
     }
 }
@@ -114,6 +130,7 @@ pub fn router(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router 
         .merge(health::routes(&api))
         .merge(grpc::routes(&api))
         .merge(deploys::routes(&api))
+        .merge(discovery::routes())
         .merge(tokens::routes(&api))
         .merge(reflection::routes(&api))
         .merge(openapi::routes())

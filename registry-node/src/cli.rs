@@ -1,5 +1,6 @@
 //! Parses and validates flags and environment variables, and converts them to a `Config`.
 
+mod adapters;
 mod security;
 mod sources;
 mod values;
@@ -12,6 +13,7 @@ use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
 use registry_core::config::{Advertise, Config, Limits, Origin, Timers, TlsMode};
 use registry_storage::StoreKind;
 
+pub use self::adapters::AdapterArgs;
 use self::{
     security::SecurityArgs,
     sources::Sources,
@@ -112,6 +114,9 @@ pub struct Args {
     /// Security
     #[command(flatten)]
     pub security: SecurityArgs,
+    /// Adapters
+    #[command(flatten)]
+    pub adapters: AdapterArgs,
     /// Limits
     #[command(flatten)]
     pub limits: LimitArgs,

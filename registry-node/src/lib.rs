@@ -2,8 +2,11 @@
 //!
 //! A registration passes from `api` to [`registry_core`], which replicates it with Raft, makes it durable in
 //! [`registry_storage`] and applies it to the [`registry_catalog`]. `offline` works on the data directory of a stopped node.
+//! `adapters` serves the APIs of Consul and Eureka, and DNS. `checks` runs the HTTP and TCP health checks of instances.
 
+mod adapters;
 mod api;
+mod checks;
 mod cli;
 mod config;
 mod offline;

@@ -1,5 +1,6 @@
 //! Node startup and shutdown: opens the store, joins the cluster, serves clients and stops in order.
 
+mod listeners;
 mod reload;
 
 use std::{
@@ -14,7 +15,7 @@ use flux_config::input_file::Streams;
 use flux_runtime::{Lines, LogFormat, log_to_stderr, systemd};
 use registry_core::{
     access::{Access, ConfigError},
-    config::{Config, Limits, Origin},
+    config::{Config, Origin},
     consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, verify},
     lease::LeaseKeeper,
     metrics::Metrics,
@@ -23,7 +24,6 @@ use registry_core::{
 };
 use registry_storage::{self as storage, Recovered, Space, Store};
 use tokio::{
-    net::TcpListener,
     runtime,
     signal::unix::{Signal, SignalKind, signal},
     task::block_in_place,
@@ -31,9 +31,12 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
 
-use self::reload::{Reloader, watch_certificates};
+use self::{
+    listeners::{Listeners, apply_file_limit, listen},
+    reload::{Reloader, watch_certificates},
+};
 use crate::{
-    api,
+    adapters, checks,
     cli::{self, Args, Command},
     config::{self, Setup},
     offline,
@@ -43,9 +46,6 @@ use crate::{
 pub const EX_USAGE: u8 = 64;
 const EX_IOERR: i32 = 74;
 pub const EX_CONFIG: u8 = 78;
-
-/// File descriptors reserved for the store, peer connections and the process itself.
-const FILES_RESERVED: usize = 256;
 
 /// Interval between checks of free disk space. A released ballast file is recreated at the next check that allows it.
 const FREE_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -165,18 +165,11 @@ async fn serve(
     if let Some(tls) = &config.tls {
         tracker.spawn(watch_certificates(tls.clone(), metrics.clone(), stop.clone()));
     }
-    let listen = async |what, at| {
-        TcpListener::bind(at).await.with_context(|| format!("cannot listen on {at} for {what}"))
-    };
     let peer = listen("peers", config.peer).await?;
 
-    let limits = Arc::new(apply_file_limit(config.limits.clone()));
-    let (startup, clients) = (api::Startup::default(), TaskTracker::new());
-    for listener in [listen("REST", config.rest).await?, listen("gRPC", config.grpc).await?] {
-        let (router, metrics) = (startup.router(), metrics.clone());
-        let settings = (limits.clone(), config.tls.clone());
-        clients.spawn(api::serve(listener, router, settings, metrics, stop.clone(), clients.clone()));
-    }
+    let settings = Arc::new(adapters::Settings::new(&reloader.started.args.adapters, &config));
+    let limits = Arc::new(apply_file_limit(config.limits.clone(), &settings));
+    let clients = Listeners::open(&config, &settings, &limits, &metrics, &stop).await?;
 
     // Opening the store and loading the snapshot can take many seconds. Both leave the worker threads to the probes.
     let (space, store, recovered) = block_in_place(|| {
@@ -190,7 +183,7 @@ async fn serve(
     let store = store.within(space.clone());
     tracker.spawn(check_free_space(space, stop.clone()));
     let server = peer_server(&config, &store, &recovered)?;
-    startup.store_opened(server.clone());
+    clients.startup.store_opened(server.clone());
     let peers_stop = CancellationToken::new();
     server.serve(peer, &tracker, peers_stop.clone())?;
     let access = reloader.access.clone();
@@ -228,7 +221,12 @@ async fn serve(
 
     let registry = Registry::new(consensus.clone(), watchable, keeper, limits.clone());
     registry.start_deploys(&server, &tracker, peers_stop.clone());
-    startup.finish(api::router(Gate::start(registry, access), metrics.clone(), limits.clone()));
+    let probes = registry.start_checks(&tracker, peers_stop.clone());
+    if settings.run_checks {
+        tracker.spawn(checks::run(probes, settings.check_policy.clone(), stop.clone()));
+    }
+    let gate = Gate::start(registry, access);
+    clients.finish(adapters::Context { gate, limits, metrics, settings, stop: stop.clone() });
     systemd::ready();
     info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), version = flux_runtime::VERSION, "started");
 
@@ -239,27 +237,11 @@ async fn serve(
     info!("stopping");
     // Transfer leadership while forwarded calls can still be served, then let client calls finish.
     let _ = tokio::time::timeout(GRACE, consensus.try_transfer_leadership()).await; // a hung disk must not block shutdown
-    clients.close();
-    let _ = tokio::time::timeout(GRACE, clients.wait()).await; // streams end with their connections
+    clients.tasks.close();
+    let _ = tokio::time::timeout(GRACE, clients.tasks.wait()).await; // streams end with their connections
     consensus.stop().await;
     peers_stop.cancel();
     Ok(())
-}
-
-/// Raises the open file limit to its maximum, and lowers the client connection limit if necessary to leave descriptors
-/// for the store and the peers.
-fn apply_file_limit(limits: Limits) -> Limits {
-    let files = flux_runtime::raise_open_files();
-    // There are two client ports, and each also needs descriptors for the connections that it is rejecting.
-    let each = (files.saturating_sub(FILES_RESERVED) / 2).saturating_sub(api::REJECTIONS_MAX);
-    if each < limits.connections_max {
-        warn!(
-            files,
-            connections = each,
-            "the open file limit reduces the maximum connections per client port"
-        );
-    }
-    Limits { connections_max: limits.connections_max.min(each.max(1)), ..limits }
 }
 
 /// Checks free disk space periodically until the node stops.

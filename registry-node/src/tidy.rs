@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 const ALLOWED_PATHS: [(&str, &[&str]); 6] = [
     ("openraft", &["core/src/consensus"]),
     ("sled", &["storage/"]),
-    ("axum", &["src/api"]),
+    ("axum", &["src/api", "src/adapters"]),
     ("tonic", &["src/api", "core/src/consensus"]),
     ("bincode", &["envelope/"]),
     ("prometheus", &["core/src/metrics.rs", "src/api"]),
@@ -76,7 +76,7 @@ fn wall_clock_is_used_only_for_timestamps() {
 fn every_invariant_lists_its_checks() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(package.join("../docs/invariants.md")).expect("readable");
-    let ids = [("S", 9), ("D", 5), ("E", 7), ("W", 12), ("P", 2)];
+    let ids = [("S", 9), ("D", 5), ("E", 7), ("K", 4), ("W", 12), ("P", 2)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))
     {

@@ -115,7 +115,7 @@ pub async fn serve(
 }
 
 /// Accepts the next connection, retrying after errors.
-async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,

@@ -22,7 +22,7 @@ use registry_core::{
 };
 use tower::ServiceExt as _;
 
-use super::INLINE_ENCODE_MAX;
+use super::{INLINE_ENCODE_BYTES_MAX, RECORD_OVERHEAD_BYTES};
 
 fn router(registry: Registry, metrics: Arc<Metrics>, limits: Arc<Limits>) -> axum::Router {
     super::router(Gate::start(registry, Access::disabled(metrics.clone())), metrics, limits)
@@ -42,7 +42,13 @@ async fn large_queries_use_the_blocking_queue() {
     let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     let limits = Arc::new(config.limits);
     let registry = Registry::new(consensus, watchable, keeper, limits.clone());
-    let records: Vec<_> = (0..=INLINE_ENCODE_MAX).map(record).collect();
+    // The service `web` has many small records, and `wide` has a few large ones.
+    let wide = (10_000..10_100).map(record).map(|(spec, provenance)| {
+        let metadata = (0..12).map(|key| (format!("key-{key}"), "x".repeat(1_000))).collect();
+        (Spec { service: ServiceName::new("wide").expect("valid"), metadata, ..spec }, provenance)
+    });
+    let records: Vec<_> =
+        (0..INLINE_ENCODE_BYTES_MAX / RECORD_OVERHEAD_BYTES).map(record).chain(wide).collect();
     for some in records.chunks(1_000) {
         registry.restore(some.to_vec(), RestoreMode::Keep).await.expect("the node is the leader");
     }
@@ -54,6 +60,8 @@ async fn large_queries_use_the_blocking_queue() {
     let long = [
         "/v1/instances",
         "/v1/services/web",
+        "/v1/services/wide",
+        "/v1/discovery/prometheus?service=wide",
         "/v1/instances?at=1",
         "/v1/instances/i-1/history",
         "/api/v1/services",

@@ -11,7 +11,9 @@ use crate::cli::Args;
 pub fn of(args: &Args, config: &Config) -> Vec<String> {
     let (security, tls) = (&args.security, config.tls.as_deref());
     let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
-    let open_client_port = [config.rest, config.grpc].into_iter().find(is_open);
+    let adapters = &args.adapters;
+    let open_client_ports =
+        [[config.rest, config.grpc].into_iter().find(is_open), adapters.consul, adapters.eureka];
     let has_tokens = security.root_token_file.is_some();
     let clients_need_tls = tls.is_some_and(|tls| tls.client_mode == TlsMode::Require);
     let peers_need_tls = tls.is_some_and(|tls| tls.peer_mode == Some(TlsMode::Require));
@@ -21,13 +23,33 @@ pub fn of(args: &Args, config: &Config) -> Vec<String> {
         None => "set --tls-cert, --tls-key and --tls-ca",
     };
     let mut warnings = Vec::new();
-    match open_client_port {
-        Some(address) if has_tokens && !clients_need_tls => warnings.push(format!(
-            "{address} accepts tokens in plain text, which others on the network can read: use TLS with --tls-mode require"
+    let is_authenticated = has_tokens || (clients_need_tls && has_client_ca);
+    for address in open_client_ports.into_iter().flatten().filter(is_open) {
+        if has_tokens && !clients_need_tls {
+            warnings.push(format!(
+                "{address} accepts tokens in plain text, which others on the network can read: use TLS with --tls-mode require"
+            ));
+        } else if !is_authenticated {
+            warnings.push(format!(
+                "listening on {address} without authentication, so any client that reaches it can read and change \
+                 everything: set --root-token-file"
+            ));
+        }
+    }
+    if adapters.run_checks && !is_authenticated && adapters.consul.as_ref().is_some_and(is_open) {
+        warnings.push(
+            "--run-checks without authentication lets any client make the leader send requests to other hosts: set \
+             --root-token-file"
+                .into(),
+        );
+    }
+    match adapters.dns {
+        Some(address) if has_tokens && security.anonymous.is_empty() => warnings.push(format!(
+            "DNS on {address} resolves no service, because DNS clients have no token: set --anonymous NETWORK=read"
         )),
-        Some(address) if !(has_tokens || (clients_need_tls && has_client_ca)) => warnings.push(format!(
-            "listening on {address} without authentication, so any client that reaches it can read and change \
-             everything: set --root-token-file"
+        Some(address) if !has_tokens && is_open(&address) => warnings.push(format!(
+            "DNS on {address} answers any client that reaches it: set --root-token-file, and --anonymous NETWORK=read \
+             for your networks"
         )),
         _ => {}
     }

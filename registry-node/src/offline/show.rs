@@ -7,7 +7,10 @@ use std::{
     path::Path,
 };
 
-use registry_catalog::{Applied, Command, Outcome, Proposal, Record, Scope, Spec, Status, Token};
+use registry_catalog::{
+    Applied, CheckKind, Command, Foreign, Health, Outcome, Proposal, Protocol, Record, Scope, Spec, Status,
+    Token,
+};
 use registry_core::consensus::{Content, EntryId, Peer, StoreReport};
 use registry_storage::StoreKind;
 use serde_json::{Map, Value, json};
@@ -204,6 +207,10 @@ fn command(command: &Command) -> Value {
             json!({ "do": "create_token", "token": token(created), "restored": restored })
         }
         Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
+        Command::SetHealth { term, id, reg_rev, check, health: to, output } => json!({
+            "do": "set_health", "term": term, "id": id, "reg_rev": reg_rev, "check": check, "health": health(*to),
+            "output": output,
+        }),
     }
 }
 
@@ -280,7 +287,7 @@ fn record(record: &Record) -> Value {
 }
 
 fn instance(spec: &Spec) -> Value {
-    json!({
+    let mut instance = json!({
         "id": spec.id.as_str(),
         "service": spec.service.as_str(),
         "host": spec.host,
@@ -294,7 +301,40 @@ fn instance(spec: &Spec) -> Value {
         "tags": spec.tags,
         "metadata": spec.metadata,
         "status": status(spec.status),
+    });
+    if let Some(own) = &spec.foreign {
+        instance["foreign"] = foreign(own);
+    }
+    instance
+}
+
+/// Omits the URLs and headers of checks, which may hold secrets.
+fn foreign(foreign: &Foreign) -> Value {
+    let checks = foreign.checks.iter().map(|check| {
+        let kind = match check.kind {
+            CheckKind::Reported => "reported",
+            CheckKind::Ttl { .. } => "ttl",
+            CheckKind::Http { .. } => "http",
+            CheckKind::Tcp { .. } => "tcp",
+        };
+        json!({ "id": check.id, "kind": kind, "health": health(check.health), "output": check.output })
+    });
+    json!({
+        "protocol": match foreign.protocol { Protocol::Consul => "consul", Protocol::Eureka => "eureka" },
+        "node": foreign.node,
+        "client_id": foreign.client_id,
+        "persistent": foreign.persistent,
+        "checks": checks.collect::<Vec<_>>(),
+        "attributes": foreign.attributes,
     })
+}
+
+fn health(health: Health) -> &'static str {
+    match health {
+        Health::Passing => "passing",
+        Health::Warning => "warning",
+        Health::Critical => "critical",
+    }
 }
 
 fn status(status: Status) -> &'static str {

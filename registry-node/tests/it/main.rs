@@ -1,6 +1,7 @@
 //! Integration tests of the wire contract. They run real node processes over real sockets.
 
 mod access;
+mod adapters;
 mod config_file;
 mod contract;
 mod corruption;

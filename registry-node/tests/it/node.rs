@@ -414,7 +414,7 @@ pub fn host() -> Ipv4Addr {
 /// The kernel could return the port of another test's node that is stopped or starting, and that node would then fail
 /// to bind. The port also stays bound after the listener is dropped, because a child process that is being spawned
 /// holds a copy of every open socket until it calls exec.
-fn free_ports(count: usize) -> Vec<u16> {
+pub fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(10_000); // below the ephemeral port range
     let ports = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
     ports.filter(|port| TcpStream::connect((host(), *port)).is_err()).take(count).collect()

@@ -67,7 +67,7 @@ const RULES: &[(Allowed, &[&str])] = &[
     (AnyToken, &["GET /actuator/info", "ServerReflection/ServerReflectionInfo"]),
     (AnyToken, &["GET /v1/members", "Admin/Members", "GET /v1/whoami", "Auth/WhoAmI"]),
     // These show each token only its own services.
-    (AnyToken, &["GET /v1/instances", "GET /v1/services", "Registry/ListServices"]),
+    (AnyToken, &["GET /v1/instances", "GET /v1/services", "Registry/ListServices", "GET /v1/discovery/prometheus"]),
     (AnyToken, &["GET /api/v1/services", "GET /api/v1/services/", "GET /v1/rotation", "GET /v1/barriers"]),
     (AnyToken, &["GET /v1/balancers", "Deploys/ListParticipants", "GET /v1/settings", "Deploys/ListServiceSettings"]),
     (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),

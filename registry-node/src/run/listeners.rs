@@ -1,0 +1,104 @@
+//! Opens the client ports, and connects them to the registry once the node has started.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
+
+use anyhow::Context as _;
+use registry_core::{
+    config::{Config, Limits},
+    metrics::Metrics,
+};
+use tokio::net::{TcpListener, UdpSocket};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::{info, warn};
+
+use crate::{
+    adapters::{self, Context, HttpAdapter, Settings},
+    api, checks,
+};
+
+/// File descriptors reserved for the store, peer connections and the process itself.
+const FILES_RESERVED: usize = 256;
+
+/// The open client ports. Until [`Listeners::finish`], they answer that the node is starting.
+pub struct Listeners {
+    pub startup: api::Startup,
+    /// The listeners and their connections.
+    pub tasks: TaskTracker,
+    context: Arc<OnceLock<Context>>,
+}
+
+impl Listeners {
+    /// Binds every client port and serves it until `stop` is cancelled.
+    pub async fn open(
+        config: &Config,
+        settings: &Settings,
+        limits: &Arc<Limits>,
+        metrics: &Arc<Metrics>,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Listeners> {
+        let (startup, tasks, context) = (api::Startup::default(), TaskTracker::new(), Arc::default());
+        let mut ports =
+            vec![("REST", config.rest, startup.router()), ("gRPC", config.grpc, startup.router())];
+        for (what, address, adapter) in [
+            ("Consul's API", settings.consul, HttpAdapter::Consul),
+            ("Eureka's API", settings.eureka, HttpAdapter::Eureka),
+        ] {
+            let router = || adapter.router(Arc::clone(&context), limits.clone());
+            ports.extend(address.map(|address| (what, address, router())));
+        }
+        for (what, address, router) in ports {
+            let (listener, port) = (listen(what, address).await?, (limits.clone(), config.tls.clone()));
+            tasks.spawn(api::serve(listener, router, port, metrics.clone(), stop.clone(), tasks.clone()));
+        }
+        if let Some(address) = settings.dns {
+            let tcp = listen("DNS", address).await?;
+            let udp = UdpSocket::bind(tcp.local_addr()?).await;
+            let udp = udp.with_context(|| format!("cannot listen on {address} for DNS over UDP"))?;
+            tasks.spawn(adapters::dns::serve(udp, tcp, Arc::clone(&context), stop.clone()));
+        }
+        Ok(Listeners { startup, tasks, context })
+    }
+
+    /// Passes all later requests to the registry.
+    pub fn finish(&self, context: Context) {
+        let Context { gate, limits, metrics, settings, .. } = context.clone();
+        // First, so that the adapters work once `/readyz` succeeds.
+        self.context.get_or_init(|| context);
+        self.startup.finish(api::router(gate, metrics, limits));
+        for (adapter, address) in
+            [("consul", settings.consul), ("eureka", settings.eureka), ("dns", settings.dns)]
+        {
+            if let Some(address) = address {
+                info!(adapter, %address, "serving an adapter");
+            }
+        }
+    }
+}
+
+/// Binds a TCP port. `what` names it in the error.
+pub async fn listen(what: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} for {what}"))
+}
+
+/// Raises the open file limit to its maximum, and lowers the client connection limit if necessary to leave descriptors
+/// for the store, the peers, DNS and health checks.
+pub fn apply_file_limit(limits: Limits, settings: &Settings) -> Limits {
+    let files = flux_runtime::raise_open_files();
+    let ports = 2 + settings.consul.iter().chain(&settings.eureka).count();
+    let reserved = FILES_RESERVED
+        + settings.dns.map_or(0, |_| adapters::dns::TCP_CONNECTIONS_MAX)
+        + if settings.run_checks { checks::PROBES_MAX } else { 0 };
+    // Each port also needs descriptors for the connections that it is rejecting.
+    let each = (files.saturating_sub(reserved) / ports).saturating_sub(api::REJECTIONS_MAX);
+    if each < limits.connections_max {
+        warn!(
+            files,
+            connections = each,
+            "the open file limit reduces the maximum connections per client port"
+        );
+    }
+    Limits { connections_max: limits.connections_max.min(each.max(1)), ..limits }
+}
