@@ -89,7 +89,7 @@ async fn run(args: Args) -> Result<()> {
     let metrics = Arc::new(Metrics::new()?);
     let http = bind(&args.host, args.port).await?;
     let scrape = bind(&args.host, args.metrics_port).await?;
-    let instance = instance(&args, http.local_addr()?.port());
+    let instance = instance(&args, http.local_addr()?.port(), scrape.local_addr()?.port());
     let client = Client::builder(&args.registry)
         .credentials_from_env()
         .name(&instance.id)
@@ -128,7 +128,7 @@ async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-fn instance(args: &Args, port: u16) -> Instance {
+fn instance(args: &Args, port: u16, metrics_port: u16) -> Instance {
     Instance::new(&args.service, &args.host, port)
         .id(format!("{}-{}-{port}", args.service, args.host))
         .url(format!("http://{}:{port}", args.host))
@@ -136,6 +136,7 @@ fn instance(args: &Args, port: u16) -> Instance {
         .ttl(Duration::from_millis(args.ttl_ms))
         .weight(args.weight)
         .version(&args.version)
+        .meta("metrics_port", metrics_port.to_string())
 }
 
 async fn bind(host: &str, port: u16) -> Result<TcpListener> {

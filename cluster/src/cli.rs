@@ -146,6 +146,9 @@ struct Up {
     /// Use TLS and tokens, and print how to call the cluster. An existing secure cluster stays secure.
     #[arg(long)]
     secure: bool,
+    /// Also serve Consul's and Eureka's APIs and DNS on every node, and run health checks. An existing cluster keeps them.
+    #[arg(long)]
+    adapters: bool,
     /// Also start the installed Prometheus on a loopback address, with the cluster's targets and the alert rules.
     #[arg(long)]
     prometheus: bool,
@@ -234,11 +237,11 @@ fn open(dir: Option<PathBuf>) -> Result<Cluster> {
 }
 
 async fn status(cluster: &Cluster, output: Format) -> Result<()> {
-    let status = cluster.status().await?;
+    let (status, specs) = (cluster.status().await?, cluster.specs()?);
     match output {
-        Format::Json => print_line(&serde_json::to_string_pretty(&status)?),
+        Format::Json => print_line(&table::json(&status, &specs)?),
         Format::Table => {
-            print_line(table::status(&status).trim_end());
+            print_line((table::status(&status) + &table::adapters(&specs)).trim_end());
             if let Some(url) = cluster.prometheus_url()? {
                 print_line(&format!("\nPrometheus: {url}/"));
             }

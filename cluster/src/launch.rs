@@ -9,32 +9,41 @@ use std::{
 };
 
 use crate::{
-    Cluster, Error, Kind, Options, ProcessSpec,
+    Cluster, Error, Kind, Options, Ports, ProcessSpec, adapters,
     error::at,
     partition_proxy, plan, ports,
     security::Security,
-    spec::{node_urls, port_of},
+    spec::node_urls,
     state::{Process, State},
 };
+
+/// What a launch turns on besides its [`Options`]. A directory keeps both in later launches.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Features {
+    /// TLS and tokens.
+    pub secure: bool,
+    /// Consul's and Eureka's APIs, DNS and health checks on every node.
+    pub adapters: bool,
+}
 
 impl Cluster {
     /// Plans and starts a cluster. Returns once every balancer has checked every backend and has it in rotation. If the
     /// launch fails or the future is dropped, all started processes are killed. A failed launch keeps the logs.
     pub async fn launch(options: Options) -> Result<Cluster, Error> {
-        launch(options, false).await
+        launch(options, Features::default()).await
     }
 
     /// Like [`Cluster::launch`], but the nodes use TLS and require tokens, and each process has a token with only the
     /// grant that it needs. Call the nodes through [`Cluster::client_builder`]. A directory stays secure in later
     /// launches, and one that holds an open cluster is rejected with [`Error::Layout`].
     pub async fn launch_secure(options: Options) -> Result<Cluster, Error> {
-        launch(options, true).await
+        launch(options, Features { secure: true, adapters: false }).await
     }
 
     /// Starts processes that the caller has planned with [`Cluster::plan`] and perhaps modified, for example to use
     /// other network namespaces or addresses. Does not wait for readiness; see [`Cluster::wait_ready`].
     pub async fn launch_specs(options: Options, specs: Vec<ProcessSpec>) -> Result<Cluster, Error> {
-        let cluster = own(&options, Some(specs), false)?;
+        let cluster = own(&options, Some(specs), Features::default())?;
         for spec in cluster.specs()? {
             cluster.start(&spec.name).await?;
         }
@@ -45,9 +54,7 @@ impl Cluster {
     pub fn plan(options: &Options, dir: &Path) -> Result<Vec<ProcessSpec>, Error> {
         let (exe, begins, is_free) = host_environment(options)?;
         let planned = plan::plan(options, dir, &exe, begins, is_free)?;
-        for ports::Assigned { want, port } in planned.moved {
-            (options.progress)(&format!("port {} is in use; {} uses {port} instead", want.port, want.owner));
-        }
+        report_moved(options, &planned.moved);
         Ok(planned.specs)
     }
 
@@ -85,8 +92,16 @@ impl Cluster {
     }
 }
 
-async fn launch(options: Options, secure: bool) -> Result<Cluster, Error> {
-    let mut cluster = own(&options, None, secure)?;
+fn report_moved(options: &Options, assigned: &[ports::Assigned]) {
+    for ports::Assigned { want, port } in
+        assigned.iter().filter(|one| options.ports != Ports::Free && one.moved())
+    {
+        (options.progress)(&format!("port {} is in use; {} uses {port} instead", want.port, want.owner));
+    }
+}
+
+pub(crate) async fn launch(options: Options, features: Features) -> Result<Cluster, Error> {
+    let mut cluster = own(&options, None, features)?;
     if let Err(error) = Box::pin(bring_up(&cluster, &options)).await {
         // Dropping the handle would remove a temporary directory, including the logs that the error refers to.
         cluster.abandon();
@@ -96,7 +111,8 @@ async fn launch(options: Options, secure: bool) -> Result<Cluster, Error> {
 }
 
 /// Takes ownership of the directory. Its processes are the `given` ones, or else the stored ones, or else a new plan.
-fn own(options: &Options, given: Option<Vec<ProcessSpec>>, secure: bool) -> Result<Cluster, Error> {
+fn own(options: &Options, given: Option<Vec<ProcessSpec>>, features: Features) -> Result<Cluster, Error> {
+    let secure = features.secure;
     Cluster::own(options, |dir, before| {
         let security = Security::of(dir);
         let (mut specs, secure) = match (given, before) {
@@ -112,6 +128,12 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>, secure: bool) -> Resu
                 (specs, is_secure)
             }
         };
+        if features.adapters {
+            let (_, free_below, is_free) = host_environment(options)?;
+            let is_free = |port| is_free(port) && ports::is_free_for_udp(options.host, port);
+            let assigned = adapters::enable(&mut specs, options.ports, free_below, is_free);
+            report_moved(options, &assigned.map_err(plan::Error::from)?);
+        }
         if secure {
             security.secure(&mut specs)?;
         }
@@ -165,11 +187,9 @@ fn stored(options: &Options, dir: &Path, state: State) -> Result<Vec<ProcessSpec
     }
     let (exe, _, is_free) = host_environment(options)?;
     for spec in &specs {
-        for (what, url) in spec.kind.listens() {
-            if let Some(port) = port_of(url).filter(|port| !is_free(*port)) {
-                let owner = format!("{} {what}", spec.name);
-                return Err(Error::PortTaken { dir: dir.to_owned(), owner, port });
-            }
+        if let Some((what, port)) = adapters::all_ports(spec).into_iter().find(|(_, port)| !is_free(*port)) {
+            let owner = format!("{} {what}", spec.name);
+            return Err(Error::PortTaken { dir: dir.to_owned(), owner, port });
         }
     }
     let exe = exe.display().to_string();

@@ -18,6 +18,7 @@
 //! ```
 
 mod access;
+mod adapters;
 pub mod backend;
 mod cluster;
 mod error;

@@ -7,9 +7,10 @@ use std::{
 };
 
 use crate::{
+    adapters::reserved_ports,
     options::{Host, Options},
     ports::{self, Assigned, PortRequest, Ports},
-    spec::{Kind, ProcessSpec, node_urls, port_of},
+    spec::{Kind, ProcessSpec, node_urls},
 };
 
 #[cfg(test)]
@@ -90,8 +91,7 @@ pub(crate) fn plan_backend(
         0,
         BACKENDS_MAX,
     )?;
-    let reserved =
-        existing.iter().flat_map(|spec| spec.kind.listens()).filter_map(|(_, url)| port_of(url)).collect();
+    let reserved = reserved_ports(existing);
     let assigned = ports::assign(&slot.wants(), options.ports, &reserved, free_below, is_free)?;
     let ports: Vec<u16> = assigned.iter().map(|one| one.port).collect();
     let registry = node_urls(existing).join(",");

@@ -7,7 +7,7 @@
 
 use std::{
     collections::BTreeSet,
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, TcpListener, UdpSocket},
 };
 
 use serde::{Deserialize, Serialize};
@@ -109,6 +109,11 @@ pub(crate) fn assign(
 /// Returns whether `port` can be bound on `host` now. Port 0 checks only the address.
 pub fn is_free(host: Ipv4Addr, port: u16) -> bool {
     TcpListener::bind((host, port)).is_ok()
+}
+
+/// Returns whether `port` can be bound on `host` now for UDP.
+pub(crate) fn is_free_for_udp(host: Ipv4Addr, port: u16) -> bool {
+    UdpSocket::bind((host, port)).is_ok()
 }
 
 /// Returns the first port of the kernel's ephemeral range.

@@ -1,9 +1,9 @@
 //! Runs an installed Prometheus that scrapes the cluster and evaluates the alert rules.
 //!
-//! `DIR/prometheus/` holds its configuration and data. It reads its targets from files, which follow `cluster.json`.
+//! `DIR/prometheus/` holds its configuration and data. It reads the nodes and balancers from files, which follow
+//! `cluster.json`, and asks the registry for the backends.
 
 use std::{
-    collections::BTreeSet,
     ffi::OsString,
     fs::{self, File},
     io,
@@ -24,12 +24,13 @@ use serde_json::json;
 
 use crate::{
     Cluster, Kind, Options, Pid,
+    adapters::reserved_ports,
     cluster::log_tail,
     http,
     ports::{self, PortRequest},
     program,
     security::{BALANCER_ADMIN, MONITORING},
-    spec::port_of,
+    spec::node_urls,
     state::{self, State},
 };
 
@@ -37,7 +38,11 @@ use crate::{
 pub(crate) const NAME: &str = "prometheus";
 
 const ALERTS: &str = include_str!("../deploy/prometheus/alerts.yml");
-const JOBS: [&str; 3] = ["registry", "balancer", "backend"];
+/// The jobs whose targets are in files.
+const JOBS: [&str; 2] = ["registry", "balancer"];
+/// Keeps the instances that say where their metrics are.
+const RELABEL: &str =
+    "    relabel_configs: [{source_labels: [__meta_flux_metadata_metrics_port], regex: .+, action: keep}]\n";
 const DEFAULT_PORT: u16 = 9090;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,13 +68,15 @@ pub(crate) async fn start(cluster: &Cluster, program: &Path, options: &Options) 
     let write_files = || {
         fs::create_dir_all(&dir)?;
         fs::write(dir.join("alerts.yml"), ALERTS)?;
-        fs::write(dir.join("prometheus.yml"), configuration(cluster.security().covers(&specs)))
+        fs::write(
+            dir.join("prometheus.yml"),
+            configuration(&node_urls(&specs), cluster.security().covers(&specs)),
+        )
     };
     write_files().with_context(|| format!("cannot write to {}", dir.display()))?;
 
     let host = if options.host.is_loopback() { options.host } else { Ipv4Addr::LOCALHOST };
-    let reserved: BTreeSet<u16> =
-        specs.iter().flat_map(|spec| spec.kind.listens()).filter_map(|(_, url)| port_of(url)).collect();
+    let reserved = reserved_ports(&specs);
     let want = [PortRequest { owner: NAME.into(), port: DEFAULT_PORT }];
     let is_free = |port| ports::is_free(host, port);
     let port =
@@ -136,10 +143,13 @@ pub(crate) fn exec(owner: Option<i32>, argv: &[OsString]) -> anyhow::Error {
 }
 
 /// Paths are relative to the configuration file.
-fn configuration(is_secure: bool) -> String {
+fn configuration(nodes: &[String], is_secure: bool) -> String {
     let mut text = String::from("global:\n  scrape_interval: 5s\n  evaluation_interval: 5s\n");
     text += "rule_files: [alerts.yml]\nscrape_configs:\n";
-    let token = |name: &str| format!("    authorization: {{credentials_file: ../security/{name}.token}}\n");
+    // Prometheus 2.42 has no default type in `http_sd_configs`.
+    let token = |name: &str| {
+        format!("    authorization: {{type: Bearer, credentials_file: ../security/{name}.token}}\n")
+    };
     for job in JOBS {
         text += &format!("  - job_name: {job}\n    file_sd_configs: [{{files: [{job}.json]}}]\n");
         if is_secure && job == "registry" {
@@ -149,7 +159,16 @@ fn configuration(is_secure: bool) -> String {
             text += &token(BALANCER_ADMIN);
         }
     }
-    text
+    // Every node is asked, so that any may fail. Prometheus merges equal targets.
+    text += "  - job_name: backend\n    http_sd_configs:\n";
+    for node in nodes {
+        text += &format!("      - url: {node}/v1/discovery/prometheus\n        refresh_interval: 2s\n");
+        if is_secure {
+            text +=
+                &format!("        tls_config: {{ca_file: ../security/ca.pem}}\n    {}", token(MONITORING));
+        }
+    }
+    text + RELABEL
 }
 
 /// Brings the target files up to date with the processes of the cluster in `dir`, if it has a Prometheus.
@@ -157,12 +176,12 @@ pub(crate) fn write_targets(dir: &Path, state: &State) -> io::Result<()> {
     if state.prometheus.is_none() {
         return Ok(());
     }
-    let mut targets: [Vec<&str>; 3] = Default::default();
+    let mut targets: [Vec<&str>; 2] = Default::default();
     for process in &state.processes {
         let (job, url) = match &process.spec.kind {
             Kind::Node { rest, .. } => (0, rest),
             Kind::Balancer { admin, .. } => (1, admin),
-            Kind::Backend { metrics, .. } => (2, metrics),
+            Kind::Backend { .. } => continue,
         };
         targets[job].extend(url.split_once("://").map(|(_, address)| address));
     }

@@ -17,5 +17,18 @@ scrape_configs:
       - targets: ["lb-1:8060", "lb-2:8060"]
 
   - job_name: backend
-    static_configs:
-      - targets: ["backend-1:9092", "backend-2:9092"]
+    http_sd_configs:
+      - url: https://node-1:8081/v1/discovery/prometheus
+        refresh_interval: 5s
+        tls_config: { ca_file: /srv/monitoring/ca.pem }
+        authorization: { type: Bearer, credentials_file: /srv/monitoring/registry.token }
+      - url: https://node-2:8081/v1/discovery/prometheus
+        refresh_interval: 5s
+        tls_config: { ca_file: /srv/monitoring/ca.pem }
+        authorization: { type: Bearer, credentials_file: /srv/monitoring/registry.token }
+      - url: https://node-3:8081/v1/discovery/prometheus
+        refresh_interval: 5s
+        tls_config: { ca_file: /srv/monitoring/ca.pem }
+        authorization: { type: Bearer, credentials_file: /srv/monitoring/registry.token }
+    relabel_configs:
+      - { source_labels: [__meta_flux_metadata_metrics_port], regex: .+, action: keep }

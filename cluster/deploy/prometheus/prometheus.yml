@@ -23,6 +23,13 @@ scrape_configs:
     static_configs:
       - targets: ["127.0.0.1:8060", "127.0.0.1:8061"]
 
+  # The registry lists the instances. Every node is asked, so that any may fail. Prometheus merges equal targets.
+  # It keeps the last list of a node that is down, so a removed instance stays a target until that node returns.
   - job_name: backend
-    static_configs:
-      - targets: ["127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094"]
+    http_sd_configs:
+      - { url: "http://127.0.0.1:8081/v1/discovery/prometheus", refresh_interval: 5s }
+      - { url: "http://127.0.0.1:8181/v1/discovery/prometheus", refresh_interval: 5s }
+      - { url: "http://127.0.0.1:8281/v1/discovery/prometheus", refresh_interval: 5s }
+    relabel_configs:
+      # Only the instances that say where their metrics are.
+      - { source_labels: [__meta_flux_metadata_metrics_port], regex: .+, action: keep }

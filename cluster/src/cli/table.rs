@@ -1,6 +1,10 @@
-//! Formats the cluster's status as a table.
+//! Formats the cluster's status as tables or as JSON.
 
-use crate::{Status, output::columns};
+use serde::Serialize;
+
+use crate::{
+    BackendStatus, BalancerStatus, NodeStatus, ProcessSpec, Status, adapters::Addresses, output::columns,
+};
 
 #[cfg(test)]
 mod tests;
@@ -21,6 +25,37 @@ pub(super) fn status(status: &Status) -> String {
         rows.push([backend.name.clone(), up(backend.pid), pid(backend.pid), backend.url.clone(), also]);
     }
     columns(&rows)
+}
+
+/// Returns an empty line and a table of the nodes' adapters, or nothing if no node has them.
+pub(super) fn adapters(specs: &[ProcessSpec]) -> String {
+    let mut rows = vec![["NAME", "CONSUL", "EUREKA", "DNS"].map(String::from)];
+    rows.extend(specs.iter().filter_map(|spec| {
+        let Addresses { consul, eureka, dns } = Addresses::of(spec)?;
+        Some([spec.name.clone(), consul, format!("{eureka}/eureka"), dns])
+    }));
+    if rows.len() > 1 { format!("\n{}", columns(&rows)) } else { String::new() }
+}
+
+/// Returns `status` as JSON, with the addresses of its adapters in each node that has them.
+pub(super) fn json(status: &Status, specs: &[ProcessSpec]) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Node<'a> {
+        #[serde(flatten)]
+        status: &'a NodeStatus,
+        #[serde(flatten)]
+        adapters: Option<Addresses>,
+    }
+    #[derive(Serialize)]
+    struct Output<'a> {
+        nodes: Vec<Node<'a>>,
+        balancers: &'a [BalancerStatus],
+        backends: &'a [BackendStatus],
+    }
+    let Status { nodes, balancers, backends } = status;
+    let adapters = |name: &str| specs.iter().find(|spec| spec.name == name).and_then(Addresses::of);
+    let nodes = nodes.iter().map(|status| Node { status, adapters: adapters(&status.name) }).collect();
+    serde_json::to_string_pretty(&Output { nodes, balancers, backends })
 }
 
 fn up(pid: Option<i32>) -> String {

@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result};
 use super::{Up, welcome::welcome};
 use crate::{
     Cluster, Lifetime, Options, Pid, Ports,
+    launch::{Features, launch},
     output::{note, print_line},
     program, prometheus,
     signals::Signals,
@@ -35,12 +36,7 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
     recent.sweep();
     let options = options(&up, dir.clone());
     let started = *STARTED.get_or_init(Instant::now);
-    let launch = async {
-        match up.secure {
-            true => Cluster::launch_secure(options.clone()).await,
-            false => Cluster::launch(options.clone()).await,
-        }
-    };
+    let launch = launch(options.clone(), Features { secure: up.secure, adapters: up.adapters });
     let mut cluster = tokio::select! {
         // Dropping this future kills the processes that it started.
         launched = Box::pin(launch) => launched?,

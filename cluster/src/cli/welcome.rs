@@ -5,6 +5,7 @@ use anyhow::Result;
 use super::table;
 use crate::{
     Cluster, Role,
+    adapters::Addresses,
     program::{self, shell_word},
     security::ROOT,
 };
@@ -12,12 +13,13 @@ use crate::{
 /// Returns the summary. With `name_dir`, the commands select the cluster with `--dir`.
 pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -> Result<String> {
     let (status, security, program) = (cluster.status().await?, cluster.security(), program::command());
-    let is_secure = security.covers(&cluster.specs()?);
+    let specs = cluster.specs()?;
+    let is_secure = security.covers(&specs);
     let command = match name_dir {
         true => format!("{program} --dir {}", shell_word(&cluster.dir().to_string_lossy())),
         false => program.clone(),
     };
-    let mut lines = vec![String::new(), table::status(&status)];
+    let mut lines = vec![String::new(), table::status(&status) + &table::adapters(&specs)];
     let mut hint = |line: String, what: &str| lines.push(format!("  {line:<44}  # {what}"));
     if let Some(balancer) = status.balancers.first() {
         hint(format!("curl {}/", balancer.http), "send a request; repeat it to reach the next backend");
@@ -34,6 +36,15 @@ pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -
         }
         Some(node) => hint(format!("curl {}/v1/instances", node.rest), "list the registered instances"),
         None => (),
+    }
+    if let Some(Addresses { consul, eureka, dns }) =
+        specs.iter().find_map(Addresses::of).filter(|_| !is_secure)
+    {
+        let service = status.backends.first().map_or("hello", |backend| &backend.service);
+        hint(format!("curl {consul}/v1/health/service/{service}"), "the same through Consul's API");
+        hint(format!("curl {eureka}/eureka/apps"), "through Eureka's API");
+        let server = dns.replace(':', " -p ");
+        hint(format!("dig @{server} {service}.service.consul SRV"), "through DNS");
     }
     hint(format!("{command} kill leader"), "requests keep working; undo with: start node-N");
     hint(format!("{command} partition leader"), "the other nodes elect a leader; undo with: heal");

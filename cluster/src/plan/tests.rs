@@ -104,3 +104,15 @@ fn node_on_a_separate_host_advertises_that_address() {
     assert!(has(&specs[2], "1=10.88.0.2:7091,2=10.88.0.3:7191,3=127.0.0.1:7291"), "{:?}", specs[2].argv);
     assert!(has(&specs[0], "10.88.0.2:8081"), "{:?}", specs[0].argv);
 }
+
+#[test]
+fn adapters_take_the_usual_ports_once() {
+    let (mut specs, _) = planned(&Options { nodes: 2, ..Options::default() }, &[]);
+    for _ in 0..2 {
+        crate::adapters::enable(&mut specs, Ports::Default, 32_768, |port| port != 8600)
+            .expect("ports are free");
+        let flags = |node: usize| specs[node].argv[16..].join(" ").replace("127.0.0.1:", "");
+        assert_eq!(flags(0), "--consul 8500 --eureka 8761 --dns 8602 --run-checks");
+        assert_eq!(flags(1), "--consul 8501 --eureka 8762 --dns 8601 --run-checks");
+    }
+}

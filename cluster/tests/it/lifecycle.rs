@@ -109,6 +109,21 @@ fn cluster_stored_by_the_release_starts_again() {
         assert_eq!((status.nodes.len(), status.balancers.len(), status.backends.len()), (1, 1, 1));
         assert_eq!(running, 3);
         assert_eq!(status.balancers[0].http, format!("http://{}:8080", shell.host));
+
+        // `--adapters` adds the adapters on their usual ports, and the directory keeps them.
+        let host = shell.host;
+        let expected = [format!("http://{host}:8500"), format!("http://{host}:8761"), format!("{host}:8600")];
+        for line in ["--dir kept up --adapters --detach", "--dir kept up --detach"] {
+            let text = shell.ok(line).await;
+            let json = shell.ok("--dir kept status -o json").await;
+            let services = get_json(&format!("{}/v1/catalog/services", expected[0])).await;
+            shell.ok("--dir kept down").await;
+            let node = &serde_json::from_str::<serde_json::Value>(&json).expect("JSON")["nodes"][0];
+            for (name, address) in ["consul", "eureka", "dns"].into_iter().zip(&expected) {
+                assert!(node[name] == **address && text.contains(address), "{address}:\n{json}\n{text}");
+            }
+            assert!(services.as_ref().is_ok_and(|services| services["hello"].is_array()), "{services:?}");
+        }
     });
 }
 

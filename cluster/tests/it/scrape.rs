@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     promql,
-    support::{TIMEOUT, balancers, eventually, options, request, with_cluster},
+    support::{TIMEOUT, balancers, eventually, get_json, options, request, with_cluster},
 };
 
 const PROMETHEUS: &str = include_str!("../../deploy/prometheus/prometheus.yml");
@@ -18,7 +18,7 @@ const ALERTS: &str = include_str!("../../deploy/prometheus/alerts.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/dashboards/flux.json");
 
 /// The default addresses that serve metrics, with their process and listener.
-const DOCUMENTED: [(&str, &str, &str); 10] = [
+const DOCUMENTED: [(&str, &str, &str); 7] = [
     ("127.0.0.1:8081", "node-1", "rest"),
     ("127.0.0.1:8181", "node-2", "rest"),
     ("127.0.0.1:8281", "node-3", "rest"),
@@ -26,9 +26,6 @@ const DOCUMENTED: [(&str, &str, &str); 10] = [
     ("127.0.0.1:8070", "lb-2", "http"),
     ("127.0.0.1:8060", "lb-1", "admin"),
     ("127.0.0.1:8061", "lb-2", "admin"),
-    ("127.0.0.1:9092", "backend-1", "metrics"),
-    ("127.0.0.1:9093", "backend-2", "metrics"),
-    ("127.0.0.1:9094", "backend-3", "metrics"),
 ];
 
 /// The part of a Prometheus configuration that is used here.
@@ -40,7 +37,15 @@ struct Prometheus {
 #[derive(Deserialize)]
 struct Job {
     job_name: String,
+    #[serde(default)]
     static_configs: Vec<Static>,
+    #[serde(default)]
+    http_sd_configs: Vec<Discovery>,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    url: String,
 }
 
 #[derive(Deserialize)]
@@ -89,9 +94,26 @@ fn actual(cluster: &Cluster, target: &str) -> String {
         (Kind::Node { rest, .. }, "rest") => rest,
         (Kind::Balancer { http, .. }, "http") => http,
         (Kind::Balancer { admin, .. }, "admin") => admin,
-        (Kind::Backend { metrics, .. }, "metrics") => metrics,
         other => panic!("{target}: {other:?}"),
     }
+}
+
+/// Returns the job and URL of each target that the configuration finds through the registry.
+async fn discovered(cluster: &Cluster) -> BTreeSet<(String, String)> {
+    let config: Prometheus = serde_saphyr::from_str(PROMETHEUS).expect("valid YAML");
+    let mut found = BTreeSet::new();
+    for job in &config.scrape_configs {
+        for Discovery { url } in &job.http_sd_configs {
+            let url: hyper::Uri = url.parse().expect("a URL");
+            let url = actual(cluster, url.authority().expect("a host").as_str()) + url.path();
+            let groups =
+                eventually("the node lists targets", TIMEOUT, async || get_json(&url).await.ok()).await;
+            let targets =
+                groups.as_array().expect("a list").iter().filter_map(|group| group["targets"][0].as_str());
+            found.extend(targets.map(|target| (job.job_name.clone(), format!("http://{target}"))));
+        }
+    }
+    found
 }
 
 /// Returns the metric names in a text exposition.
@@ -116,14 +138,19 @@ fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
         let mut wanted = monitored_metrics();
         wanted.retain(|name| !needs_security(name));
         assert!(wanted.len() > 10, "too few metrics found in the dashboard: {wanted:?}");
+        let mut targets: Vec<_> =
+            targets().into_iter().map(|(job, at)| (job, actual(cluster, &at))).collect();
+        let backends = discovered(cluster).await;
+        assert_eq!(backends.len(), 3, "{backends:?}");
+        targets.extend(backends);
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         // Some series appear only after their first event, so send requests between scrapes.
         let missing = async |seen: &mut BTreeMap<String, BTreeSet<String>>| {
             for url in balancers(cluster) {
                 drop(request(Method::GET, &url, None).await);
             }
-            for (job, target) in targets() {
-                let url = format!("{}/metrics", actual(cluster, &target));
+            for (job, target) in &targets {
+                let url = format!("{target}/metrics");
                 let (status, body) =
                     request(Method::GET, &url, None).await.unwrap_or_else(|e| panic!("{url}: {e}"));
                 assert_eq!(status, 200, "{job} {target} at {url}");
