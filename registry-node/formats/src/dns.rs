@@ -1,0 +1,21 @@
+//! An authoritative DNS zone with Consul's names. See `docs/dns.md`.
+//!
+//! The server reads a query with [`Request::parse`], and asks [`Zone::subject`] what its name refers to. For a service or
+//! a node it then supplies the [`Records`], which it can keep until the catalog changes. [`Zone::answer`] writes the
+//! response.
+
+mod records;
+mod request;
+mod response;
+#[cfg(test)]
+mod tests;
+mod zone;
+
+pub use hickory_proto::op::ResponseCode;
+
+pub use self::{
+    records::{Nodes, Records},
+    request::{QUERY_BYTES_MAX, Request, Transport, UDP_BYTES_MAX},
+    response::Response,
+    zone::{Selector, Subject, Zone},
+};

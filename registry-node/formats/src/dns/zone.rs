@@ -1,0 +1,192 @@
+//! The names in the zone, and the response to each.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use compact_str::CompactString;
+use hickory_proto::{op::ResponseCode, rr::RecordType};
+
+use super::{
+    records::{Data, Records, encode_name},
+    request::Request,
+    response::{Response, Writer},
+};
+
+/// The refresh, retry and expiry times of the SOA record in seconds, and the TTL of negative responses.
+const SOA_TIMES: [u32; 4] = [3600, 600, 86_400, 0];
+/// The encoded first label of the name server's name.
+const NAME_SERVER: &[u8] = b"\x02ns";
+
+/// The zone of one domain and one datacenter.
+#[derive(Debug)]
+pub struct Zone {
+    /// The labels of the domain, in lower case.
+    domain: Vec<String>,
+    /// The size of the encoded domain.
+    domain_bytes: usize,
+    datacenter: String,
+    /// The encoded name `addr.DATACENTER.DOMAIN`.
+    address_suffix: Vec<u8>,
+    server: Option<IpAddr>,
+}
+
+/// The instances that a name selects. Both names are in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Selector {
+    /// The service.
+    pub service: CompactString,
+    /// The tag that the instances must have.
+    pub tag: Option<CompactString>,
+}
+
+/// What a name in the zone refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// Instances of a service. The answer needs [`Records::of_service`].
+    Service(Selector),
+    /// A node, in lower case. The answer needs [`Nodes::records`](super::Nodes::records).
+    Node(CompactString),
+    /// A name that stands for this address.
+    Address(IpAddr),
+    /// The domain itself.
+    Apex,
+    /// A name that exists without records, such as `service.consul`. A resolver that asks for one label after another
+    /// (RFC 9156) would stop at NXDOMAIN.
+    Empty,
+    /// A name that does not exist.
+    Unknown,
+}
+
+impl Zone {
+    /// Creates a zone. `server` is the address of `ns.DOMAIN`. Returns `None` if the names of SRV targets would be
+    /// invalid or too long.
+    pub fn new(domain: &str, datacenter: &str, server: Option<IpAddr>) -> Option<Zone> {
+        let (domain, datacenter) = (domain.to_ascii_lowercase(), datacenter.to_ascii_lowercase());
+        let suffix = format!("addr.{datacenter}.{domain}");
+        encode_name(&format!("{:032x}.{suffix}", 0))?;
+        Some(Zone {
+            domain_bytes: encode_name(&domain)?.len(),
+            domain: domain.split('.').map(str::to_owned).collect(),
+            datacenter,
+            address_suffix: encode_name(&suffix)?,
+            server,
+        })
+    }
+
+    /// Returns what the name in `request` refers to, or the error to respond with.
+    pub fn subject(&self, request: &Request) -> Result<Subject, ResponseCode> {
+        let labels: Vec<&[u8]> = request.question()?.name.iter().collect();
+        let own = labels.len().checked_sub(self.domain.len()).ok_or(ResponseCode::Refused)?;
+        let (labels, domain) = labels.split_at(own);
+        if !domain.iter().zip(&self.domain).all(|(asked, own)| asked.eq_ignore_ascii_case(own.as_bytes())) {
+            return Err(ResponseCode::Refused);
+        }
+        let text = |label: &&[u8]| {
+            let mut label = CompactString::from_utf8(label).ok()?;
+            label.make_ascii_lowercase();
+            (!label.contains(char::is_control)).then_some(label)
+        };
+        let Some(labels) = labels.iter().map(text).collect::<Option<Vec<_>>>() else {
+            return Ok(Subject::Unknown);
+        };
+        let labels: Vec<&str> = labels.iter().map(CompactString::as_str).collect();
+        Ok(match labels[..] {
+            [] => Subject::Apex,
+            ["ns"] => self.server.map_or(Subject::Empty, Subject::Address),
+            [ref rest @ .., last] if last == self.datacenter => match in_datacenter(rest) {
+                // The datacenter may be named `service` or `node`.
+                Subject::Unknown => in_datacenter(&labels),
+                subject => subject,
+            },
+            _ => in_datacenter(&labels),
+        })
+    }
+
+    /// Writes the response to `request`. `subject` must be the result of [`Zone::subject`] for it. `records` are those of
+    /// a service or node, and `revision` returns the catalog's if an SOA record needs it.
+    pub fn answer(
+        &self,
+        request: &Request,
+        (subject, records): (&Subject, &Records),
+        revision: impl Fn() -> u64,
+        rng: &mut fastrand::Rng,
+    ) -> Response {
+        let asked = match request.question() {
+            Ok(query) => query.query_type,
+            Err(code) => return request.fail(code),
+        };
+        let mut writer = Writer::new(request);
+        let domain = writer.suffix(self.domain_bytes);
+        let (own, fixed);
+        let (kind, answers) = match (subject, asked) {
+            (Subject::Service(_) | Subject::Node(_), _) => records.select(asked, rng),
+            (Subject::Address(address), _) => {
+                own = Records::of_address(*address);
+                own.select(asked, rng)
+            }
+            (Subject::Apex, RecordType::SOA | RecordType::ANY) => {
+                fixed = [Data::new(soa(domain, revision()))];
+                (RecordType::SOA, &fixed[..])
+            }
+            (Subject::Apex, RecordType::NS) => {
+                fixed = [Data::new([NAME_SERVER, &domain].concat())];
+                (asked, &fixed[..])
+            }
+            (Subject::Apex | Subject::Empty | Subject::Unknown, _) => (asked, &[][..]),
+        };
+        match answers {
+            [] => writer.authority(domain, &soa(domain, revision())),
+            _ => writer.answers(kind, answers, rng),
+        }
+        let exists = match subject {
+            // `_TAG.service` is the parent of `_NAME._TAG.service`.
+            Subject::Service(Selector { service, tag: None }) if service.starts_with('_') => true,
+            Subject::Service(_) | Subject::Node(_) => !records.is_empty(),
+            Subject::Address(_) | Subject::Apex | Subject::Empty => true,
+            Subject::Unknown => false,
+        };
+        writer.finish(if exists { ResponseCode::NoError } else { ResponseCode::NXDomain })
+    }
+
+    /// Returns the encoded name that stands for `address`.
+    pub(super) fn address_name(&self, address: IpAddr) -> Vec<u8> {
+        let digits = match address {
+            IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
+            IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
+        };
+        [&[digits.len() as u8], digits.as_bytes(), &self.address_suffix].concat()
+    }
+}
+
+/// Interprets the labels before the datacenter, or before the domain if the name has no datacenter.
+fn in_datacenter(labels: &[&str]) -> Subject {
+    let service = |service: &str, tag: Option<CompactString>| {
+        Subject::Service(Selector { service: service.into(), tag })
+    };
+    let is_prefixed = |label: &str| label.len() > 1 && label.starts_with('_');
+    match *labels {
+        [] | ["service" | "node" | "addr"] => Subject::Empty,
+        [name, tag, "service"] if is_prefixed(name) && is_prefixed(tag) => {
+            service(&name[1..], (tag != "_tcp").then(|| tag[1..].into()))
+        }
+        [ref tag @ .., name, "service"] => service(name, (!tag.is_empty()).then(|| tag.join(".").into())),
+        [ref name @ .., "node"] => Subject::Node(name.join(".").into()),
+        [digits, "addr"] => parse_address(digits).map_or(Subject::Unknown, Subject::Address),
+        _ => Subject::Unknown,
+    }
+}
+
+fn parse_address(digits: &str) -> Option<IpAddr> {
+    // `from_str_radix` also accepts a sign.
+    let bits = u128::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?;
+    match digits.len() {
+        8 => Some(Ipv4Addr::from_bits(bits as u32).into()),
+        32 => Some(Ipv6Addr::from_bits(bits).into()),
+        _ => None,
+    }
+}
+
+/// Encodes the data of the SOA record. `domain` is a compression pointer. The serial number wraps (RFC 1982).
+fn soa(domain: [u8; 2], revision: u64) -> Vec<u8> {
+    let (serial, times) = ((revision as u32).to_be_bytes(), SOA_TIMES.map(u32::to_be_bytes));
+    [NAME_SERVER, &domain, b"\x0ahostmaster", &domain, &serial, times.as_flattened()].concat()
+}
