@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
+use proto::metadata;
 use proto::registry::v1 as wire;
 use serde::Serialize;
 
@@ -40,7 +41,8 @@ pub struct Instance {
     pub host: String,
     /// The port, or 0 if unknown.
     pub port: u16,
-    /// The base URL. Balancers append the request path to it.
+    /// The base URL. Balancers append the request path to it. It is empty only for an instance that was registered
+    /// without a port through another [protocol](Instance::registered_through).
     pub url: String,
     /// The health check path. Empty selects the balancer's default.
     pub health_path: String,
@@ -75,7 +77,7 @@ pub enum Status {
     /// Receives requests.
     #[default]
     Up,
-    /// Finishes requests in flight and receives no new ones.
+    /// Finishes requests in flight and receives no new ones. See also [`Instance::is_unhealthy`].
     Draining,
     /// Taken out of rotation by an operator. Stays registered.
     Maintenance,
@@ -169,6 +171,27 @@ impl Instance {
     pub fn status(mut self, status: Status) -> Instance {
         self.status = status;
         self
+    }
+
+    /// Returns `consul` or `eureka` if the instance was registered through that API. The registry refuses such a record
+    /// in a native registration.
+    pub fn registered_through(&self) -> Option<&str> {
+        self.metadata.get(metadata::PROTOCOL).map(String::as_str).filter(|name| metadata::is_protocol(name))
+    }
+
+    /// Returns whether the status is [`Status::Draining`] only because a Consul or Eureka check is critical. Such an
+    /// instance is up again as soon as the check passes.
+    pub fn is_unhealthy(&self) -> bool {
+        self.read_only(metadata::STATUS).is_some()
+    }
+
+    /// Describes the Consul or Eureka check that is critical or warns, if there is one.
+    pub fn health_reason(&self) -> Option<&str> {
+        self.read_only(metadata::HEALTH_REASON)
+    }
+
+    fn read_only(&self, key: &str) -> Option<&str> {
+        self.registered_through().and(self.metadata.get(key)).map(String::as_str)
     }
 
     /// Rejects obviously invalid records before they are sent.

@@ -5,6 +5,7 @@
 //! test -p proto`.
 
 pub mod backup;
+pub mod metadata;
 
 use std::fmt;
 

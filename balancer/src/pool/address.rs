@@ -16,6 +16,9 @@ pub struct Address {
 /// A URL that cannot be used as an upstream address.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum AddressError {
+    /// The URL is empty, as for a service that was registered through Consul's API without a port.
+    #[error("the instance has no URL")]
+    Missing,
     /// The URL is malformed or has a query.
     #[error("{0:?} is not a URL")]
     Invalid(String),
@@ -33,6 +36,9 @@ pub enum AddressError {
 impl Address {
     /// Parses `http[s]://host[:port][/path]`. The default port is 80 or 443. A query is refused.
     pub fn parse(url: &str) -> Result<Address, AddressError> {
+        if url.is_empty() {
+            return Err(AddressError::Missing);
+        }
         let uri: http::Uri = url.parse().map_err(|_| AddressError::Invalid(url.to_owned()))?;
         let is_tls = match uri.scheme_str() {
             Some("http") => false,

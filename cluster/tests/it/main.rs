@@ -13,6 +13,7 @@ mod faults;
 mod installed;
 mod lifecycle;
 mod load;
+mod one_catalog;
 mod partition;
 mod promql;
 mod released_api;

@@ -104,7 +104,7 @@ impl<C: Clone + Default> Pool<C> {
 
     fn put(&mut self, instance: &Arc<Instance>) {
         let old = self.endpoints.remove(&instance.id).filter(|old| old.instance.reg_rev == instance.reg_rev);
-        if instance.status == Status::Up {
+        if instance.status == Status::Up && !instance.url.is_empty() {
             let connection = old.map(|old| old.connection).unwrap_or_default();
             let endpoint = Endpoint { instance: Arc::clone(instance), connection, failed_at: None };
             self.endpoints.insert(instance.id.clone(), endpoint);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::slice;
 use std::time::SystemTime;
 
 use super::console::{printable, printable_json};
@@ -11,6 +12,7 @@ use crate::{
     Status, Update,
 };
 use proto::backup::Summary;
+use proto::metadata::READ_ONLY;
 use serde_json::{Value, json};
 
 #[cfg(test)]
@@ -41,7 +43,7 @@ impl Output {
         if self.json {
             return line(&json!({"revision": answer.revision, "instances": answer.value}));
         }
-        table(&INSTANCE_HEADER, answer.value.iter().map(instance_row).collect())
+        instance_table(&answer.value)
     }
 
     /// Formats one instance.
@@ -49,7 +51,7 @@ impl Output {
         if self.json {
             return line(&json!({"revision": answer.revision, "instance": answer.value}));
         }
-        table(&INSTANCE_HEADER, vec![instance_row(&answer.value)])
+        instance_table(slice::from_ref(&answer.value))
     }
 
     /// Formats one instance with all its fields.
@@ -61,7 +63,7 @@ impl Output {
         let fields = [
             ("id", instance.id),
             ("service", instance.service),
-            ("status", instance.status.as_str().to_owned()),
+            ("status", status(&answer.value).to_owned()),
             ("url", instance.url),
             ("host", instance.host),
             ("port", instance.port.to_string()),
@@ -84,7 +86,7 @@ impl Output {
         if self.json {
             return line(&json!({"revision": instance.mod_rev, "instance": instance}));
         }
-        table(&INSTANCE_HEADER, vec![instance_row(instance)])
+        instance_table(slice::from_ref(instance))
     }
 
     pub(super) fn deregistered(&self, id: &str, answer: &Answer<bool>) -> String {
@@ -108,14 +110,12 @@ impl Output {
         }
         let has_identities = history.changes.iter().any(|change| audited.identity(change).is_some());
         let row = |change: &Change| {
-            let what = match change.previous {
-                Some(_) => {
-                    differences(change).into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(", ")
-                }
+            let what = match &change.previous {
+                Some(previous) => describe(previous, &change.instance),
                 None => format!(
                     "{} {} {}",
                     change.instance.service,
-                    change.instance.status.as_str(),
+                    status(&change.instance),
                     change.instance.url
                 ),
             };
@@ -243,23 +243,29 @@ impl Output {
     }
 }
 
-const INSTANCE_HEADER: [&str; 7] = ["ID", "SERVICE", "STATUS", "URL", "WEIGHT", "ZONE", "VERSION"];
+/// Formats instances. The last two columns appear only if one was registered through Consul's or Eureka's API.
+fn instance_table(instances: &[Instance]) -> String {
+    const HEADER: [&str; 9] =
+        ["ID", "SERVICE", "STATUS", "URL", "WEIGHT", "ZONE", "VERSION", "PROTOCOL", "HEALTH"];
+    let is_native = instances.iter().all(|instance| instance.registered_through().is_none());
+    let columns = if is_native { HEADER.len() - 2 } else { HEADER.len() };
+    let row = |i: &Instance| {
+        let (weight, protocol) = (i.weight.to_string(), i.registered_through());
+        let health = i.health_reason().or(protocol.and(Some("passing"))).unwrap_or_default();
+        let protocol = protocol.unwrap_or("native");
+        let cells = [&*i.id, &i.service, status(i), &i.url, &weight, &i.zone, &i.version, protocol, health];
+        cells.into_iter().take(columns).map(str::to_owned).collect()
+    };
+    table(&HEADER[..columns], instances.iter().map(row).collect())
+}
 
-fn instance_row(i: &Instance) -> Vec<String> {
-    let status = i.status.as_str().to_owned();
-    vec![
-        i.id.clone(),
-        i.service.clone(),
-        status,
-        i.url.clone(),
-        i.weight.to_string(),
-        i.zone.clone(),
-        i.version.clone(),
-    ]
+/// Returns the status for a table, which tells a failing check from a drain.
+fn status(instance: &Instance) -> &'static str {
+    if instance.is_unhealthy() { "unhealthy" } else { instance.status.as_str() }
 }
 
 fn change_row(revision: u64, what: &str, instance: &Instance) -> Vec<String> {
-    let status = instance.status.as_str().to_owned();
+    let status = status(instance).to_owned();
     vec![revision.to_string(), what.to_owned(), instance.id.clone(), status, instance.url.clone()]
 }
 
@@ -281,20 +287,36 @@ fn change_label(change: &Change) -> &'static str {
     }
 }
 
-/// Returns the name of each changed field, with a description of its old and new values.
-fn differences(change: &Change) -> Vec<(String, String)> {
-    let fields = |instance: &Instance| match json!(instance) {
-        Value::Object(fields) => fields,
-        _ => serde_json::Map::new(),
+/// Returns the value of the history table's WHAT column. It shows the read-only metadata as a status and a health.
+fn describe(before: &Instance, now: &Instance) -> String {
+    let fields = |instance: &Instance| {
+        let mut value = json!(instance);
+        value["status"] = json!(status(instance));
+        if let Some(protocol) = instance.registered_through() {
+            let own = instance.metadata.iter().filter(|(key, _)| !READ_ONLY.contains(&key.as_str()));
+            value["metadata"] = json!(own.collect::<BTreeMap<_, _>>());
+            value["protocol"] = json!(protocol);
+            value["health"] = json!(instance.health_reason().unwrap_or("passing"));
+        }
+        value
     };
-    let (before, now) = (change.previous.as_ref().map(fields).unwrap_or_default(), fields(&change.instance));
+    differences(&fields(before), &fields(now))
+        .into_iter()
+        .map(|(_, text)| text)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+/// Returns the name of each changed field, with a description of its old and new values.
+fn differences(before: &Value, now: &Value) -> Vec<(String, String)> {
     let text = |value: Option<&Value>| match value {
         Some(Value::String(text)) if !text.is_empty() => text.clone(),
         Some(Value::String(_)) | None => "-".to_owned(),
         Some(value) => value.to_string(),
     };
     let own = |name: &str| name == "reg_rev" || name == "mod_rev";
-    let differs = now.iter().filter(|(name, value)| !own(name) && before.get(*name) != Some(value));
+    let fields = now.as_object().into_iter().flatten();
+    let differs = fields.filter(|(name, value)| !own(name) && before.get(*name) != Some(value));
     differs
         .map(|(name, value)| {
             (name.clone(), format!("{name} {} -> {}", text(before.get(name)), text(Some(value))))
@@ -303,7 +325,9 @@ fn differences(change: &Change) -> Vec<(String, String)> {
 }
 
 fn change_json(change: &Change, identity: Option<&str>) -> Value {
-    let changed = change.previous.iter().flat_map(|_| differences(change)).map(|(name, _)| name);
+    let changed =
+        change.previous.iter().flat_map(|previous| differences(&json!(previous), &json!(change.instance)));
+    let changed = changed.map(|(name, _)| name);
     json!({
         "revision": change.revision, "type": kind(change.kind).to_ascii_lowercase(), "at_ms": change.at_ms,
         "by": change.by, "why": change.why, "instance": change.instance, "previous": change.previous,

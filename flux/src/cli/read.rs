@@ -31,7 +31,7 @@ pub(super) struct Instances {
     /// List only instances in this zone.
     #[arg(long)]
     zone: Option<String>,
-    /// List only instances with this status.
+    /// List only instances with this status. An unhealthy instance counts as draining.
     #[arg(long, value_enum, ignore_case = true)]
     status: Option<StatusName>,
 }

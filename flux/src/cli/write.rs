@@ -182,7 +182,11 @@ pub(super) async fn set_status(
         Code::NotFound => not_registered(id),
         _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
     })?;
-    session.print(&session.output.instance(&answer))
+    session.print(&session.output.instance(&answer))?;
+    if answer.value.is_unhealthy() {
+        session.log(&format!("{id} is set to up, but takes no requests while one of its checks is critical"));
+    }
+    Ok(())
 }
 
 pub(super) fn not_registered(id: &str) -> CliError {

@@ -45,7 +45,7 @@ fn is_open(path: &str) -> bool {
 }
 
 /// Reads `Authorization: Bearer TOKEN` (RFC 6750, section 2.1).
-fn credential(headers: &HeaderMap) -> Credential {
+pub fn credential(headers: &HeaderMap) -> Credential {
     let mut values = headers.get_all(header::AUTHORIZATION).into_iter();
     let Some(value) = values.next() else { return Credential::Absent };
     match value.as_bytes().trim_ascii().split_at_checked("Bearer ".len()) {

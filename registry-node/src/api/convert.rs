@@ -1,6 +1,8 @@
 //! Conversions between domain types and wire messages, and the mapping of errors to status codes.
 
+mod backup;
 mod history;
+mod view;
 
 use std::time::{Duration, SystemTime};
 use std::{collections::HashMap, sync::Arc};
@@ -13,8 +15,8 @@ use proto::{
     registry::v1 as pb,
 };
 use registry_catalog::{
-    Event, EventKind, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Spec, Status,
-    WEIGHT_DEFAULT,
+    Event, EventKind, Foreign, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Spec,
+    Status, WEIGHT_DEFAULT,
 };
 use registry_core::{
     config::Limits,
@@ -121,13 +123,18 @@ pub fn call_error(error: &Error) -> pb::CallError {
 
 /// Converts and validates the instance in a request, ignoring fields that the registry sets.
 pub fn spec(instance: Option<pb::Instance>, limits: &Limits) -> Result<Spec, Error> {
-    let spec = stored_spec(instance.ok_or_else(|| invalid("instance", "is missing"))?, limits)?;
+    let spec = stored_spec(instance.ok_or_else(|| invalid("instance", "is missing"))?, None, limits)?;
+    view::refuse_copy(&spec)?;
     url::check("url", &spec.url)?;
     Ok(spec)
 }
 
 /// Converts an instance with only the checks that every stored record has passed.
-fn stored_spec(instance: pb::Instance, limits: &Limits) -> Result<Spec, Error> {
+fn stored_spec(
+    instance: pb::Instance,
+    foreign: Option<Arc<Foreign>>,
+    limits: &Limits,
+) -> Result<Spec, Error> {
     let status = instance_status(instance.status)?;
     let spec = Spec {
         id: InstanceId::new(instance.id)?,
@@ -144,6 +151,7 @@ fn stored_spec(instance: pb::Instance, limits: &Limits) -> Result<Spec, Error> {
         tags: instance.tags,
         metadata: instance.metadata.into_iter().collect(),
         status,
+        foreign,
     };
     spec.validate(&limits.spec())?;
     Ok(spec)
@@ -233,7 +241,14 @@ pub fn restored(instances: Vec<pb::Instance>, limits: &Limits) -> Result<Vec<(Sp
             }
         }
         let id = instance.id.clone();
-        let spec = stored_spec(instance, limits).map_err(|error| match error {
+        let spec =
+            backup::take_foreign(&mut instance).and_then(|foreign| stored_spec(instance, foreign, limits));
+        // A list is not a backup. Eureka's clients may store any key, so only native records are checked.
+        let spec = spec.and_then(|spec| match spec.foreign {
+            Some(_) => Ok(spec),
+            None => view::refuse_copy(&spec).map(|()| spec),
+        });
+        let spec = spec.map_err(|error| match error {
             Error::Invalid { field, why } => invalid(&format!("{field} of {id:?}"), why),
             other => other,
         })?;
@@ -280,7 +295,7 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
     let rest = stream::unfold(Some((encoder, records)), async |state| {
         let (mut encoder, mut records) = state?;
         for record in records.by_ref() {
-            if let Some(bytes) = encoder.record(instance(&record)) {
+            if let Some(bytes) = encoder.record(backup::saved_instance(&record)) {
                 return Some((Bytes::from(bytes), Some((encoder, records))));
             }
         }
@@ -328,8 +343,16 @@ pub fn header(header: &Header) -> pb::ResponseHeader {
     }
 }
 
-/// Converts a record.
+/// Converts a record for clients, with its effective status and its read-only metadata.
 pub fn instance(record: &Record) -> pb::Instance {
+    let mut instance = stored_instance(record);
+    instance.status = wire_status(record.spec.effective_status()).into();
+    view::annotate(&record.spec, &mut instance.metadata);
+    instance
+}
+
+/// Converts a record as it is stored.
+fn stored_instance(record: &Record) -> pb::Instance {
     let spec = &record.spec;
     pb::Instance {
         id: spec.id.as_str().to_owned(),

@@ -218,7 +218,8 @@ async fn remove_instance(registry: &Registry, id: String, by: String) -> Result<
     registry.deregister(id, None, caller(by)).await.map(drop)
 }
 
-/// Lists and encodes the instances that are up, omitting those that are draining or in maintenance.
+/// Lists and encodes the instances that are up, omitting those that are draining, in maintenance or unhealthy.
+/// Legacy clients send requests to every listed URL, so instances without one are omitted too.
 async fn healthy<T: Send + 'static>(
     api: &Api,
     registry: &Registry,
@@ -228,7 +229,8 @@ async fn healthy<T: Send + 'static>(
     let service = convert::service_filter(service)?;
     let list = registry.list(service, Consistency::Linearizable, 0).await?;
     let encode = move |mut list: Answer<Vec<Arc<Record>>>| {
-        list.value.retain(|record| record.spec.status == Status::Up);
+        list.value
+            .retain(|record| record.spec.effective_status() == Status::Up && !record.spec.url.is_empty());
         encode(&list.value)
     };
     api.encoded(registry, list, encode).await
@@ -272,7 +274,7 @@ fn listed(record: &Record) -> Listed {
         url: spec.url.as_str().to_owned(),
         health_path: spec.health_path.as_str().to_owned(),
         last_heartbeat: None,
-        alive: spec.status == Status::Up,
+        alive: spec.effective_status() == Status::Up,
     }
 }
 

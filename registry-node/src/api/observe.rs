@@ -76,7 +76,7 @@ pub async fn observe(State(api): State<Api>, mut request: Request, next: Next) -
 
 /// Returns whether the response to `call` can be as large as the catalog and so needs the slow-consumer timeout.
 fn is_long(call: Option<(&'static str, &'static str)>) -> bool {
-    matches!(call, Some(("list" | "list_services" | "history" | "backup", _)))
+    matches!(call, Some(("list" | "list_services" | "history" | "backup" | "discovery", _)))
 }
 
 /// Acquires a stream permit from the request's connection. Fails if none is left.
@@ -110,6 +110,7 @@ fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
         "/v1/instances" | "/v1/services/{service}" => "list",
         "/v1/services" => "list_services",
         "/v1/watch" => "watch",
+        "/v1/discovery/prometheus" => "discovery",
         "/v1/status" => "status",
         "/v1/members" if method == Method::GET => "members",
         "/v1/snapshot" if method == Method::GET => "backup",

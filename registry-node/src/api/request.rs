@@ -226,7 +226,8 @@ impl HttpBody for Timed {
     }
 }
 
-async fn read(headers: &HeaderMap, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+/// Reads a body of at most `bytes_max` bytes.
+pub async fn read(headers: &HeaderMap, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     let content_length = headers.get(header::CONTENT_LENGTH);
     let content_length =
         content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);

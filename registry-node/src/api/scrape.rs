@@ -73,14 +73,15 @@ fn gauge(out: &mut String, name: &str, help: &str) {
 
 /// Writes the legacy gauge that has one series per instance.
 fn write_instance_gauges(records: &[Arc<Record>], out: &mut String) {
-    let help = "1 for an instance that takes requests, 0 for one that is draining or in maintenance";
+    let help =
+        "1 for an instance that takes requests, 0 for one that is draining, unhealthy or in maintenance";
     gauge(out, "service_registry_instance_alive", help);
     for Record { spec, .. } in records.iter().map(|record| &**record) {
         out.push_str("service_registry_instance_alive{instance_id=\"");
         escape(spec.id.as_str(), out);
         out.push_str("\",service_name=\"");
         escape(spec.service.as_str(), out);
-        out.push_str(if spec.status == Status::Up { "\"} 1\n" } else { "\"} 0\n" });
+        out.push_str(if spec.effective_status() == Status::Up { "\"} 1\n" } else { "\"} 0\n" });
     }
 }
 
@@ -119,7 +120,7 @@ mod tests {
         write_instance_gauges(&[record(r"\\x\", Status::Up), record("y", Status::Draining)], &mut out);
         write_count_gauges(2, &mut out);
         expect![[r##"
-            # HELP service_registry_instance_alive 1 for an instance that takes requests, 0 for one that is draining or in maintenance
+            # HELP service_registry_instance_alive 1 for an instance that takes requests, 0 for one that is draining, unhealthy or in maintenance
             # TYPE service_registry_instance_alive gauge
             service_registry_instance_alive{instance_id="\\\\x\\",service_name="a \"b\""} 1
             service_registry_instance_alive{instance_id="y",service_name="a \"b\""} 0

@@ -42,6 +42,7 @@ const FILES: &[(&str, &str)] = files![
     "data/api.js",
     "data/catalog.js",
     "data/grants.js",
+    "data/health.js",
     "data/polls.js",
     "data/rotation.js",
     "data/session.js",

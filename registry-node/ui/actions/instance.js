@@ -5,6 +5,7 @@
 /** @import { Notice } from "./notices.js" */
 import { call, path } from "../data/api.js";
 import { allows } from "../data/grants.js";
+import { foreign } from "../data/health.js";
 import { session } from "../data/session.js";
 import { plural } from "../format.js";
 import { barrierTimeline, inProgress } from "../views/barrier.js";
@@ -25,7 +26,7 @@ export function instanceActions(instance) {
   const { service, status } = instance;
   return [
     allows(session.identity, "status", service) && [
-      status === "UP" ? button("Drain", () => drain(instance)) : button("Set to up", () => setUp(instance)),
+      status === "UP" || foreign(instance)?.isUnhealthy ? button("Drain", () => drain(instance)) : button("Set to up", () => setUp(instance)),
       status !== "MAINTENANCE" && button("Maintenance", () => startMaintenance(instance)),
     ],
     allows(session.identity, "deregister", service) && button("Deregister", () => deregister(instance), "is-bad"),
@@ -39,7 +40,8 @@ function setUp({ id, regRev }) {
     effect: "The balancers send it requests again once it passes their health checks.",
     verb: "Set to up",
     async run(cause) {
-      await call(path`instances/${id}/status`, { method: "PUT", body: { status: "UP", regRev, ...cause } });
+      const { instance } = await call(path`instances/${id}/status`, { method: "PUT", body: { status: "UP", regRev, ...cause } });
+      if (instance && foreign(instance)?.isUnhealthy) return { tone: "warn", message: [text(id), " is set to up, but takes no requests while one of its checks is critical."] };
       return { tone: "good", message: [text(id), " is up."] };
     },
   });

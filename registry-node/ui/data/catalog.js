@@ -2,11 +2,12 @@
 
 /** @import { Instance, Status } from "./types.js" */
 import { compareNames } from "../format.js";
+import { stateOf } from "./health.js";
 
-/** @typedef {Record<Status | "total", number>} Counts */
+/** @typedef {Record<Status | "UNHEALTHY" | "total", number>} Counts */
 
 /** @returns {Counts} */
-export const noInstances = () => ({ UP: 0, DRAINING: 0, MAINTENANCE: 0, total: 0 });
+export const noInstances = () => ({ UP: 0, UNHEALTHY: 0, DRAINING: 0, MAINTENANCE: 0, total: 0 });
 
 /** A set of instances in id order. */
 export class Group {
@@ -43,10 +44,11 @@ export class Group {
    * @param {Instance} instance
    * @param {number} change
    */
-  #count({ status, version = "" }, change) {
+  #count(instance, change) {
+    const { version = "" } = instance;
     const ofVersion = this.versions.get(version) ?? noInstances();
     for (const counts of [this.counts, ofVersion]) {
-      counts[status] += change;
+      counts[stateOf(instance)] += change;
       counts.total += change;
     }
     if (ofVersion.total > 0) this.versions.set(version, ofVersion);

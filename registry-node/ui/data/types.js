@@ -10,7 +10,7 @@
 
 /**
  * @typedef {{
- *   id: string, service: string, url: string, status: Status, host?: string, port?: number, healthPath?: string,
+ *   id: string, service: string, url?: string, status: Status, host?: string, port?: number, healthPath?: string,
  *   ttlMs?: number, weight?: number, zone?: string, version?: string, tags?: string[],
  *   metadata?: Record<string, string>, regRev: string, modRev: string, changed?: Provenance,
  * }} Instance

@@ -2,6 +2,7 @@
 
 /** @import { Child } from "../dom.js" */
 /** @import { Change, Instance } from "../data/types.js" */
+import { foreign, stateOf } from "../data/health.js";
 import { h } from "../dom.js";
 import { toNumber, words } from "../format.js";
 import { clock, joined, link, note, pill, statePill, text } from "./parts.js";
@@ -14,11 +15,15 @@ const COMPARED = ["service", "url", "version", "zone", "weight", "healthPath", "
  * @returns {{ state: Child, summary: string }}
  */
 function describe({ event: { kind, instance }, previous }) {
-  if (kind === "EXPIRE") return { state: pill("bad", "expired"), summary: "sent no heartbeat within its TTL" };
+  if (kind === "EXPIRE") return { state: pill("bad", "expired"), summary: foreign(instance)?.isPersistent ? "had a critical check for too long" : "sent no heartbeat within its TTL" };
   if (kind === "DELETE") return { state: pill("calm", "removed"), summary: "deregistered" };
-  const state = statePill(instance.status);
+  const state = statePill(stateOf(instance));
   if (!previous) return { state, summary: "registered" };
-  if (previous.regRev === instance.regRev) return { state, summary: `status changed from ${words(previous.status)}` };
+  if (previous.regRev === instance.regRev) {
+    const [before, now] = [foreign(previous), foreign(instance)];
+    if (now && before?.reason !== now.reason) return { state, summary: now.reason ?? "all checks are passing" };
+    return { state, summary: stateOf(previous) === stateOf(instance) ? "a check changed" : `status changed from ${words(stateOf(previous))}` };
+  }
   /** @type {(value: unknown) => string | undefined} */
   const canonical = (value) => JSON.stringify(typeof value === "object" ? Object.entries(value ?? {}).sort() : value);
   const changed = COMPARED.filter((field) => canonical(previous[field]) !== canonical(instance[field]));

@@ -7,6 +7,7 @@
 /** @import { Page } from "./parts.js" */
 import { instanceActions } from "../actions/instance.js";
 import { path } from "../data/api.js";
+import { foreign, ownMetadata, stateOf } from "../data/health.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { compareNames, integer, preciseDuration, toNumber } from "../format.js";
@@ -37,7 +38,7 @@ export function instancePage(catalog, id) {
     content: [
       heading(id, {
         trail: [services, link("services", instance.service)],
-        state: statePill(instance.status),
+        state: statePill(stateOf(instance)),
         actions: instanceActions(instance),
         facts: joined(["last changed ", clock(toNumber(atMs))], by && ["by ", text(by)], why && h("q", {}, text(why))),
       }),
@@ -84,19 +85,22 @@ function historyCard(id, modRev) {
 
 /** @param {Instance} instance */
 function recordCard(instance) {
-  const { tags = [], metadata = {} } = instance;
-  const pairs = Object.entries(metadata).sort(([a], [b]) => compareNames(a, b));
+  const { tags = [] } = instance;
+  const origin = foreign(instance);
+  const pairs = ownMetadata(instance).sort(([a], [b]) => compareNames(a, b));
   /** @type {[string, Child][]} */
   const fields = [
     ["Service", link("services", instance.service)],
-    ["URL", text(instance.url)],
+    ["Protocol", origin?.protocol],
+    ["Health", origin && text(origin.reason ?? origin.health)],
+    ["URL", instance.url ? text(instance.url) : h("span", { class: "dim" }, "none, so balancers skip it")],
     ["Host", instance.host && text(instance.host)],
     ["Port", instance.port ? String(instance.port) : undefined],
     ["Health path", instance.healthPath ? text(instance.healthPath) : h("span", { class: "dim" }, "the balancer's default")],
     ["Version", instance.version && text(instance.version)],
     ["Zone", instance.zone && text(instance.zone)],
     ["Weight", integer(instance.weight)],
-    ["TTL", preciseDuration(toNumber(instance.ttlMs)).replace(".0 ", " ")],
+    ["TTL", origin?.isPersistent ? h("span", { class: "dim" }, "none, it has no lease") : preciseDuration(toNumber(instance.ttlMs)).replace(".0 ", " ")],
     ["Tags", tags.length > 0 && h("span", { class: "tags" }, tags.map((tag) => h("span", { class: "tag" }, text(tag))))],
     ["Metadata", pairs.length > 0 && h("span", { class: "tags" }, pairs.map(([key, value]) => h("span", { class: "tag" }, text(key), h("span", { class: "dim" }, " = "), text(value))))],
     ["Registered", `at revision ${instance.regRev}`],

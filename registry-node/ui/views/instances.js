@@ -6,12 +6,13 @@
 /** @import { Instance } from "../data/types.js" */
 /** @import { Column, Page } from "./parts.js" */
 import { matches } from "../data/catalog.js";
+import { foreign, stateOf } from "../data/health.js";
 import { rotation } from "../data/rotation.js";
 import { h } from "../dom.js";
 import { compareNames, integer, plural } from "../format.js";
 import { currentRoute, setQuery } from "../router.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
-import { card, heading, link, note, pill, statePill, table, text } from "./parts.js";
+import { card, heading, joined, link, note, pill, statePill, table, text } from "./parts.js";
 import { firstSteps } from "./services.js";
 import { reasonAt } from "./summary.js";
 
@@ -42,13 +43,14 @@ export function instancesCard(group, service, whenEmpty) {
   const { shown, chips } = filtered(found, {
     up: ({ status }) => status === "UP",
     "not ready": (instance) => balancers?.isNotReady(instance) ?? false,
-    draining: ({ status }) => status === "DRAINING",
+    unhealthy: (instance) => stateOf(instance) === "UNHEALTHY",
+    draining: (instance) => stateOf(instance) === "DRAINING",
     maintenance: ({ status }) => status === "MAINTENANCE",
   });
   /** @type {Column<Instance>[]} */
   const columns = [
-    { title: "Instance", kind: "id", cell: ({ id, url }) => [link("instances", id), note(text(url))] },
-    { title: "Status", cell: ({ status }) => statePill(status) },
+    { title: "Instance", kind: "id", cell: (instance) => [link("instances", instance.id), note(joined(text(instance.url ?? "no URL"), foreign(instance)?.protocol))] },
+    { title: "Status", cell: (instance) => statePill(stateOf(instance)) },
     service
       ? { title: "Weight", kind: "n", cell: ({ weight }) => integer(weight) }
       : { title: "Service", cell: (instance) => link("services", instance.service) },
@@ -78,6 +80,8 @@ function versionMenu({ versions }, selected) {
  * @returns {Child}
  */
 function atBalancers(instance, balancers) {
+  const origin = foreign(instance);
+  if (origin?.isUnhealthy) return [pill("calm", "out of rotation"), note(text(origin.reason))];
   const summary = balancers?.of(instance);
   if (!summary) return h("span", { class: "dim" }, "–");
   if (summary === "out") return pill("calm", "out of rotation");

@@ -15,7 +15,7 @@ import { href } from "../router.js";
 const TONES = {
   UP: "good", IN_ROTATION: "good", CONFIRMED: "good", CONNECTED: "good", LEADER: "good",
   DRAINING: "warn", IN_USE: "warn", UNREACHABLE: "warn", UNKNOWN: "warn", CANDIDATE: "warn",
-  NOT_READY: "bad", LOST: "bad", TIMED_OUT: "bad", BUDGET_NOT_MET: "bad", FAILED: "bad",
+  UNHEALTHY: "bad", NOT_READY: "bad", LOST: "bad", TIMED_OUT: "bad", BUDGET_NOT_MET: "bad", FAILED: "bad",
   WAITING: "busy", WAITING_FOR_BUDGET: "busy",
 };
 

@@ -66,7 +66,7 @@ function versionsCard(service, group) {
           h("span", { class: "share num" }, h("b", {}, `${share}%`), h("span", { class: "bar", "aria-hidden": "true" }, h("i", { "--size": `${share}%` }))),
           share > 0 && counts.UP === 0 && note("No instance is up, so the other versions get this share."),
         ] },
-      { title: "Up", kind: "n", cell: ({ counts }) => integer(counts.UP) },
+      { title: "Up", kind: "n", cell: ({ counts }) => [integer(counts.UP), counts.UNHEALTHY > 0 && note(`${integer(counts.UNHEALTHY)} unhealthy`)] },
       { title: "Draining", kind: "n", cell: ({ counts }) => integer(counts.DRAINING) },
       { title: "Maintenance", kind: "n", cell: ({ counts }) => integer(counts.MAINTENANCE) },
     ]),

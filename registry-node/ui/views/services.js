@@ -39,7 +39,7 @@ export function servicesPage(catalog) {
   });
   const { counts } = catalog.all;
   const troubled = services.filter(needsAttention).length;
-  const notReady = services.reduce((sum, { name }) => sum + (balancers?.service(name).notReady.length ?? 0), 0);
+  const notReady = services.reduce((sum, { name }) => sum + (balancers?.service(name).notReady.length ?? 0), counts.UNHEALTHY);
   const { changes } = session.watch;
   return {
     title: "Services",
@@ -90,7 +90,7 @@ export function firstSteps() {
 
 /** @param {Counts} counts */
 function countsBar(counts) {
-  const present = /** @type {const} */ (["UP", "DRAINING", "MAINTENANCE"]).filter((status) => counts[status] > 0);
+  const present = /** @type {const} */ (["UP", "UNHEALTHY", "DRAINING", "MAINTENANCE"]).filter((status) => counts[status] > 0);
   return h("span", { class: "counts num" },
     h("span", { class: "stack", "aria-hidden": "true" }, present.map((status) => h("i", { class: words(status), "--size": counts[status] }))),
     h("span", {}, present.map((status) => `${integer(counts[status])} ${words(status)}`).join(", ") || "none"));

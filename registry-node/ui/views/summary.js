@@ -25,6 +25,7 @@ export const reasonAt = ({ id, name, state, reason }) => [text(name || id), ": "
 export function serviceState(name, { counts }, rotation) {
   if (counts.total === 0) return { tone: "warn", label: "no instances" };
   if (counts.UP === 0) return { tone: "bad", label: "none up" };
+  if (counts.UNHEALTHY > 0) return { tone: "warn", label: `${integer(counts.UNHEALTHY)} unhealthy` };
   const { versions = [], notReady = [] } = rotation?.service(name) ?? {};
   if (notReady[0]?.exception) {
     const tone = notReady.length >= counts.UP ? "bad" : "warn";

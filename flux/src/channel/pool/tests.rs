@@ -32,3 +32,11 @@ async fn versions_get_their_shares_while_they_are_usable() {
     tokio::time::advance(COOLDOWN).await;
     assert!(calls_to(&mut pool, "v1") > 870);
 }
+
+#[test]
+fn an_instance_without_a_url_is_never_picked() {
+    let instances = vec![Arc::new(Instance::new("pay", "10.0.0.1", 0).url(""))];
+    let mut pool = Pool::<()>::default();
+    pool.apply(&Update::Reset { revision: 1, instances }, &mut Report::default());
+    assert!(pool.pick(Instant::now(), &mut fastrand::Rng::with_seed(1)).is_none());
+}

@@ -127,3 +127,23 @@ fn cluster_status_shows_unreachable_nodes() {
         {"cluster_id":"c1","members":[{"grpc":"http://127.0.0.1:9191","id":1,"name":"node-1","peer":"http://127.0.0.1:7191","rest":"http://127.0.0.1:8181","revision":7,"role":"leader","status":{"alarm":"","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}},{"error":"\"nonsense:x\" is not a valid endpoint: invalid port","grpc":"http://127.0.0.1:9291","id":2,"name":"node-2","peer":"http://127.0.0.1:7291","rest":"http://127.0.0.1:8281","role":"down"},{"grpc":"http://127.0.0.1:9391","id":3,"name":"node-3","peer":"http://127.0.0.1:7391","rest":"http://127.0.0.1:8381","revision":7,"role":"leader","status":{"alarm":"nodes disagree","applied_index":120,"catalog_hash":"00ff","committed_index":120,"disk_slow":"130 ms","instances":2,"last_log_index":121,"leader_id":1,"name":"node-1","node":null,"not_ready_reason":"","purged_index":0,"ready":true,"role":"leader","snapshot_index":0,"term":3,"version":"0.1.0","watchers":1}}]}
     "#]].assert_eq(&JSON.cluster("c1", &members));
 }
+
+#[test]
+fn a_failing_check_is_told_from_a_drain() {
+    let passing = Instance::new("pay", "10.0.0.1", 80).id("a").meta("flux.protocol", "consul");
+    let failing = passing.clone().id("b").status(Status::Draining).meta("flux.status", "up");
+    let failing = failing.meta("flux.health-reason", "check ttl is critical");
+    // Without `flux.protocol`, the keys are the application's own.
+    let native = Instance::new("pay", "10.0.0.2", 80).id("c").meta("flux.status", "up");
+    expect![[r#"
+        ID  SERVICE  STATUS     URL                 WEIGHT  ZONE  VERSION  PROTOCOL  HEALTH
+        a   pay      up         http://10.0.0.1:80  100     -     -        consul    passing
+        b   pay      unhealthy  http://10.0.0.1:80  100     -     -        consul    check ttl is critical
+        c   pay      up         http://10.0.0.2:80  100     -     -        native    -
+    "#]]
+    .assert_eq(&TABLE.instances(&answer(vec![passing.clone(), failing.clone(), native])));
+    let change = describe(&passing.id("b"), &failing);
+    let mut parts: Vec<&str> = change.split(", ").collect();
+    parts.sort_unstable();
+    assert_eq!(parts, ["health passing -> check ttl is critical", "status up -> unhealthy"]);
+}
