@@ -20,6 +20,9 @@ pub use self::{
     query::{Blocking, QUERY_BYTES_MAX, Query, WAIT_MAX},
 };
 
+/// Precedes the service id in the id of the check that stands for maintenance or a drain.
+pub const MAINTENANCE_CHECK_PREFIX: &str = "_service_maintenance:";
+
 /// Maximum number of characters of a client's input that an error message repeats.
 const QUOTE_CHARS_MAX: usize = 64;
 

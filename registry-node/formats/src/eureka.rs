@@ -16,7 +16,7 @@ use registry_catalog::{InstanceId, Invalid, NAME_BYTES_MAX};
 
 pub use self::{
     document::{application, applications, delta, instance, virtual_host},
-    instance::{client_id, dirty_timestamp},
+    instance::{aliases, client_id, dirty_timestamp},
     registration::{BODY_BYTES_MAX, merge_metadata, read_registration},
     request::{Call, PathError, Target, basic_token},
     writer::Format,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use registry_catalog::{Catalog, CheckKind, HEALTH_LEVEL, Health, InstanceId, Record, Role, Spec};
+use registry_catalog::{
+    Catalog, CheckKind, HEALTH_LEVEL, Health, InstanceId, Record, Role, ServiceName, Spec,
+};
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -73,8 +75,17 @@ impl Registry {
         Err(consensus::Error::NotReady { why }.into())
     }
 
+    /// Fails unless the caller may register the service `name`. It is for other names under which clients find an instance.
+    pub fn require_register(&self, name: &str) -> Result<(), Error> {
+        if self.identity().allows_all(Role::Register) {
+            return Ok(());
+        }
+        self.require("register", Need::Service(Role::Register, &ServiceName::new(name)?))
+    }
+
     /// Registers a spec that has [`Spec::foreign`]. The catalog ignores a registration that changes nothing, so the
-    /// leader is also told to restart the instance's timers.
+    /// leader is also told to restart the instance's timers. If the record expires first, a conditional registration
+    /// fails with [`Error::Precondition`].
     pub(super) async fn register_foreign(
         &self,
         spec: Arc<Spec>,
@@ -84,8 +95,11 @@ impl Registry {
         let core = self.authorize("register", Need::OneOf(REGISTER, Some(&spec.service)))?;
         core.require_health().await?;
         let answer = self.propose_registration(spec.clone(), expected, caller.clone()).await?;
-        if core.restart_timers(&answer.value).await.map_err(in_doubt)? || expected.is_some() {
+        if core.restart_timers(&answer.value).await.map_err(in_doubt)? {
             return Ok(answer);
+        }
+        if expected.is_some() {
+            return Err(Error::Precondition { current: None });
         }
         // The stored record was about to expire. This attempt creates a new incarnation with new timers.
         self.propose_registration(spec, None, caller).await.map_err(in_doubt)

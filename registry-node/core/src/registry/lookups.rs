@@ -37,7 +37,7 @@ pub struct RecentChanges {
 
 impl Registry {
     /// Returns the instances of the services that have `name`, ignoring ASCII case, or of all services. Fails unless
-    /// [`Registry::may_look_up`] allows the name.
+    /// [`Registry::may_look_up`] allows the name, and also if the name has instances but the caller may read none.
     pub async fn lookup(
         &self,
         name: Option<&str>,
@@ -54,15 +54,26 @@ impl Registry {
         consistency: Consistency,
         known: u64,
     ) -> Result<Answer<Option<Lookup>>, Error> {
-        self.require_name("list", name)?;
-        let core = self.begin_read("list", None, consistency, 0).await?;
-        let Answer { header, value } = core.read(|catalog| {
-            let revision = lookup_revision(catalog, name);
-            let records = || name.map_or_else(|| catalog.list(None), |name| catalog.list_named(name));
-            (revision != known).then(|| (revision, records()))
-        });
-        let value = value.map(|(revision, records)| Lookup { revision, records: self.readable(records) });
-        Ok(Answer { header, value })
+        let answer = self.unfiltered_lookup(name, consistency, known).await?;
+        // A grant can differ from the service in case alone. An empty list would hide that mistake.
+        if let (Some(_), Some(Lookup { records, .. })) = (name, &answer.value)
+            && let Some(first) = records.first()
+            && !records.iter().any(|record| self.identity().allows(Role::Read, record.service()))
+        {
+            return Err(self.lacks("list", Need::read(Some(first.service()))));
+        }
+        Ok(self.filter_lookup(answer))
+    }
+
+    /// Like [`Registry::lookup_if_changed`], but returns no records, and records no denial, if the caller may read none
+    /// of the instances. DNS uses it, because any datagram could otherwise write a line to the audit log.
+    pub async fn lookup_readable(
+        &self,
+        name: &str,
+        consistency: Consistency,
+        known: u64,
+    ) -> Result<Answer<Option<Lookup>>, Error> {
+        Ok(self.filter_lookup(self.unfiltered_lookup(Some(name), consistency, known).await?))
     }
 
     /// Returns whether a grant of the caller covers `name` in some ASCII case. Records no denial.
@@ -166,6 +177,26 @@ impl Registry {
             events
         });
         Ok(core.answer_at(revision, RecentChanges { records: self.readable(records), changes }))
+    }
+
+    async fn unfiltered_lookup(
+        &self,
+        name: Option<&str>,
+        consistency: Consistency,
+        known: u64,
+    ) -> Result<Answer<Option<Lookup>>, Error> {
+        self.require_name("list", name)?;
+        let core = self.begin_read("list", None, consistency, 0).await?;
+        Ok(core.read(|catalog| {
+            let revision = lookup_revision(catalog, name);
+            let records = || name.map_or_else(|| catalog.list(None), |name| catalog.list_named(name));
+            (revision != known).then(|| Lookup { revision, records: records() })
+        }))
+    }
+
+    fn filter_lookup(&self, Answer { header, value }: Answer<Option<Lookup>>) -> Answer<Option<Lookup>> {
+        let value = value.map(|lookup| Lookup { records: self.readable(lookup.records), ..lookup });
+        Answer { header, value }
     }
 
     async fn find(

@@ -220,7 +220,7 @@ pub fn checks(instance: Instance<'_>) -> Vec<Check<'_>> {
         Status::Draining => "draining",
         Status::Maintenance => instance.record().maintenance_reason().unwrap_or_default(),
     };
-    let (check_id, name) = (format!("_service_maintenance:{id}"), "Service Maintenance Mode");
+    let (check_id, name) = (format!("{}{id}", super::MAINTENANCE_CHECK_PREFIX), "Service Maintenance Mode");
     let maintenance = Check::new(instance, check_id.into(), name.into(), Health::Critical);
     checks.push(Check { notes, kind: "maintenance", ..maintenance });
     checks

@@ -36,6 +36,13 @@ pub fn virtual_hosts(spec: &Spec, secure: bool) -> &str {
     }
 }
 
+/// Returns the virtual host names that differ from the instance's service, in lower case.
+pub fn aliases(spec: &Spec) -> impl Iterator<Item = String> {
+    let names = [false, true].into_iter().flat_map(|secure| virtual_hosts(spec, secure).split(','));
+    let names = names.map(|name| name.trim().to_ascii_lowercase());
+    names.filter(|name| !name.is_empty() && name != spec.service.as_str())
+}
+
 /// Writes the fields of an instance. It adds none to Eureka's, because Java clients may reject unknown fields.
 pub fn write(out: &mut Writer, record: &Record, action: &str) {
     let (spec, changed_ms) = (&*record.spec, record.changed.at_ms);

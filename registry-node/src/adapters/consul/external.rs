@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{Router, body::Body, extract::State, response::Response, routing::put};
-use registry_catalog::{Check, Protocol, Record, Spec};
+use registry_catalog::{Check, CheckKind, Protocol, Record, Spec};
 use registry_core::registry::Consistency;
 use registry_formats::consul::{Instance, quote, registration};
 
@@ -49,6 +49,7 @@ async fn register(State(consul): State<Consul>, call: Call, body: Body) -> Resul
             continue;
         }
         let change = |stored: Option<&Spec>| {
+            refuse_agent_checks(stored, &checks)?;
             let spec = match (new, stored) {
                 (Some(new), Some(stored)) => &registration::keep_checks(new, stored, &limits)?,
                 (Some(spec), None) | (None, Some(spec)) => spec,
@@ -59,6 +60,18 @@ async fn register(State(consul): State<Consul>, call: Call, body: Body) -> Resul
         store::update(&call, &request.node, id, change).await?;
     }
     Ok(json(&true))
+}
+
+/// Fails if one of `checks` would replace a TTL, HTTP or TCP check, which would then never become critical.
+fn refuse_agent_checks(stored: Option<&Spec>, checks: &[Check]) -> Result<(), Failure> {
+    let mut replaced = checks.iter().filter_map(|check| stored?.check(&check.id));
+    match replaced.find(|old| !matches!(old.kind, CheckKind::Reported)) {
+        Some(old) => Err(Failure::bad_request(format!(
+            "the check {} is a TTL, HTTP or TCP check; change it through agent/check, or choose another CheckID",
+            quote(&old.id)
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Succeeds also if the node, the service or the check is unknown.

@@ -8,7 +8,7 @@ use registry_core::{
     consensus,
     registry::{Caller, Consistency, Error, Registry},
 };
-use registry_formats::eureka::{Target, dirty_timestamp, merge_metadata};
+use registry_formats::eureka::{Target, aliases, dirty_timestamp, merge_metadata};
 
 use super::Failure;
 
@@ -17,6 +17,10 @@ const ATTEMPTS_MAX: usize = 8;
 
 /// Registers an instance. A registration that is older than the stored one only renews the lease.
 pub async fn register(registry: &Registry, spec: Spec, caller: Caller) -> Result<(), Error> {
+    // Clients choose instances by virtual host name, so each name needs the same grant as a service.
+    for name in aliases(&spec) {
+        registry.require_register(&name)?;
+    }
     for _ in 0..ATTEMPTS_MAX {
         let stored = registry.get(spec.id.clone(), Consistency::Linearizable, 0).await?.value;
         if let Some(stored) = &stored
@@ -42,9 +46,11 @@ pub async fn write(
     target: Target,
     caller: Caller,
 ) -> Result<(), Failure> {
+    // An override outlasts the lease, so the calls that end it do not need a record.
     let record = find(registry, &id).await?;
     match target {
         Target::Heartbeat(timestamp) => {
+            let record = record.ok_or(Failure::NotFound)?;
             // A newer timestamp means that a registration was lost. The 404 makes the client send it again.
             let renewed = renew(registry, &record).await?;
             if !renewed || is_newer(timestamp, dirty_timestamp(&record.spec)) {
@@ -63,7 +69,9 @@ pub async fn write(
         Target::SetOverride(_) | Target::RemoveOverride => {
             registry.set_status(id, Status::Up, None, caller).await?;
         }
-        Target::Metadata(pairs) => update_metadata(registry, limits, record, pairs, caller).await?,
+        Target::Metadata(pairs) => {
+            update_metadata(registry, limits, record.ok_or(Failure::NotFound)?, pairs, caller).await?;
+        }
     }
     Ok(())
 }
@@ -74,23 +82,26 @@ async fn update_metadata(
     mut record: Arc<Record>,
     pairs: Vec<(String, String)>,
     caller: Caller,
-) -> Result<(), Error> {
+) -> Result<(), Failure> {
     for _ in 0..ATTEMPTS_MAX {
-        let spec = merge_metadata(&record.spec, pairs.clone(), &limits.spec())?;
+        let spec = merge_metadata(&record.spec, pairs.clone(), &limits.spec()).map_err(Error::from)?;
         match registry.register(spec, Some(record.mod_rev), caller.clone()).await {
-            Err(Error::Precondition { .. }) => record = find(registry, &record.spec.id).await?,
-            result => return result.map(drop),
+            Err(Error::Precondition { .. }) => {
+                record = find(registry, &record.spec.id).await?.ok_or(Failure::NotFound)?;
+            }
+            result => return Ok(result.map(drop)?),
         }
     }
-    Err(contended())
+    Err(contended().into())
 }
 
-async fn find(registry: &Registry, id: &InstanceId) -> Result<Arc<Record>, Error> {
+/// Returns the record, if there is one. Fails if it was registered through another API.
+async fn find(registry: &Registry, id: &InstanceId) -> Result<Option<Arc<Record>>, Failure> {
     let record = registry.get(id.clone(), Consistency::Linearizable, 0).await?.value;
     let is_eureka = |record: &Arc<Record>| {
         record.spec.foreign.as_ref().is_some_and(|foreign| foreign.protocol == Protocol::Eureka)
     };
-    record.filter(is_eureka).ok_or_else(|| Error::NotFound { id: id.to_string() })
+    if record.as_ref().is_none_or(is_eureka) { Ok(record) } else { Err(Failure::NotFound) }
 }
 
 /// Renews the lease, and returns whether there was one.

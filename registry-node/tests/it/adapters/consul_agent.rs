@@ -152,6 +152,9 @@ async fn life_cycle(adapters: &Adapters, host: &Host) {
     host.expect("GET agent/health/service/name/pay?format=text", Value::Null, 503, "maintenance").await;
     host.put("service/maintenance/pay/1:a?enable=false").await;
     assert_eq!(host.health("pay/1:a").await, 429);
+    host.put("service/maintenance/pay/1:a?enable=true").await;
+    host.put("check/deregister/_service_maintenance:pay/1:a").await;
+    assert_eq!(host.health("pay/1:a").await, 429);
 
     host.put("service/deregister/pay/1:a").await;
     host.put("service/deregister/pay/1:a").await;
@@ -161,22 +164,29 @@ async fn life_cycle(adapters: &Adapters, host: &Host) {
 }
 
 async fn each_address_is_an_agent(a: &Host, b: &Host) {
-    for id in ["web", "web-80"] {
+    for (id, address) in [("web", "web.test"), ("web-80", "web.test"), ("fixed", "")] {
         for host in [a, b] {
-            host.ok(REGISTER, json!({ "Name": "web", "ID": id, "Port": 80, "Check": { "TTL": "1h" } })).await;
+            let web =
+                json!({ "Name": "web", "ID": id, "Address": address, "Port": 80, "Check": { "TTL": "1h" } });
+            host.ok(REGISTER, web).await;
         }
         b.put(&format!("check/pass/service:{id}")).await;
         let expected =
             [format!("127.0.0.2 service:{id} critical"), format!("127.0.0.3 service:{id} passing")];
         assert_eq!(a.checks("web").await, expected);
-        // A default id never means another host's instance, even if that is the only one left.
-        b.put(&format!("service/deregister/{id}")).await;
-        b.put(&format!("service/deregister/{id}")).await;
+        let (deregister, third) =
+            (format!("PUT agent/service/deregister/{id}"), Host { number: 4, ..a.clone() });
+        third.expect(&deregister, Value::Null, 404, r#"on "127.0.0.2", "127.0.0.3""#).await;
+        // These ids never mean another host's instance, even if that is the only one left.
+        b.ok(&deregister, Value::Null).await;
+        b.expect(&deregister, Value::Null, 404, "catalog/deregister").await;
+        assert_eq!(b.status(&format!("PUT agent/check/deregister/service:{id}")).await, 404);
         assert_eq!(b.status(&format!("PUT agent/check/pass/service:{id}")).await, 404);
         assert_eq!(a.checks("web").await, expected[..1]);
         a.put(&format!("service/deregister/{id}")).await;
     }
-    a.ok(REGISTER, json!({ "Name": "web", "ID": "unique", "Check": { "TTL": "1h" } })).await;
+    a.ok(REGISTER, json!({ "Name": "web", "ID": "unique", "Address": "web.test", "Check": { "TTL": "1h" } }))
+        .await;
     assert_eq!(a.keys("agent/services").await, ["unique"]);
     assert!(a.keys("agent/services?filter=Service==db").await.is_empty());
     assert!(b.keys("agent/services").await.is_empty() && b.keys("agent/checks").await.is_empty());
@@ -199,10 +209,16 @@ async fn separate_checks(host: &Host) {
     host.expect(add, check("c8", "job"), 400, "at most 8").await;
     let other = json!({ "Name": "other", "Check": { "CheckID": "c0", "TTL": "1h" } });
     host.expect(REGISTER, other, 400, "belongs to the service \"job\"").await;
+    let reported =
+        json!({ "Node": "127.0.0.2", "Check": { "CheckID": "c0", "ServiceID": "job", "Status": "passing" } });
+    host.expect("PUT catalog/register", reported, 400, "is a TTL, HTTP or TCP check").await;
     host.put("check/deregister/c0").await;
     assert_eq!(host.keys("agent/checks").await, names[1..]);
     host.ok(&format!("{REGISTER}?replace-existing-checks=true"), json!({ "Name": "job" })).await;
     assert!(host.keys("agent/checks").await.is_empty());
+    host.ok(add, check("service:y", "job")).await;
+    let default_id = json!({ "Name": "y", "Check": { "TTL": "1h" } });
+    host.expect(REGISTER, default_id, 400, "belongs to the service \"job\"").await;
 }
 
 async fn external_services(host: &Host) {
@@ -219,14 +235,14 @@ async fn external_services(host: &Host) {
     host.ok(register, check("own", "two", "warning")).await;
     host.ok(register, service("two")).await;
     assert_eq!(host.checks("db").await, ["rds node passing", "rds node passing", "rds own warning"]);
-    host.put("service/deregister/two").await;
+    host.expect("PUT agent/service/deregister/two", Value::Null, 404, "rds").await;
     host.ok(deregister, json!({ "Node": "rds", "CheckID": "node" })).await;
     assert_eq!(host.checks("db").await, ["rds own warning"]);
     host.expect(deregister, json!({ "Node": "rds", "Datacenter": "far" }), 500, "No path to datacenter")
         .await;
-    host.ok(deregister, json!({ "Node": "rds", "ServiceID": "two" })).await;
+    host.ok(deregister, json!({ "Node": "RDS", "ServiceID": "two" })).await;
     assert_eq!(host.get("catalog/service/db").await.as_array().map(Vec::len), Some(1));
-    host.ok(deregister, json!({ "Node": "rds" })).await;
+    host.ok(deregister, json!({ "Node": "Rds" })).await;
     assert_eq!(host.get("catalog/service/db").await, json!([]));
 }
 

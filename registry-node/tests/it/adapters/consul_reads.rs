@@ -231,6 +231,15 @@ async fn a_token_sees_only_its_services() {
         assert!(reply.status == 403 && text(&reply).contains(message), "{path}: {reply:?}");
     }
 
+    // A grant that differs from the service in case alone is a denial, also after an empty list was cached.
+    let path = format!("health/service/orders?token={}", adapters.token("orders", &["read:orders"]).await);
+    assert_eq!(get(base, &path).await.json(), json!([]));
+    adapters.register("orders-1", instance("Orders", 83)).await;
+    for _ in 0..2 {
+        let reply = get(base, &path).await;
+        assert!(reply.status == 403 && text(&reply).contains("read:Orders"), "{reply:?}");
+    }
+
     // Revoking the token ends its blocking query.
     let path = format!("health/service/web?token={token}&");
     let query = block(&adapters, 0, &path, index(&get(base, &path).await)).await;

@@ -158,9 +158,20 @@ async fn an_instance_lives_in_the_shared_catalog() {
     let foreign_page = [("origin", "http://other.example")];
     assert_eq!(call(&client.base, "POST apps/API", &foreign_page, xml).await.status, 403);
 
-    assert_eq!(client.register("WEB", json!({ "leaseInfo": { "durationInSecs": 1 } })).await, 204);
-    until("the lease expires", async || client.status("GET apps/WEB").await == 404).await;
-    assert_eq!(client.list("apps/delta", "actionType").await.1["WEB/h1"], "DELETED");
+    // An override can be ended after the lease has expired.
+    let endings = [("WEB", "DELETE apps/WEB/h1/status"), ("JOB", "DELETE apps/JOB/h1")];
+    for (app, _) in endings {
+        assert_eq!(client.register(app, json!({})).await, 204);
+        assert_eq!(client.status(&format!("PUT apps/{app}/h1/status?value=OUT_OF_SERVICE")).await, 200);
+        assert_eq!(client.register(app, json!({ "leaseInfo": { "durationInSecs": 1 } })).await, 204);
+    }
+    for (app, ending) in endings {
+        until("the lease expires", async || client.status(&format!("GET apps/{app}")).await == 404).await;
+        assert_eq!(client.list("apps/delta", "actionType").await.1[format!("{app}/h1")], "DELETED");
+        assert_eq!(client.status(ending).await, 200, "{ending}");
+        assert_eq!(client.register(app, json!({})).await, 204);
+        assert_eq!(client.get(&format!("apps/{app}/h1"), "instance").await["status"], "UP");
+    }
 }
 
 #[tokio::test]
@@ -168,7 +179,7 @@ async fn grants_apply_to_every_call_and_to_cached_lists() {
     let adapters = Adapters::start_secured(1, &[]).await;
     let anonymous = Client::of(&adapters, 0);
     let root = anonymous.with_token(ROOT);
-    let web = anonymous.with_token(&adapters.token("web", &["register:web"]).await);
+    let web = anonymous.with_token(&adapters.token("web", &["register:web", "register:shop"]).await);
     let operator = anonymous.with_token(&adapters.token("operator", &["operate:web"]).await);
     let bearer = Some(format!("Bearer {}", adapters.token("reader", &["read"]).await));
     let reader = Client { authorization: bearer, ..Client::of(&adapters, 0) };
@@ -177,6 +188,10 @@ async fn grants_apply_to_every_call_and_to_cached_lists() {
     assert_eq!((challenge.status, challenge.header("www-authenticate")), (401, r#"Basic realm="registry""#));
     assert_eq!(anonymous.with_token("wrong").status("GET apps").await, 401);
     assert_eq!(web.register("WEB", json!({})).await, 204);
+    for field in ["vipAddress", "secureVipAddress"] {
+        assert_eq!(web.register("WEB", json!({ field: "web, Pay" })).await, 403, "{field}");
+        assert_eq!(web.register("WEB", json!({ field: "Web, SHOP" })).await, 204, "{field}");
+    }
     assert_eq!(web.register("PAY", json!({})).await, 403);
     assert_eq!(root.register("PAY", json!({})).await, 204);
 

@@ -2,6 +2,7 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use registry_catalog::{
     CheckKind, FEATURE_LEVEL, Grants, HEALTH_LEVEL,
     Health::{self, Critical, Passing, Warning},
@@ -200,6 +201,23 @@ async fn unchanged_registration_restarts_the_lease_and_the_removal_delay() {
     }
     sleep(DELAY + MARGIN).await;
     assert_eq!([health(leader, "leased"), health(leader, "a")], [None, None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn conditional_registration_fails_if_the_record_ends_before_its_timers_restart() {
+    let cluster = Cluster::start().await;
+    let (leader, _) = cluster.roles().await;
+    let (registry, revision) = (cluster.registry(leader), cluster.register(leader, with_ttl("a")).await);
+    let entries = leader.consensus.status().last_log_index;
+    let mut again = Box::pin(registry.register(with_ttl("a"), Some(revision), Caller::default()));
+    // Suspend the call between its commit and the restart of the timers.
+    while leader.consensus.status().last_log_index == entries {
+        assert!(again.as_mut().now_or_never().is_none());
+        sleep(MARGIN).await;
+    }
+    registry.deregister(id("a"), None, Caller::default()).await.expect("a quorum");
+    let result = again.await.map(drop);
+    assert!(matches!(result, Err(Error::Precondition { current: None })), "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,13 +50,13 @@ pub fn external(body: &[u8], limits: &SpecLimits) -> Result<External, Error> {
     let object = fields::parse(body)?;
     let fields = Fields::new(&object);
     let node = node_name(&fields)?;
-    let service = fields.object("Service")?.map(|service| external_service(&fields, &service, node, limits));
+    let service = fields.object("Service")?.map(|service| external_service(&fields, &service, &node, limits));
     let service = service.transpose()?;
     let checks = check::definitions(&fields)?.iter().map(reported).collect::<Result<Vec<_>, _>>()?;
     if service.is_none() && checks.is_empty() {
         return Err(fields.invalid("Service", "is missing; a node exists only while it has a service"));
     }
-    Ok(External { datacenter: fields.text("Datacenter")?.into(), node: node.into(), service, checks })
+    Ok(External { datacenter: fields.text("Datacenter")?.into(), node, service, checks })
 }
 
 /// Reads the body of `catalog/deregister`.
@@ -65,13 +65,14 @@ pub fn removal(body: &[u8]) -> Result<Removal, Error> {
     let fields = Fields::new(&object);
     Ok(Removal {
         datacenter: fields.text("Datacenter")?.into(),
-        node: node_name(&fields)?.into(),
+        node: node_name(&fields)?,
         service_id: fields.text("ServiceID")?.into(),
         check_id: fields.text("CheckID")?.into(),
     })
 }
 
-fn node_name<'a>(fields: &Fields<'a>) -> Result<&'a str, Error> {
+/// Returns the name in lower case, because Consul ignores the case of a node's name.
+fn node_name(fields: &Fields) -> Result<String, Error> {
     refuse_tenancy(fields)?;
     let name = fields.required("Node")?;
     check_name("Node", name)?;
@@ -79,7 +80,7 @@ fn node_name<'a>(fields: &Fields<'a>) -> Result<&'a str, Error> {
         true => {
             Err(fields.invalid("Node", format_args!("cannot contain {NODE_SEPARATOR}; choose another name")))
         }
-        false => Ok(name),
+        false => Ok(name.to_ascii_lowercase()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Finds the instance that a call means by a service id or a check id.
 //!
-//! Consul's ids are unique only within a node, so the caller's own instance comes first. Otherwise the call takes the only
-//! instance with that id in the catalog. That serves operators, and clients whose requests leave from several addresses.
+//! Consul's ids are unique only within a node, so the caller's own instance comes first. Otherwise the call may take the
+//! only instance with that id in the catalog. That serves operators, and clients whose requests leave from several addresses.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -10,6 +10,56 @@ use registry_core::registry::Consistency;
 use registry_formats::consul::{Instance, quote};
 
 use crate::adapters::consul::{call::Call, reply::Failure};
+
+/// Maximum number of nodes that an error message names.
+const NODES_NAMED_MAX: usize = 5;
+
+/// The readable instances that have an id, and the caller's node.
+pub struct Matches {
+    records: Vec<Arc<Record>>,
+    node: String,
+}
+
+impl Matches {
+    /// Returns the instance on the caller's node.
+    pub fn own(&self) -> Option<&Record> {
+        self.records.iter().map(|record| &**record).find(|record| Instance::of(record).node() == self.node)
+    }
+
+    /// Returns the instance that a read or a change of maintenance means.
+    pub fn for_operator(&self) -> Option<&Record> {
+        self.own().or_else(|| self.unique())
+    }
+
+    /// Returns the instance that a TTL report or a deregistration means. An instance without an `Address` is at its
+    /// node's address, so such a call from elsewhere comes from another replica with the same id.
+    pub fn for_owner(&self) -> Option<&Record> {
+        self.own().or_else(|| self.unique().filter(|record| !Instance::of(record).address().is_empty()))
+    }
+
+    /// Fails with the names of the nodes if any instance has the id. `kind` is `service` or `check`.
+    pub fn require_none(&self, kind: &str, id: &str) -> Result<(), Failure> {
+        if self.records.is_empty() {
+            return Ok(());
+        }
+        let named = self.records.iter().take(NODES_NAMED_MAX);
+        let mut nodes = named.map(|record| quote(Instance::of(record).node())).collect::<Vec<_>>().join(", ");
+        if self.records.len() > NODES_NAMED_MAX {
+            nodes = format!("{nodes} and {} more", self.records.len() - NODES_NAMED_MAX);
+        }
+        Err(Failure::not_found(format!(
+            "Unknown {kind} ID {} on the node {}. It is registered on {nodes}. Call from the address that registered \
+             it, or remove it with catalog/deregister and its Node",
+            quote(id),
+            self.node
+        )))
+    }
+
+    fn unique(&self) -> Option<&Record> {
+        let [record] = &self.records[..] else { return None };
+        is_shared(Instance::of(record)).then_some(&**record)
+    }
+}
 
 /// Returns the address that stands for the caller's agent.
 pub fn agent(call: &Call) -> Result<IpAddr, Failure> {
@@ -22,17 +72,22 @@ pub async fn own(call: &Call) -> Result<Vec<Arc<Record>>, Failure> {
     Ok(call.registry.list_node(Protocol::Consul, &node, Consistency::Linearizable).await?.value)
 }
 
-/// Returns the instance with the service id `id`.
-pub async fn service(call: &Call, id: &str) -> Result<Option<Arc<Record>>, Failure> {
+/// Returns the instances with the service id `id`.
+pub async fn services(call: &Call, id: &str) -> Result<Matches, Failure> {
     let records = call.registry.find_foreign(Protocol::Consul, id, Consistency::Linearizable).await?.value;
-    Ok(choose(records, &agent(call)?.to_string()))
+    Ok(Matches { records, node: agent(call)?.to_string() })
 }
 
-/// Returns the instance with the check `id`.
-pub async fn check(call: &Call, id: &str, consistency: Consistency) -> Result<Option<Arc<Record>>, Failure> {
+/// Returns the instance that a read or a change of maintenance means by the service id `id`.
+pub async fn service(call: &Call, id: &str) -> Result<Record, Failure> {
+    services(call, id).await?.for_operator().cloned().ok_or_else(|| unknown_service(id))
+}
+
+/// Returns the instances with the check `id`.
+pub async fn checks(call: &Call, id: &str, consistency: Consistency) -> Result<Matches, Failure> {
     let mut records = call.registry.find_check(id, consistency).await?.value;
     records.retain(|record| Instance::of(record).is_consul());
-    Ok(choose(records, &agent(call)?.to_string()))
+    Ok(Matches { records, node: agent(call)?.to_string() })
 }
 
 pub fn unknown_service(id: &str) -> Failure {
@@ -41,14 +96,6 @@ pub fn unknown_service(id: &str) -> Failure {
 
 pub fn unknown_check(id: &str) -> Failure {
     Failure::not_found(format!("Unknown check ID {}. Call from the address that registered it", quote(id)))
-}
-
-fn choose(mut records: Vec<Arc<Record>>, node: &str) -> Option<Arc<Record>> {
-    match records.iter().position(|record| Instance::of(record).node() == node) {
-        Some(own) => Some(records.swap_remove(own)),
-        None if records.len() == 1 => records.pop().filter(|record| is_shared(Instance::of(record))),
-        None => None,
-    }
 }
 
 /// Returns whether callers at other addresses may mean `instance` by its id. Every replica of a service has the same

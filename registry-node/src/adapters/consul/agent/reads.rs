@@ -100,7 +100,7 @@ pub async fn service(
     call: Call,
     Path(id): Path<String>,
 ) -> Result<Response, Failure> {
-    let record = find::service(&call, &id).await?.ok_or_else(|| find::unknown_service(&id))?;
+    let record = find::service(&call, &id).await?;
     Ok(json(&Service::agent(Instance::of(&record), &consul.settings.datacenter)))
 }
 
@@ -111,7 +111,7 @@ pub async fn health_by_id(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let record = find::service(&call, &id).await?.ok_or_else(|| find::unknown_service(&id))?;
+    let record = find::service(&call, &id).await?;
     let status = Aggregate::of(&record);
     let body = match wants_text(&call, &headers) {
         true => status.name().into_response(),

@@ -6,7 +6,7 @@ use axum::{
 };
 use registry_catalog::{Check, Health, Spec, Status, clip_output};
 use registry_core::registry::{Consistency, Error};
-use registry_formats::consul::{Instance, quote, registration};
+use registry_formats::consul::{Instance, MAINTENANCE_CHECK_PREFIX, quote, registration};
 
 use super::{find, store};
 use crate::adapters::{
@@ -32,14 +32,15 @@ pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> R
     store::update(&call, &foreign.node, &foreign.client_id, change).await
 }
 
-/// `agent/service/deregister/ID`. An unknown id succeeds.
+/// `agent/service/deregister/ID`. An id that no readable instance has succeeds.
 pub async fn deregister(call: Call, Path(id): Path<String>) -> Result<(), Failure> {
+    let matches = find::services(&call, &id).await?;
+    if let Some(record) = matches.for_owner() {
+        return store::remove(&call, Instance::of(record).node(), &id).await;
+    }
     // The search omits what the caller may not read. The write then reports the missing grant.
-    let node = match find::service(&call, &id).await? {
-        Some(record) => Instance::of(&record).node().to_owned(),
-        None => find::agent(&call)?.to_string(),
-    };
-    store::remove(&call, &node, &id).await
+    store::remove(&call, &find::agent(&call)?.to_string(), &id).await?;
+    matches.require_none("service", &id)
 }
 
 /// `agent/service/maintenance/ID`.
@@ -51,7 +52,7 @@ pub async fn maintenance(call: Call, Path(id): Path<String>) -> Result<(), Failu
         true => (Status::Maintenance, reason.unwrap_or(REASON_DEFAULT)),
         false => (Status::Up, reason.unwrap_or_default()),
     };
-    let record = find::service(&call, &id).await?.ok_or_else(|| find::unknown_service(&id))?;
+    let record = find::service(&call, &id).await?;
     let caller = store::caller(&call, clip_output(reason));
     match call.registry.set_status(record.spec.id.clone(), status, None, caller).await {
         Err(Error::NotFound { .. }) => Err(find::unknown_service(&id)),
@@ -75,15 +76,29 @@ pub async fn register_check(State(consul): State<Consul>, call: Call, body: Body
     store::update(&call, &node, &service, change).await
 }
 
-/// `agent/check/deregister/ID`. An unknown id succeeds.
+/// `agent/check/deregister/ID`. An id that no readable instance has succeeds.
 pub async fn deregister_check(
     State(consul): State<Consul>,
     call: Call,
     Path(id): Path<String>,
 ) -> Result<(), Failure> {
-    match find::check(&call, &id, Consistency::Linearizable).await? {
-        Some(record) => store::remove_check(&call, Instance::of(&record), &id, &consul.limits.spec()).await,
-        None => Ok(()),
+    let matches = find::checks(&call, &id, Consistency::Linearizable).await?;
+    match (matches.for_owner(), id.strip_prefix(MAINTENANCE_CHECK_PREFIX)) {
+        (Some(record), _) => {
+            store::remove_check(&call, Instance::of(record), &id, &consul.limits.spec()).await
+        }
+        (None, Some(service)) => end_maintenance(&call, service).await,
+        (None, None) => matches.require_none("check", &id),
+    }
+}
+
+/// Removes the check that stands for the maintenance of the service `id`.
+async fn end_maintenance(call: &Call, id: &str) -> Result<(), Failure> {
+    let matches = find::services(call, id).await?;
+    let Some(record) = matches.for_operator() else { return matches.require_none("service", id) };
+    match call.registry.set_status(record.spec.id.clone(), Status::Up, None, store::caller(call, "")).await {
+        Err(Error::NotFound { .. }) => Ok(()),
+        result => Ok(result.map(drop)?),
     }
 }
 
@@ -106,13 +121,11 @@ pub async fn update_check(
 /// Reports the status of a TTL check. This node's copy nearly always has the caller's check, which saves a round trip to
 /// the leader. If the copy lags, that must not lead to an error or to another node's check.
 async fn beat(call: &Call, id: &str, health: Health, output: &str) -> Result<(), Failure> {
-    let node = find::agent(call)?.to_string();
-    let record = match find::check(call, id, Consistency::Stale).await {
-        Ok(Some(record)) if Instance::of(&record).node() == node => record,
-        _ => {
-            find::check(call, id, Consistency::Linearizable).await?.ok_or_else(|| find::unknown_check(id))?
-        }
+    let matches = match find::checks(call, id, Consistency::Stale).await {
+        Ok(matches) if matches.own().is_some() => matches,
+        _ => find::checks(call, id, Consistency::Linearizable).await?,
     };
+    let record = matches.for_owner().ok_or_else(|| find::unknown_check(id))?;
     match call
         .registry
         .report_check(record.spec.id.clone(), id, health, output, store::caller(call, ""))
@@ -125,8 +138,7 @@ async fn beat(call: &Call, id: &str, health: Health, output: &str) -> Result<(),
 
 /// Fails if another service on `node` has the id of one of `checks`, because a report could then reach only one of them.
 async fn refuse_taken(call: &Call, node: &str, service: &str, checks: &[Check]) -> Result<(), Failure> {
-    let default_id = format!("service:{service}");
-    for check in checks.iter().filter(|check| check.id != default_id) {
+    for check in checks {
         let records = call.registry.find_check(&check.id, Consistency::Linearizable).await?.value;
         let mut holders = records.iter().map(|record| Instance::of(record));
         if let Some(holder) = holders.find(|one| one.is_consul() && one.node() == node && one.id() != service)
