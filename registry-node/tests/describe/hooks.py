@@ -30,9 +30,11 @@ RULES_BEYOND_SCHEMA = (
 )
 # The document gives the canonical form of a request. A node also accepts null, numbers as strings, enum values as
 # numbers, unknown fields, a form instead of an optional JSON body, and an absent list as an empty one.
+# Schemathesis describes these differently in its coverage and fuzzing phases.
 OTHER_SPELLINGS = re.compile(
-    "[Ii]ncorrect type|unexpected properties|invalid syntax|Missing required property: (instances|tokens)"
+    "[Ii]ncorrect type|unexpected properties|invalid syntax|violates `(type|additionalProperties)`"
 )
+ABSENT_LIST = re.compile("Missing required property: (instances|tokens)|in body - violates `required`")
 
 # Parameters that make a node wait for this many milliseconds, or until this revision exists.
 WAITS = ("wait_ms", "min_revision", "after_revision")
@@ -94,6 +96,8 @@ def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schem
         case "RejectedPositiveData":
             return not any(re.search(rule, response.json()["detail"]) for rule in RULES_BEYOND_SCHEMA)
         case "AcceptedNegativeData":
+            if "restore" in case.operation.path and ABSENT_LIST.search(failure.message):
+                return False
             return response.status_code != 412 and not OTHER_SPELLINGS.search(failure.message)
         case _:
             return True
