@@ -16,6 +16,7 @@ RULES_BEYOND_SCHEMA = (
     "the precondition does not hold",
     "^at_revision: .* the catalog is at revision",
     "^page_token: ",
+    "^seq: was used for another request",
     "^settings_revision: .* but the cluster is at",
     # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
     r"has \d+ bytes; at most",
