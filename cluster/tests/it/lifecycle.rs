@@ -282,10 +282,9 @@ fn failed_start_shows_the_log_and_stops_all_processes() {
     run(async {
         let shell = Shell::new("cannot_start");
         let text = shell.fails("--dir state up --host HOST --nodes 1 --strategy upside_down").await;
-        assert!(
-            text.contains("lb-1 exited") && text.contains("upside_down") && text.contains("lb-1.log"),
-            "{text}"
-        );
+        // Both balancers fail, and either may be the first.
+        let names = |name| text.contains(&format!("{name} exited")) && text.contains(&format!("{name}.log"));
+        assert!((names("lb-1") || names("lb-2")) && text.contains("upside_down"), "{text}");
         let state: serde_json::Value = serde_json::from_slice(
             &std::fs::read(shell.home.join("state/cluster.json")).expect("the state file exists"),
         )
