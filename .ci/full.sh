@@ -60,6 +60,16 @@ step "build of $released" build_released
 
 in_background simulation
 
+# The steps that depend on other programs come first, because they fail most often.
+step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
+step "benchmark smoke tests" benchmark_smoke_tests
+step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
+step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
+step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
+step "installation from a git URL" cluster/tests/install/from-git.sh
+step "packages" cluster/deploy/package --no-build "$logs/package"
+step "docs/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
@@ -68,13 +78,4 @@ step "securing a running cluster and rotating its CA" "$bin/jepsen" secure
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
-step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
-step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
-step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
-step "packages" cluster/deploy/package --no-build "$logs/package"
-step "docs/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
-step "benchmark smoke tests" benchmark_smoke_tests
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
-step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
-step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
-step "installation from a git URL" cluster/tests/install/from-git.sh
