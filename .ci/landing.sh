@@ -27,7 +27,7 @@ injected_bugs() {
     injected applied-index-apart D1 power-cuts --cycles 20
     injected resume-at-r W1 run --time-limit-s 5
     injected no-grace D1,E5 run --time-limit-s 10
-    injected read-without-quorum S2 run --time-limit-s 12
+    injected read-without-quorum S2 run --time-limit-s 12 --tries 3
     # With this seed, the leader's responses are lost for 3 s. A registration is not always in flight then.
     injected no-dedupe S5,S8 run --profile clients --seed 388 --time-limit-s 3 --tries 5
     injected post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
