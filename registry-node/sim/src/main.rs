@@ -97,7 +97,7 @@ fn main() -> ExitCode {
     if options.injected {
         return run_injected_bugs(named);
     }
-    if let Err(what) = check_determinism() {
+    if let Err(what) = net::check_duplication().and_then(|()| check_determinism()) {
         eprintln!("{what}");
         return ExitCode::FAILURE;
     }

@@ -34,6 +34,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The only bidirectional streaming call.
 const STREAMING_PATH: &str = "/raft.v1.Raft/Append";
+/// The only call that is not idempotent, and is therefore never duplicated. TCP delivers a request at most once, and a
+/// follower relies on that when it reports that a rejected proposal had no effect.
+const PROPOSE_PATH: &str = "/raft.v1.Raft/Propose";
 
 /// The network. Cheap to clone.
 #[derive(Clone)]
@@ -50,6 +53,8 @@ struct State {
     local: BTreeMap<(u64, u64), NetworkConditions>,
     sent: u64,
     lost: u64,
+    /// Unary requests and duplicates that have reached their destination.
+    arrived: u64,
 }
 
 #[derive(Clone)]
@@ -94,6 +99,7 @@ impl Net {
             local: BTreeMap::new(),
             sent: 0,
             lost: 0,
+            arrived: 0,
         })))
     }
 
@@ -183,6 +189,9 @@ impl Net {
         state.sent += 1;
         state.lost += u64::from(lost);
         state.trace.note(&[1, from, to, bytes as u64, first.map_or(0, |d| d.as_micros() as u64)], what);
+        if let Some(delay) = second {
+            state.trace.note(&[1, from, to, delay.as_micros() as u64], "duplicate drawn");
+        }
         (first, second)
     }
 
@@ -214,6 +223,7 @@ impl Net {
 
     /// Delivers a request and returns the response. Fails if the process is not running or exits meanwhile.
     async fn deliver(&self, to: u64, request: BufferedRequest) -> Result<BufferedResponse, WireError> {
+        self.state().arrived += 1;
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let service = port.service.clone();
         let work = async move {
@@ -401,6 +411,9 @@ impl Service<http::Request<Body>> for Connection {
             let path = request.uri().path().to_owned();
             let buffered = BufferedRequest::pack(request).await.ok_or_else(broken)?;
             let double = |delay| {
+                if path == PROPOSE_PATH {
+                    return;
+                }
                 let (net, buffered) = (net.clone(), buffered.clone());
                 drop(tokio::spawn(async move {
                     sleep(delay).await;
@@ -417,4 +430,23 @@ impl Service<http::Request<Body>> for Connection {
             }
         })
     }
+}
+
+/// Checks that a network that duplicates every message delivers a vote twice, but a proposal only once.
+pub fn check_duplication() -> Result<(), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("failed to build the runtime").block_on(async {
+        for (path, expected) in [("/raft.v1.Raft/Vote", 2), ("/raft.v1.Raft/Propose", 1)] {
+            let net = Net::new(fastrand::Rng::with_seed(1), Trace::new(false));
+            net.set_conditions(NetworkConditions { doubled: 1_000, ..NetworkConditions::FAIR });
+            let request = http::Request::post(path).body(Body::empty()).expect("the path is valid");
+            drop(net.dial(1)("http://node-2").oneshot(request).await);
+            sleep(SILENCE_TIMEOUT).await;
+            let arrived = net.state().arrived;
+            if arrived != expected {
+                return Err(format!("the network delivered {path} {arrived} times instead of {expected}"));
+            }
+        }
+        Ok(())
+    })
 }
