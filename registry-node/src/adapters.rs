@@ -4,6 +4,7 @@
 //! The wire formats are in [`registry_formats`]. A handler reaches the registry only through the caller's `Registry`
 //! from `Gate::authenticate`, so the grants of the native API apply.
 
+mod cache;
 pub mod consul;
 pub mod dns;
 pub mod eureka;

@@ -1,11 +1,10 @@
 //! Consul's HTTP API, on a listener of its own. `docs/consul-api.md` lists the endpoints.
 //!
-//! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from `cache`,
+//! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from a cache,
 //! `agent` and `external` serve registrations, and `servers` describes the registry itself. `unsupported` answers the
 //! rest. Errors are plain text, as in Consul.
 
 mod agent;
-mod cache;
 mod call;
 mod external;
 mod reads;
@@ -17,8 +16,7 @@ use std::{ops::Deref, sync::Arc};
 
 use axum::{Router, middleware};
 
-use self::cache::Cache;
-use super::Context;
+use super::{Context, cache::Cache};
 
 /// State shared by the handlers. It is a single pointer, because every blocking query holds a clone.
 #[derive(Clone)]
@@ -26,7 +24,7 @@ struct Consul(Arc<Shared>);
 
 struct Shared {
     context: Context,
-    cache: Cache<reads::Key>,
+    cache: Cache<reads::Key, Arc<reads::Bodies>>,
 }
 
 impl Deref for Consul {
@@ -39,7 +37,7 @@ impl Deref for Consul {
 
 /// Builds the router of the Consul port.
 pub fn router(context: Context) -> Router {
-    let consul = Consul(Arc::new(Shared { context, cache: Cache::new(cache::BYTES_MAX) }));
+    let consul = Consul(Arc::new(Shared { context, cache: reads::cache() }));
     Router::new()
         .merge(reads::routes())
         .merge(servers::routes())

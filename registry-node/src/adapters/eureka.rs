@@ -3,7 +3,6 @@
 //! Clients act on the status alone. 404 makes them register again, and 503 makes them keep their list and try the next
 //! server, so a node that cannot reach the leader never returns 404.
 
-mod cache;
 mod reads;
 mod writes;
 
@@ -21,21 +20,18 @@ use registry_core::{
 };
 use registry_formats::eureka::{BODY_BYTES_MAX, Call, Format, PathError, basic_token, read_registration};
 
-use self::{
-    cache::{Cache, List},
-    reads::Reader,
-};
+use self::reads::{List, ListCache, Reader};
 use super::{Context, Operation, Rejection, discard_body, peer, read_body, refuse_cross_origin};
 use crate::api::{self, Encoding};
 
 struct Eureka {
     context: Context,
-    cache: Cache,
+    cache: ListCache,
 }
 
 /// Builds the router of the Eureka port.
 pub fn router(context: Context) -> Router {
-    Router::new().fallback(handle).with_state(Arc::new(Eureka { context, cache: Cache::default() }))
+    Router::new().fallback(handle).with_state(Arc::new(Eureka { context, cache: reads::cache() }))
 }
 
 async fn handle(State(eureka): State<Arc<Eureka>>, mut request: Request) -> Response {

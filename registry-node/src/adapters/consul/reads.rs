@@ -21,21 +21,28 @@ use registry_formats::consul::{
     listing::{Endpoint, Listing},
     parse_status, quote,
 };
-use tokio::time::Instant;
+use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
     Consul,
-    cache::Entry,
     call::Call,
     reply::{Failure, read_headers},
 };
 use crate::{
-    adapters::Operation,
+    adapters::{
+        Operation,
+        cache::{Cache, CacheLimits},
+    },
     api::{self, Encoding},
 };
 
 /// Maximum number of records to filter on a worker thread. This many take a few milliseconds.
 const INLINE_FILTER_MAX: usize = 256;
+
+/// The cache holds the health responses of about 30,000 instances. One response may take half of it, so that it does not
+/// evict all others.
+const CACHE_LIMITS: CacheLimits =
+    CacheLimits { bytes_max: 32 << 20, entry_bytes_max: 16 << 20, age_max: Duration::MAX };
 
 /// The size that the cache counts for an entry, besides its bodies and the parameters in its key.
 const ENTRY_BYTES: usize = 1 << 10;
@@ -48,6 +55,17 @@ const KEY_BYTES_PER_URL_BYTE: usize = 16;
 pub(super) struct Key {
     listing: Arc<Listing>,
     visibility: Visibility,
+}
+
+/// The response to one read at one index.
+pub(super) struct Bodies {
+    plain: Bytes,
+    /// Set by the first request that accepts gzip. `None` if the body is too small to compress.
+    gzip: OnceCell<Option<Bytes>>,
+}
+
+pub(super) fn cache() -> Cache<Key, Arc<Bodies>> {
+    Cache::new(CACHE_LIMITS, |bodies| bodies.plain.len())
 }
 
 pub(super) fn routes() -> Router<Consul> {
@@ -119,19 +137,21 @@ async fn read(
     }
     let key = Key { listing, visibility: registry.visibility() };
     let key_bytes = ENTRY_BYTES + KEY_BYTES_PER_URL_BYTE * transfer.url_bytes;
-    let (header, entry, plain) = current(&consul, &registry, &key, key_bytes, consistency).await?;
+    let (header, index, bodies) = current(&consul, &registry, &key, key_bytes, consistency).await?;
     let gzip = match transfer.accepts_gzip {
-        true => entry.gzip.get_or_init(|| compress(&consul, &key, &entry, plain.clone())).await.clone(),
+        true => {
+            bodies.gzip.get_or_init(|| compress(&consul, &key, index, bodies.plain.clone())).await.clone()
+        }
         false => None,
     };
     let content = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    let head = (read_headers(entry.index, &header), content);
+    let head = (read_headers(index, &header), content);
     let mut response = match gzip {
         Some(gzip) => {
             let encoding = [(header::CONTENT_ENCODING, "gzip"), (header::VARY, "accept-encoding")];
             (head, encoding, api::in_chunks(Body::from(gzip))).into_response()
         }
-        None => (head, Body::from(plain)).into_response(),
+        None => (head, Body::from(bodies.plain.clone())).into_response(),
     };
     response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
     Ok(response)
@@ -148,7 +168,7 @@ pub(super) async fn until_shutdown<T>(consul: &Consul, wait: impl Future<Output 
     consul.stop.run_until_cancelled(wait).await.ok_or_else(stopping)
 }
 
-/// Returns the entry at the current index and its uncompressed body. The registry checks the grants and the consistency
+/// Returns the current index and the response at that index. The registry checks the grants and the consistency
 /// of every read, also when the body comes from the cache.
 async fn current(
     consul: &Consul,
@@ -156,24 +176,22 @@ async fn current(
     key: &Key,
     key_bytes: usize,
     consistency: Consistency,
-) -> Result<(Header, Arc<Entry>, Bytes), Error> {
+) -> Result<(Header, u64, Arc<Bodies>), Error> {
     let (cache, service) = (&consul.0.cache, key.listing.service());
-    let cached = cache.get(key).and_then(|entry| Some((entry.plain.get()?.clone(), entry)));
-    let Answer { header, value: lookup } = match cached {
-        Some((plain, entry)) => match registry.lookup_if_changed(service, consistency, entry.index).await? {
-            Answer { header, value: None } => return Ok((header, entry, plain)),
+    let Answer { header, value: lookup } = match cache.get(key) {
+        Some((index, bodies)) => match registry.lookup_if_changed(service, consistency, index).await? {
+            Answer { header, value: None } => return Ok((header, index, bodies)),
             Answer { header, value: Some(value) } => Answer { header, value },
         },
         None => registry.lookup(service, consistency).await?,
     };
-    let entry = cache.entry(key, key_bytes, lookup.revision);
-    let fill = || async {
+    let index = lookup.revision;
+    let encode = || async {
         let plain = encode(consul, registry, key.listing.clone(), lookup.records).await?;
-        cache.grow(key, &entry, plain.len());
-        Ok::<_, Error>(plain)
+        Ok(Arc::new(Bodies { plain, gzip: OnceCell::new() }))
     };
-    let plain = entry.plain.get_or_try_init(fill).await?.clone();
-    Ok((header, entry, plain))
+    let bodies = cache.get_or_encode(key, key_bytes, index, consul.limits.call_timeout, encode).await?;
+    Ok((header, index, bodies))
 }
 
 async fn encode(
@@ -194,11 +212,11 @@ async fn encode(
     }
 }
 
-/// Compresses a body for `entry`, unless it is too small.
-async fn compress(consul: &Consul, key: &Key, entry: &Arc<Entry>, plain: Bytes) -> Option<Bytes> {
+/// Compresses a body and adds it to the size of its cache entry, unless it is too small.
+async fn compress(consul: &Consul, key: &Key, index: u64, plain: Bytes) -> Option<Bytes> {
     let response = Encoding::Gzip.apply(Response::new(Body::from(plain))).await;
     response.headers().get(header::CONTENT_ENCODING)?;
     let gzip = body::to_bytes(response.into_body(), usize::MAX).await.expect("the body is in memory");
-    consul.0.cache.grow(key, entry, gzip.len());
+    consul.0.cache.grow(key, index, gzip.len());
     Some(Bytes::copy_from_slice(&gzip))
 }

@@ -1,19 +1,19 @@
 //! Keeps the encoded records of services and nodes until the catalog changes.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use registry_core::registry::{Consistency, Error, Registry, Visibility};
 use registry_formats::dns::{Nodes, Records, Selector, Zone};
 use tokio::time::Instant;
 
-use crate::adapters::Context;
+use crate::adapters::{
+    Context,
+    cache::{self, CacheLimits},
+};
 
-/// Maximum size of the cached records. The cache is emptied when it is reached.
-const BYTES_MAX: usize = 16 << 20;
+/// The limits of the cached records of services.
+const CACHE_LIMITS: CacheLimits =
+    CacheLimits { bytes_max: 16 << 20, entry_bytes_max: 16 << 20, age_max: Duration::MAX };
 /// Size counted for each entry besides its records, so that queries for unknown names also fill the cache.
 const ENTRY_BYTES: usize = 512;
 /// Minimum interval between two scans of the whole catalog for node names.
@@ -22,24 +22,25 @@ const NODES_INTERVAL: Duration = Duration::from_secs(1);
 const NODE_LISTS_MAX: usize = 16;
 
 /// Records by the grants of the client and by name.
-#[derive(Default)]
 pub struct Cache {
-    services: Mutex<Services>,
+    services: cache::Cache<(Visibility, Selector), Arc<Records>>,
     /// Held during a scan, so that concurrent queries share it.
     nodes: tokio::sync::Mutex<HashMap<Visibility, NodeList>>,
-}
-
-#[derive(Default)]
-struct Services {
-    /// Each entry has the revision of its lookup.
-    entries: HashMap<(Visibility, Selector), (u64, Arc<Records>)>,
-    bytes: usize,
 }
 
 struct NodeList {
     nodes: Nodes,
     revision: u64,
     checked_at: Instant,
+}
+
+impl Default for Cache {
+    fn default() -> Cache {
+        Cache {
+            services: cache::Cache::new(CACHE_LIMITS, |records: &Arc<Records>| records.bytes()),
+            nodes: Default::default(),
+        }
+    }
 }
 
 impl Cache {
@@ -53,14 +54,15 @@ impl Cache {
     ) -> Result<Arc<Records>, Error> {
         let key = (registry.visibility(), selector.clone());
         // No lookup has revision 0.
-        let (known, cached) = self.services().entries.get(&key).cloned().unwrap_or_default();
+        let (known, cached) = self.services.get(&key).unwrap_or_default();
         let changed = registry.lookup_readable(&selector.service, Consistency::Stale, known).await?;
         let Some(lookup) = changed.value else { return Ok(cached) };
         let (zone, tag) = (zone.clone(), selector.tag.clone());
         let encode = move |records: &[_]| Arc::new(Records::of_service(&zone, records, tag.as_deref()));
-        let records = context.encode(registry, &lookup.records, encode).await?;
-        self.services().insert(key, lookup.revision, records.clone());
-        Ok(records)
+        let encode = || context.encode(registry, &lookup.records, encode);
+        self.services
+            .get_or_encode(&key, ENTRY_BYTES, lookup.revision, context.limits.call_timeout, encode)
+            .await
     }
 
     /// Returns the record of a node, as of at most [`NODES_INTERVAL`] ago.
@@ -86,23 +88,5 @@ impl Cache {
         let list = lists.get_mut(&key).expect("a lookup has changed unless its list is cached");
         list.checked_at = Instant::now();
         Ok(list.nodes.records(name))
-    }
-
-    fn services(&self) -> MutexGuard<'_, Services> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Services {
-    fn insert(&mut self, key: (Visibility, Selector), revision: u64, records: Arc<Records>) {
-        let size = |records: &Records| ENTRY_BYTES + records.bytes();
-        if let Some((_, outdated)) = self.entries.remove(&key) {
-            self.bytes -= size(&outdated);
-        }
-        if self.bytes + size(&records) > BYTES_MAX {
-            *self = Services::default();
-        }
-        self.bytes += size(&records);
-        self.entries.insert(key, (revision, records));
     }
 }

@@ -10,18 +10,46 @@ use axum::{
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use registry_catalog::{InstanceId, Protocol, Record};
-use registry_core::registry::{Answer, Consistency, Error, Lookup, RecentChanges, Registry};
+use registry_core::registry::{Answer, Consistency, Error, Lookup, RecentChanges, Registry, Visibility};
 use registry_formats::eureka::{self, Format, client_id};
-use tokio::time::Instant;
 
-use super::{
-    Context, Failure,
-    cache::{Cache, Encoded, Key, List},
+use super::{Context, Failure};
+use crate::{
+    adapters::cache::{Cache, CacheLimits},
+    api,
 };
-use crate::api;
 
 /// How far back a delta reaches. This is Eureka's value: six of the clients' default intervals.
 const DELTA_WINDOW: Duration = Duration::from_secs(180);
+
+/// One list may fill the cache. An older delta would still be correct, but would repeat changes that have left its window.
+const CACHE_LIMITS: CacheLimits =
+    CacheLimits { bytes_max: 64 << 20, entry_bytes_max: 64 << 20, age_max: Duration::from_secs(30) };
+
+/// The size that the cache counts for an entry, besides its body.
+const ENTRY_BYTES: usize = 1 << 10;
+
+/// The encoded full list and delta. Every client polls one of them.
+pub type ListCache = Cache<Key, Bytes>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum List {
+    All,
+    Delta,
+}
+
+/// Everything that a list depends on, apart from the revision.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Key {
+    visibility: Visibility,
+    list: List,
+    format: Format,
+    gzip: bool,
+}
+
+pub fn cache() -> ListCache {
+    Cache::new(CACHE_LIMITS, Bytes::len)
+}
 
 /// The reads of one request.
 pub struct Reader<'a> {
@@ -32,27 +60,16 @@ pub struct Reader<'a> {
 
 impl Reader<'_> {
     /// Returns all applications or their delta, from the cache if the catalog has not changed.
-    pub async fn list(&self, cache: &Cache, list: List, gzip: bool) -> Result<Response, Failure> {
+    pub async fn list(&self, cache: &ListCache, list: List, gzip: bool) -> Result<Response, Failure> {
         let key = Key { visibility: self.registry.visibility(), list, format: self.format, gzip };
-        let cached = cache.get(&key, Instant::now());
-        let known = cached.as_ref().map_or(0, |cached| cached.revision);
+        // No lookup has revision 0.
+        let (known, mut body) = cache.get(&key).unwrap_or_default();
         let changed = self.registry.lookup_if_changed(None, Consistency::Linearizable, known).await?;
-        let body = match (changed.value, cached) {
-            (Some(lookup), _) => {
-                let _turn = cache.wait_for_turn(self.context.limits.call_timeout).await?;
-                // Another request may have encoded this revision or a later one in the meantime.
-                match cache.get(&key, Instant::now()).filter(|cached| cached.revision >= lookup.revision) {
-                    Some(cached) => cached.body,
-                    None => {
-                        let revision = lookup.revision;
-                        let body = self.encode(&key, changed.header.revision, lookup).await?;
-                        cache.insert(key, Encoded { revision, body: body.clone() }, Instant::now());
-                        body
-                    }
-                }
-            }
-            (None, cached) => cached.expect("a lookup's revision is never 0").body,
-        };
+        if let Some(lookup) = changed.value {
+            let (revision, wait_max) = (lookup.revision, self.context.limits.call_timeout);
+            let encode = || self.encode(&key, changed.header.revision, lookup);
+            body = cache.get_or_encode(&key, ENTRY_BYTES, revision, wait_max, encode).await?;
+        }
         if !gzip {
             return Ok(self.respond(body));
         }
@@ -125,6 +142,7 @@ impl Reader<'_> {
     }
 }
 
+/// Compresses in one step, unlike [`api::Encoding`], because a large list is encoded on a blocking thread.
 fn compress(body: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(body).and_then(|()| encoder.finish()).expect("writing to memory cannot fail")
