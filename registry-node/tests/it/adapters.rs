@@ -2,6 +2,7 @@
 
 mod backup;
 mod consul_agent;
+mod consul_critical;
 mod consul_reads;
 mod dns;
 mod eureka;

@@ -9,7 +9,7 @@ use super::{Adapters, call};
 const SECRET: &str = "header-secret";
 
 impl Adapters {
-    async fn snapshot_command(&self, args: &[&str]) {
+    pub(super) async fn snapshot_command(&self, args: &[&str]) {
         let line = [&["registryctl", "--endpoints", &self.nodes[0].rest, "snapshot"], args].concat();
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let code = flux::cli::run(line, &mut out, &mut err, CancellationToken::new()).await;
