@@ -6,7 +6,9 @@
 //! reliable than throughput.
 
 mod baselines;
+mod certificate;
 mod churn;
+mod figures;
 mod load;
 mod rounds;
 mod slow;
@@ -20,8 +22,10 @@ use tokio::time::Instant;
 
 use self::{
     baselines::{Proxy, Registry, Setup},
+    certificate::Certificate,
     churn::Services,
-    load::{Backend, GET, LARGE, Workload},
+    figures::{Comparison, Figures},
+    load::{Backend, GET, HUGE, LARGE, Workload},
     rounds::{Sample, Side},
 };
 use super::{
@@ -57,8 +61,14 @@ pub(crate) struct Args {
 enum Section {
     /// CPU time and throughput for several HTTP/1 workloads.
     Http1,
-    /// CPU time of HTTP/2 requests.
+    /// CPU time of 1 MiB responses without TLS.
+    Downloads,
+    /// CPU time of HTTP/2 requests to HTTP/1 backends.
     Http2,
+    /// CPU time of HTTP/2 requests over TLS to HTTP/1 backends.
+    Http2Tls,
+    /// CPU time of HTTP/2 requests to HTTP/2 backends, as for gRPC.
+    H2c,
     /// Latency at a fixed rate.
     Latency,
     /// Memory with idle connections.
@@ -77,7 +87,8 @@ impl Section {
     fn windows(self, proxies: u32) -> u32 {
         match self {
             Section::Http1 => workloads().len() as u32 * proxies,
-            Section::Http2 | Section::Latency => proxies,
+            Section::Downloads | Section::Http2 | Section::Http2Tls | Section::Latency => proxies,
+            Section::H2c => proxies.min(2),
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
             Section::Changes => 5,
@@ -100,20 +111,16 @@ fn workloads() -> [(Workload, Comparison); 5] {
     ]
 }
 
-fn at_most(must: f64, goal: f64) -> Bound {
+const fn at_most(must: f64, goal: f64) -> Bound {
     Bound::AtMost { must, goal }
 }
 
-/// The baseline that the balancer's result is divided by, and the bound on the ratio.
-#[derive(Clone, Copy, Debug)]
-enum Comparison {
-    /// Compare with each baseline separately.
-    Each { haproxy: Bound, nginx: Bound },
-    /// Compare with the better of the two baselines.
-    Better(Bound),
-    /// Compare with HAProxy only.
-    Haproxy(Bound),
-}
+const DOWNLOADS: Workload =
+    Workload { what: "GET 1 MiB, 16 connections", connections: 16, response_bytes: HUGE, ..GET };
+
+/// The bounds on the CPU time for HTTP/2 clients and HTTP/1 backends, with and without TLS.
+const HTTP2_TO_HTTP1: Comparison =
+    Comparison::Each { haproxy: at_most(1.15, 0.9), nginx: at_most(0.95, 0.95) };
 
 /// The HTTP/2 workload, with at least as many concurrent requests as the 64-connection HTTP/1 workloads.
 const HTTP2: Workload = Workload {
@@ -141,62 +148,6 @@ struct Run<'a> {
     note: fn(&str),
     report: Report,
     begun: Instant,
-}
-
-/// The measurements of each proxy, by round.
-struct Figures<'a> {
-    section: &'static str,
-    what: String,
-    unit: &'static str,
-    /// The balancer comes first.
-    proxies: &'a [Proxy],
-    rounds: Vec<Vec<f64>>,
-}
-
-impl Figures<'_> {
-    /// Returns the ratios to the baselines, or the absolute result if no baseline is installed.
-    fn lines(&self, comparison: Comparison) -> Vec<Line> {
-        let versus = |name, bound| self.versus(name, &[name], bound);
-        let lines = match comparison {
-            Comparison::Each { haproxy, nginx } => [versus("haproxy", haproxy), versus("nginx", nginx)],
-            Comparison::Better(bound) => {
-                [self.versus("the better baseline", &["haproxy", "nginx"], bound), None]
-            }
-            Comparison::Haproxy(bound) => [versus("haproxy", bound), None],
-        };
-        let mut lines: Vec<Line> = lines.into_iter().flatten().collect();
-        if lines.is_empty() {
-            let ours = self.rounds.iter().map(|round| round[0]).collect();
-            lines
-                .push(Line::info(self.section, self.what.clone(), ours, self.unit).with_detail(self.shown()));
-        }
-        lines
-    }
-
-    /// Returns the ratio to the best of the baselines `names`, labelled `called`, or `None` if none of them is
-    /// installed.
-    fn versus(&self, called: &str, names: &[&str], bound: Bound) -> Option<Line> {
-        let better: fn(f64, f64) -> f64 = match bound {
-            Bound::AtLeast { .. } => f64::max,
-            Bound::AtMost { .. } => f64::min,
-        };
-        let ratio = |round: &Vec<f64>| {
-            let theirs = self.proxies.iter().zip(round).filter(|(proxy, _)| names.contains(&proxy.name));
-            Some(round[0] / theirs.map(|(_, figure)| *figure).reduce(better)?)
-        };
-        let ratios = self.rounds.iter().map(ratio).collect::<Option<Vec<f64>>>()?;
-        let line = Line::info(self.section, format!("{}: vs {called}", self.what), ratios, "x");
-        Some(line.with_bound(bound).with_detail(self.shown()))
-    }
-
-    /// Formats the median of each proxy.
-    fn shown(&self) -> String {
-        let each = self.proxies.iter().enumerate().map(|(nth, proxy)| {
-            let figures: Vec<f64> = self.rounds.iter().map(|round| round[nth]).collect();
-            format!("{} {}", proxy.name, with_unit(median(&figures), self.unit))
-        });
-        each.collect::<Vec<_>>().join(", ")
-    }
 }
 
 /// Runs the benchmark. `note` receives progress messages.
@@ -242,6 +193,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         ),
         "haproxy and nginx only add X-Forwarded-For; the balancer has request ids, metrics and outlier detection enabled"
             .into(),
+        "for 1 MiB responses, haproxy splices and nginx has a 256 KiB buffer and no temporary files".into(),
         "proxies, backends and load generator share the machine; CPU time covers only the proxy".into(),
     ]);
     run.report.seconds = run.begun.elapsed().as_secs_f64();
@@ -259,30 +211,20 @@ impl<'a> Run<'a> {
     async fn measure(&mut self, dir: &Path, found: &[Baseline]) -> Result<()> {
         let backends = [Backend::start().await?, Backend::start().await?, Backend::start().await?];
         let addresses = backends.each_ref().map(|backend| backend.address);
-        let (ours, _) = Box::pin(Proxy::ours(dir, Setup::Bare, &addresses)).await?;
-        let has = if machine::uses_io_uring(ours.pid) { "uses" } else { "cannot use" };
+        let proxies = Proxy::all(dir, Setup::Bare, &addresses, found).await?;
+        let has = if machine::uses_io_uring(proxies[0].pid) { "uses" } else { "cannot use" };
         self.report.method.push(format!("the balancer {has} io_uring here"));
-        let mut proxies = vec![ours];
-        for baseline in found.iter().filter(|baseline| baseline.version.is_some()) {
-            proxies.push(match baseline.name {
-                "haproxy" => Proxy::haproxy(dir, &addresses).await?,
-                _ => Proxy::nginx(dir, &addresses).await?,
-            });
-        }
         for section in self.sections() {
             match section {
                 Section::Http1 => {
                     for (work, comparison) in workloads() {
                         self.compare(&proxies, &work, comparison).await?;
-                        self.progress(work.what);
                     }
                 }
-                Section::Http2 => {
-                    let comparison =
-                        Comparison::Each { haproxy: at_most(1.15, 1.0), nginx: at_most(0.95, 0.95) };
-                    self.compare(&proxies, &HTTP2, comparison).await?;
-                    self.progress(HTTP2.what);
-                }
+                Section::Downloads => self.downloads(dir, &addresses, found).await?,
+                Section::Http2 => self.compare(&proxies, &HTTP2, HTTP2_TO_HTTP1).await?,
+                Section::Http2Tls => self.http2_tls(dir, &addresses, found).await?,
+                Section::H2c => self.h2c(dir, found).await?,
                 Section::Latency => self.latency(&proxies).await?,
                 Section::Memory => self.memory(&proxies).await?,
                 Section::Full => self.full(dir, &addresses, &proxies[0]).await?,
@@ -290,10 +232,31 @@ impl<'a> Run<'a> {
                 Section::Slow => self.with_slow_clients(dir, &addresses, &proxies[0]).await?,
             }
         }
-        for proxy in proxies {
-            proxy.shutdown().await?;
-        }
-        Ok(())
+        shut_down(proxies).await
+    }
+
+    async fn downloads(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
+        let proxies = Proxy::all(dir, Setup::Downloads, addresses, found).await?;
+        self.compare(&proxies, &DOWNLOADS, Comparison::Nginx(at_most(0.8, 0.6))).await?;
+        shut_down(proxies).await
+    }
+
+    async fn http2_tls(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
+        let certificate = Certificate::issue(&dir.join("certificate"))?;
+        let proxies = Proxy::all(dir, Setup::Tls(&certificate), addresses, found).await?;
+        let work = Workload { what: "HTTP/2 GET 1 KiB with TLS", ..HTTP2 };
+        self.compare(&proxies, &work, HTTP2_TO_HTTP1).await?;
+        shut_down(proxies).await
+    }
+
+    async fn h2c(&mut self, dir: &Path, found: &[Baseline]) -> Result<()> {
+        let backends =
+            [Backend::start_http2().await?, Backend::start_http2().await?, Backend::start_http2().await?];
+        let addresses = backends.each_ref().map(|backend| backend.address);
+        let proxies = Proxy::all(dir, Setup::H2c, &addresses, found).await?;
+        let work = Workload { what: "HTTP/2 GET 1 KiB to HTTP/2 backends", ..HTTP2 };
+        self.compare(&proxies, &work, Comparison::Haproxy(at_most(1.15, 1.0))).await?;
+        shut_down(proxies).await
     }
 
     /// Compares the CPU time per request with routes and an access log to that of the default configuration.
@@ -374,6 +337,7 @@ impl<'a> Run<'a> {
             let comparison = Comparison::Better(Bound::AtLeast { must, goal: must });
             self.report.lines.extend(figures(RATES, "/s", Sample::rate).lines(comparison));
         }
+        self.progress(work.what);
         Ok(())
     }
 
@@ -442,6 +406,13 @@ impl<'a> Run<'a> {
     fn progress(&self, what: &str) {
         (self.note)(&format!("{:5.1} s  {what}", self.begun.elapsed().as_secs_f64()));
     }
+}
+
+async fn shut_down(proxies: Vec<Proxy>) -> Result<()> {
+    for proxy in proxies {
+        proxy.shutdown().await?;
+    }
+    Ok(())
 }
 
 /// Returns one `figure` of one `side` for each round.

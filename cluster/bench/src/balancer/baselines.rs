@@ -1,18 +1,19 @@
 //! Starts the proxies under test: the balancer, and Debian's HAProxy and nginx as baselines.
 //!
-//! Each has two worker threads, keep-alive connections to three backends, no access log and its default buffer sizes.
-//! The baselines only add `X-Forwarded-For`. The balancer also adds a request id and all `X-Forwarded-*` headers,
-//! updates its metrics and runs outlier detection.
+//! Each has two worker threads, keep-alive connections to three backends, no access log and, except in
+//! [`Setup::Downloads`], its default buffer sizes. The baselines only add `X-Forwarded-For`. The balancer also adds a
+//! request id and all `X-Forwarded-*` headers, updates its metrics and runs outlier detection.
 
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail};
-use cluster::{Cluster, Kind, Options, Ports};
+use cluster::{Cluster, Kind, Options, Ports, ProcessSpec};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -22,7 +23,10 @@ use proto::registry::v1::registry_client::RegistryClient;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::load::{self, Callers, Workload};
+use super::{
+    certificate::Certificate,
+    load::{self, Callers, Workload},
+};
 use crate::{
     external::spawn,
     machine,
@@ -37,6 +41,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CONNECTIONS_MAX: usize = 9_500;
 /// A lease TTL that is longer than any run.
 const TTL_MS: u32 = 3_600_000;
+/// nginx's directives for large responses. By default it reads 32 KiB at a time and may write to a temporary file.
+const NGINX_DOWNLOADS: &str = "proxy_buffering off; proxy_buffer_size 256k; proxy_buffers 4 256k;";
 
 /// Returns the version in the first line that `program flag` prints, or `None` if the program is not installed.
 fn version(program: &str, flag: &str) -> Option<String> {
@@ -66,16 +72,24 @@ pub(super) fn detect() -> Vec<Baseline> {
 #[derive(Clone, Debug)]
 pub(super) struct Registry(RegistryClient<tonic::transport::Channel>);
 
-/// Launches a single-node registry and the given number of balancers.
+/// Launches a single-node registry and the given number of balancers, after `adjust` has seen each process.
 async fn launch(
     dir: PathBuf,
     balancers: usize,
-    balancer_args: Vec<String>,
+    adjust: impl FnMut(&mut ProcessSpec) -> Result<()>,
 ) -> Result<(Box<Cluster>, Registry)> {
-    let (dir, ports) = (Some(dir), Ports::Free);
-    let options =
-        Options { nodes: 1, balancers, backends: 0, dir, ports, balancer_args, ..Options::default() };
-    let cluster = Box::new(Box::pin(Cluster::launch(options)).await?);
+    let options = Options {
+        nodes: 1,
+        balancers,
+        backends: 0,
+        dir: Some(dir.clone()),
+        ports: Ports::Free,
+        ..Options::default()
+    };
+    let mut specs = Cluster::plan(&options, &dir)?;
+    specs.iter_mut().try_for_each(adjust)?;
+    let cluster = Box::new(Box::pin(Cluster::launch_specs(options, specs)).await?);
+    cluster.wait_ready().await?;
     let grpc = cluster.specs()?.into_iter().find_map(|spec| match spec.kind {
         Kind::Node { grpc, .. } => Some(grpc),
         _ => None,
@@ -87,7 +101,7 @@ async fn launch(
 impl Registry {
     /// Launches a registry without balancers. It runs until the returned cluster is dropped.
     pub async fn standalone(dir: &Path) -> Result<(Box<Cluster>, Registry)> {
-        launch(dir.join("unfollowed"), 0, Vec::new()).await
+        launch(dir.join("unfollowed"), 0, |_| Ok(())).await
     }
 
     /// Registers an instance.
@@ -120,13 +134,15 @@ pub(super) struct Proxy {
     pub address: SocketAddr,
     /// The address for HTTP/2.
     http2: SocketAddr,
+    /// Present if that address uses TLS.
+    tls: Option<Arc<flux_tls::Client>>,
     pub pid: i32,
     process: Process,
 }
 
-/// The configuration of the balancer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Setup {
+/// The configuration of a proxy. The baselines use `Bare`, `Downloads`, `H2c` and `Tls`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Setup<'a> {
     /// The defaults: one pool, metrics, retries and outlier detection.
     Bare,
     /// The defaults, for the balancer that the slow clients connect to.
@@ -135,12 +151,46 @@ pub(super) enum Setup {
     Full,
     /// A route to one service among many.
     ManyServices,
+    /// The defaults for the balancer. HAProxy splices responses, and nginx has [`NGINX_DOWNLOADS`].
+    Downloads,
+    /// HTTP/2 to the backends.
+    H2c,
+    /// TLS for HTTP/2 clients.
+    Tls(&'a Certificate),
 }
 
-impl Setup {
-    fn config(self, dir: &Path) -> Option<String> {
+impl Setup<'_> {
+    /// Creates and returns the directory of the proxy `name` with this setup.
+    fn dir(self, parent: &Path, name: &str) -> Result<PathBuf> {
+        let setup = match self {
+            Setup::Bare => "bare",
+            Setup::SlowClients => "slow-clients",
+            Setup::Full => "full",
+            Setup::ManyServices => "many-services",
+            Setup::Downloads => "downloads",
+            Setup::H2c => "h2c",
+            Setup::Tls(_) => "tls",
+        };
+        let dir = parent.join(format!("{name}-{setup}"));
+        std::fs::create_dir_all(&dir)?;
+        Ok(dir)
+    }
+
+    fn tls_client(self) -> Option<Arc<flux_tls::Client>> {
+        if let Setup::Tls(certificate) = self { Some(certificate.client.clone()) } else { None }
+    }
+
+    /// Returns the balancer's configuration file. Only `Tls` uses the addresses.
+    fn config(self, dir: &Path, plain: &str, tls: SocketAddr) -> Option<String> {
         match self {
-            Setup::Bare | Setup::SlowClients => None,
+            Setup::H2c => Some("protocols: {bench: h2c}\n".to_owned()),
+            Setup::Tls(Certificate { files, .. }) => Some(format!(
+                "listeners:\n- {{address: '{plain}'}}\n\
+                 - {{address: '{tls}', tls: {{certificates: [{{cert: '{}', key: '{}'}}]}}}}\n",
+                files.cert.display(),
+                files.key.display()
+            )),
+            Setup::Bare | Setup::SlowClients | Setup::Downloads => None,
             Setup::Full => {
                 let elsewhere: String = (0..20)
                     .map(|n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n"))
@@ -183,16 +233,25 @@ impl Drop for KillOnDrop {
 
 impl Proxy {
     /// Starts the balancer and a single-node registry in which the backends are registered.
-    pub async fn ours(dir: &Path, setup: Setup, backends: &[SocketAddr]) -> Result<(Proxy, Registry)> {
-        let dir = dir.join(format!("{setup:?}").to_lowercase());
-        std::fs::create_dir_all(&dir)?;
-        let mut balancer_args = vec!["--workers".to_owned(), "2".to_owned()];
-        if let Some(config) = setup.config(&dir) {
-            let file = dir.join("balancer.yaml");
-            std::fs::write(&file, config)?;
-            balancer_args.extend(["--config".to_owned(), file.display().to_string()]);
-        }
-        let (cluster, registry) = launch(dir.join("cluster"), 1, balancer_args).await?;
+    pub async fn ours(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<(Proxy, Registry)> {
+        let (dir, tls) = (setup.dir(dir, "balancer")?, setup.tls_client());
+        let tls_address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        let adjust = |spec: &mut ProcessSpec| {
+            let Kind::Balancer { http, .. } = &spec.kind else { return Ok(()) };
+            if let Some(config) = setup.config(&dir, http.trim_start_matches("http://"), tls_address) {
+                let file = dir.join("balancer.yaml");
+                std::fs::write(&file, config)?;
+                spec.set_flag("--config", &file.display().to_string());
+            }
+            if tls.is_some() {
+                // These flags cannot be combined with `listeners`.
+                spec.unset_flag("--host");
+                spec.unset_flag("--port");
+            }
+            spec.set_flag("--workers", "2");
+            Ok(())
+        };
+        let (cluster, registry) = launch(dir.join("cluster"), 1, adjust).await?;
         let mut running = cluster.specs()?.into_iter().zip(cluster.running()?);
         let balancer = running.find_map(|(spec, (_, running))| match spec.kind {
             Kind::Balancer { http, .. } => Some((http, running?.pid)),
@@ -203,40 +262,77 @@ impl Proxy {
             registry.register("bench", &format!("bench-{nth}"), *backend).await?;
         }
         let address = http.trim_start_matches("http://").parse().context("invalid balancer address")?;
-        let proxy = Proxy { name: "balancer", address, http2: address, pid, process: Process::Ours(cluster) };
+        let http2 = if tls.is_some() { tls_address } else { address };
+        let proxy = Proxy { name: "balancer", address, http2, tls, pid, process: Process::Ours(cluster) };
         Ok((proxy.ready(backends.len()).await?, registry))
     }
 
-    /// Starts HAProxy.
-    pub async fn haproxy(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
+    /// Starts the balancer and then each installed baseline that supports `setup`.
+    pub async fn all(
+        dir: &Path,
+        setup: Setup<'_>,
+        backends: &[SocketAddr],
+        found: &[Baseline],
+    ) -> Result<Vec<Proxy>> {
+        let mut proxies = vec![Box::pin(Proxy::ours(dir, setup, backends)).await?.0];
+        for baseline in found.iter().filter(|baseline| baseline.version.is_some()) {
+            match (baseline.name, setup) {
+                ("haproxy", _) => proxies.push(Proxy::haproxy(dir, setup, backends).await?),
+                // nginx uses HTTP/2 only for gRPC backends.
+                (_, Setup::H2c) => {}
+                _ => proxies.push(Proxy::nginx(dir, setup, backends).await?),
+            }
+        }
+        Ok(proxies)
+    }
+
+    async fn haproxy(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<Proxy> {
         let name = "haproxy";
+        let dir = setup.dir(dir, name)?;
+        let upstream = if matches!(setup, Setup::H2c) { " proto h2" } else { "" };
+        let (pipes, splice) = match setup {
+            // The default of `maxconn / 4` pipes would exceed the open file limit. A connection needs at most one.
+            Setup::Downloads => ("    maxpipes 64\n", "    option splice-response\n"),
+            _ => ("", ""),
+        };
+        let downstream = match setup {
+            Setup::Tls(certificate) => format!("ssl crt {} alpn h2", certificate.bundle.display()),
+            _ => "proto h2".to_owned(),
+        };
         let (port, http2) = (free_port()?, free_port()?);
         let servers: String = backends
             .iter()
             .enumerate()
-            .map(|(n, b)| format!("    server s{n} {b} pool-max-conn 256\n"))
+            .map(|(n, b)| format!("    server s{n} {b} pool-max-conn 256{upstream}\n"))
             .collect();
         let config = format!(
-            "global\n    nbthread 2\n    maxconn {CONNECTIONS_MAX}\n\
+            "global\n    nbthread 2\n    maxconn {CONNECTIONS_MAX}\n{pipes}\
              defaults\n    mode http\n    option http-keep-alive\n    http-reuse always\n    option forwardfor\n\
              \x20   timeout connect 2s\n    timeout client 60s\n    timeout server 60s\n\
-             frontend f\n    bind 127.0.0.1:{port}\n    bind 127.0.0.1:{http2} proto h2\n    default_backend b\n\
-             backend b\n    balance roundrobin\n{servers}",
+             frontend f\n    bind 127.0.0.1:{port}\n    bind 127.0.0.1:{http2} {downstream}\n    default_backend b\n\
+             backend b\n    balance roundrobin\n{splice}{servers}",
         );
         let file = dir.join(name).with_extension("cfg");
         std::fs::write(&file, config)?;
         let log = dir.join(name).with_extension("log");
         let args = vec!["-db".into(), "-f".into(), file.display().to_string()];
-        Self::theirs(name, [port, http2], spawn("haproxy", args, &log)?, backends.len())
+        Self::theirs(name, setup, [port, http2], spawn("haproxy", args, &log)?, backends.len())
             .await
             .with_context(|| last_log_line(&log))
     }
 
-    /// Starts nginx.
-    pub async fn nginx(dir: &Path, backends: &[SocketAddr]) -> Result<Proxy> {
+    async fn nginx(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<Proxy> {
         let name = "nginx";
         let (port, http2) = (free_port()?, free_port()?);
-        let dir = dir.join(name);
+        let dir = setup.dir(dir, name)?;
+        let (ssl, directives) = match setup {
+            Setup::Tls(Certificate { files, .. }) => {
+                let (cert, key) = (files.cert.display(), files.key.display());
+                (" ssl", format!("ssl_protocols TLSv1.3; ssl_certificate {cert}; ssl_certificate_key {key};"))
+            }
+            Setup::Downloads => ("", NGINX_DOWNLOADS.to_owned()),
+            _ => ("", String::new()),
+        };
         std::fs::create_dir_all(dir.join("tmp"))?;
         let servers: String = backends.iter().map(|b| format!("        server {b};\n")).collect();
         let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -249,7 +345,8 @@ impl Proxy {
              http {{\n    access_log off;\n    keepalive_requests 1000000000;\n    tcp_nodelay on;\n{temporary}\
              \x20   upstream b {{\n{servers}        keepalive 256;\n        keepalive_requests 1000000000;\n    }}\n\
              \x20   server {{\n        listen 127.0.0.1:{port} backlog=4096 reuseport;\n\
-             \x20       listen 127.0.0.1:{http2} http2 backlog=4096 reuseport;\n        http2_max_requests 1000000000;\n\
+             \x20       listen 127.0.0.1:{http2}{ssl} http2 backlog=4096 reuseport;\n\
+             \x20       {directives}\n        http2_max_requests 1000000000;\n\
              \x20       location / {{\n            proxy_pass http://b;\n            proxy_http_version 1.1;\n\
              \x20           proxy_set_header Connection \"\";\n            proxy_set_header Host $host;\n\
              \x20           proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;\n        }}\n    }}\n}}\n",
@@ -259,15 +356,22 @@ impl Proxy {
         std::fs::write(&file, config)?;
         let log = dir.join("log");
         let args = vec!["-c".into(), file.display().to_string(), "-p".into(), dir.display().to_string()];
-        Self::theirs(name, [port, http2], spawn("nginx", args, &log)?, backends.len())
+        Self::theirs(name, setup, [port, http2], spawn("nginx", args, &log)?, backends.len())
             .await
             .with_context(|| last_log_line(&log))
     }
 
-    async fn theirs(name: &'static str, ports: [u16; 2], child: Child, backends: usize) -> Result<Proxy> {
+    async fn theirs(
+        name: &'static str,
+        setup: Setup<'_>,
+        ports: [u16; 2],
+        child: Child,
+        backends: usize,
+    ) -> Result<Proxy> {
         let pid = i32::try_from(child.id()).context("invalid process id")?;
         let [address, http2] = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        Proxy { name, address, http2, pid, process: Process::Theirs(KillOnDrop(child)) }.ready(backends).await
+        let (tls, process) = (setup.tls_client(), Process::Theirs(KillOnDrop(child)));
+        Proxy { name, address, http2, tls, pid, process }.ready(backends).await
     }
 
     /// Waits until the proxy has served as many requests as there are backends.
@@ -288,7 +392,11 @@ impl Proxy {
 
     /// Returns clients that send `work` to this proxy.
     pub fn callers(&self, work: &Workload) -> Callers {
-        Callers::new(if work.http2_streams.is_some() { self.http2 } else { self.address }, work)
+        Callers::new(
+            if work.http2_streams.is_some() { self.http2 } else { self.address },
+            self.tls.clone(),
+            work,
+        )
     }
 
     /// Opens `count` idle connections, each of which has served one request.

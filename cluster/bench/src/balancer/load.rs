@@ -1,11 +1,11 @@
 //! The HTTP load generator and the backends. Both are minimal, because they share the CPUs with the proxies.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::try_join_all;
-use http_body_util::{BodyExt as _, Empty};
-use hyper::body::Bytes;
+use http_body_util::{BodyExt as _, Empty, Full};
+use hyper::{body::Bytes, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -13,6 +13,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
+use tokio_util::either::Either;
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,6 +22,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SMALL: usize = 1 << 10;
 /// The size of a large body in bytes.
 pub(super) const LARGE: usize = 64 << 10;
+/// The size of a download in bytes.
+pub(super) const HUGE: usize = 1 << 20;
+
+/// The path of each body size. The last also serves all other paths, such as those of health checks.
+const PATHS: [(&str, usize); 3] = [("/huge", HUGE), ("/large", LARGE), ("/small", SMALL)];
 
 /// The requests to send and the connections to send them on.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +53,7 @@ pub(super) const GET: Workload = Workload {
 
 impl Workload {
     fn request(&self) -> Vec<u8> {
-        let path = if self.response_bytes == LARGE { "/large" } else { "/small" };
+        let path = PATHS.iter().find(|(_, len)| *len == self.response_bytes).map_or("/", |(path, _)| path);
         let close = if self.closes { "connection: close\r\n" } else { "" };
         match self.posts {
             false => format!("GET {path} HTTP/1.1\r\nhost: bench\r\n{close}\r\n").into_bytes(),
@@ -89,10 +95,12 @@ impl Caller {
         stream.write_all(&self.request).await?;
         let (mut have, mut want) = (0, usize::MAX);
         while have < want {
-            if have == self.bytes.len() {
-                bail!("the response exceeds {have} bytes");
+            // The body is not kept.
+            let at = if want == usize::MAX { have } else { 0 };
+            if at == self.bytes.len() {
+                bail!("the response head exceeds {have} bytes");
             }
-            let n = stream.read(&mut self.bytes[have..]).await?;
+            let n = stream.read(&mut self.bytes[at..]).await?;
             if n == 0 {
                 bail!("the connection closed before the response was complete");
             }
@@ -130,6 +138,8 @@ type Sender = hyper::client::conn::http2::SendRequest<Empty<Bytes>>;
 /// The clients of one workload. Their connections are reused across calls.
 pub(super) struct Callers {
     address: SocketAddr,
+    /// If set, HTTP/2 connections use TLS.
+    tls: Option<Arc<flux_tls::Client>>,
     work: Workload,
     idle: Vec<Caller>,
     senders: Vec<Sender>,
@@ -137,8 +147,8 @@ pub(super) struct Callers {
 
 impl Callers {
     /// Creates the clients without connecting them.
-    pub fn new(address: SocketAddr, work: &Workload) -> Callers {
-        Callers { address, work: *work, idle: Vec::new(), senders: Vec::new() }
+    pub fn new(address: SocketAddr, tls: Option<Arc<flux_tls::Client>>, work: &Workload) -> Callers {
+        Callers { address, tls, work: *work, idle: Vec::new(), senders: Vec::new() }
     }
 
     /// Sends requests in a closed loop for `window`, at least one per HTTP/1 client. Returns the number of requests,
@@ -161,13 +171,14 @@ impl Callers {
 
     async fn closed_loop_http2(&mut self, streams: usize, window: Duration) -> Result<u64> {
         while self.senders.len() < self.work.connections {
-            self.senders.push(connect_http2(self.address).await?);
+            self.senders.push(connect_http2(self.address, self.tls.as_deref()).await?);
         }
         let end = Instant::now() + window;
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let uri: http::Uri = format!("{scheme}://{}/small", self.address).parse()?;
         let task_for = |sender: &Sender| {
             try_join_all(
-                (0..streams)
-                    .map(|_| stream_loop(sender.clone(), self.address, self.work.response_bytes, end)),
+                (0..streams).map(|_| stream_loop(sender.clone(), uri.clone(), self.work.response_bytes, end)),
             )
         };
         let tasks = self.senders.iter().map(task_for).collect();
@@ -216,25 +227,24 @@ impl Callers {
     }
 }
 
-/// Opens an HTTP/2 connection with prior knowledge. It closes when its last sender is dropped.
-async fn connect_http2(address: SocketAddr) -> Result<Sender> {
+/// Opens an HTTP/2 connection, over TLS or with prior knowledge. It closes when its last sender is dropped.
+async fn connect_http2(address: SocketAddr, tls: Option<&flux_tls::Client>) -> Result<Sender> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
+    let stream = match tls {
+        Some(tls) => Either::Left(tls.connect(&address.ip().to_string(), stream).await?),
+        None => Either::Right(stream),
+    };
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
     let (sender, connection) = handshake.await.context("the HTTP/2 handshake failed")?;
     tokio::spawn(connection);
     Ok(sender)
 }
 
-async fn stream_loop(
-    mut sender: Sender,
-    address: SocketAddr,
-    response_bytes: usize,
-    end: Instant,
-) -> Result<u64> {
+async fn stream_loop(mut sender: Sender, uri: http::Uri, response_bytes: usize, end: Instant) -> Result<u64> {
     let mut completed = 0;
     while Instant::now() < end {
-        let request = hyper::Request::get(format!("http://{address}/small")).body(Empty::new())?;
+        let request = hyper::Request::get(uri.clone()).body(Empty::new())?;
         sender.ready().await?;
         let response = sender.send_request(request).await?;
         if response.status() != hyper::StatusCode::OK {
@@ -261,7 +271,7 @@ async fn gather<T: 'static>(mut callers: JoinSet<Result<T>>, what: &str, window:
     tokio::time::timeout(window + TIMEOUT, all).await.with_context(|| format!("{what}: timed out"))?
 }
 
-/// An in-process backend that responds with a small or a large body. It stops accepting connections when dropped.
+/// An in-process backend that responds with a body of a fixed size. It stops accepting connections when dropped.
 #[derive(Debug)]
 pub(super) struct Backend {
     pub address: SocketAddr,
@@ -269,9 +279,8 @@ pub(super) struct Backend {
 }
 
 impl Backend {
+    /// Starts an HTTP/1 backend that serves all [`PATHS`].
     pub async fn start() -> Result<Backend> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?;
         let response = |len: usize| {
             format!(
                 "HTTP/1.1 200 OK\r\ncontent-length: {len}\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n{}",
@@ -279,11 +288,36 @@ impl Backend {
             )
             .into_bytes()
         };
-        let (small, large): (&'static [u8], &'static [u8]) = (response(SMALL).leak(), response(LARGE).leak());
+        let responses = PATHS.map(|(_, len)| &*response(len).leak());
+        Self::listen(move |stream| serve(stream, responses)).await
+    }
+
+    /// Starts an HTTP/2 backend without TLS that serves only the small body.
+    pub async fn start_http2() -> Result<Backend> {
+        Self::listen(|stream| async move {
+            let respond = service_fn(|_| async {
+                Ok::<_, Infallible>(hyper::Response::new(Full::new(Bytes::from_static(&[b'x'; SMALL]))))
+            });
+            // A proxy may close the connection at any time.
+            drop(
+                http2::Builder::new(TokioExecutor::new())
+                    .serve_connection(TokioIo::new(stream), respond)
+                    .await,
+            );
+        })
+        .await
+    }
+
+    async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> Result<Backend>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?;
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 drop(stream.set_nodelay(true));
-                tokio::spawn(serve(stream, small, large));
+                tokio::spawn(serve(stream));
             }
         });
         Ok(Backend { address, task: task.abort_handle() })
@@ -297,7 +331,7 @@ impl Drop for Backend {
 }
 
 /// Serves one connection. Assumes that requests are not pipelined and that POST bodies have [`SMALL`] bytes.
-async fn serve(mut stream: TcpStream, small: &'static [u8], large: &'static [u8]) {
+async fn serve(mut stream: TcpStream, responses: [&'static [u8]; PATHS.len()]) {
     let mut bytes = vec![0; 8 << 10];
     let mut have = 0;
     while let Ok(n @ 1..) = stream.read(&mut bytes[have..]).await {
@@ -307,7 +341,9 @@ async fn serve(mut stream: TcpStream, small: &'static [u8], large: &'static [u8]
         if have < head + 4 + body {
             continue;
         }
-        let response = if bytes[..head].windows(6).any(|w| w == b"/large") { large } else { small };
+        let target = bytes[..head].split(|byte| *byte == b' ').nth(1).unwrap_or_default();
+        let nth = PATHS.iter().position(|(path, _)| target.ends_with(path.as_bytes()));
+        let response = responses[nth.unwrap_or(PATHS.len() - 1)];
         have = 0;
         if stream.write_all(response).await.is_err() {
             return;
