@@ -4,7 +4,8 @@
 //! retry hints. `grpc`, `rest` and `legacy` parse a request, call one method of the caller's `Registry` and write the response.
 //! `pipeline` does the same for a stream of calls, and `watch` streams changes. `health` and `scrape` serve probes and
 //! metrics. `observe` is the middleware around every request, `serve` runs connections, `overload` rejects excess
-//! connections and streams, and `slow_consumer` disconnects clients that stop reading.
+//! connections and streams, and `slow_consumer` disconnects clients that stop reading. `serve` passes each request to a
+//! `handler`, and sends HTTP/2 responses through a `write_buffer`.
 //!
 //! `input` reads the fields of a REST request, `url` and `suspicious` check a registration, and `paging` splits lists.
 //! `observe` applies `origin` to each request, and `warnings`, `event_source` and `compression` to its response.
@@ -22,6 +23,7 @@ mod deploys;
 mod discovery;
 mod event_source;
 mod grpc;
+mod handler;
 mod health;
 mod input;
 mod legacy;
@@ -47,6 +49,7 @@ mod ui;
 mod url;
 mod warnings;
 mod watch;
+mod write_buffer;
 
 use std::{ops::Deref, sync::Arc};
 
@@ -58,6 +61,7 @@ use axum::{
     response::Response,
 };
 pub use compression::Encoding;
+pub use handler::Handler;
 pub use origin::check as check_origin;
 pub use overload::REJECTIONS_MAX;
 use registry_catalog::Record;
@@ -106,6 +110,11 @@ impl Deref for Api {
 }
 
 impl Api {
+    fn new(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Api {
+        let refusals = overload::Refusals::new(metrics.clone());
+        Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals }))
+    }
+
     /// Encodes a list response. A large list is encoded on a blocking thread so that it does not delay other tasks.
     async fn encoded<T: Send + 'static>(
         &self,
@@ -120,10 +129,18 @@ impl Api {
     }
 }
 
+/// Builds the handler for the client ports. It is the [`router`], with a shorter path for the most frequent gRPC calls.
+pub fn handler(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Handler {
+    let api = Api::new(gate, metrics, limits);
+    grpc::with_direct_calls(api.clone(), routes(api).into())
+}
+
 /// Builds the router for the client ports. The path distinguishes REST from gRPC.
 pub fn router(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
-    let refusals = overload::Refusals::new(metrics.clone());
-    let api = Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals }));
+    routes(Api::new(gate, metrics, limits))
+}
+
+fn routes(api: Api) -> Router {
     Router::new()
         .merge(rest::routes())
         .merge(legacy::routes())

@@ -2,8 +2,8 @@
 
 use std::pin::Pin;
 
-use axum::{Router, extract, routing::post};
-use futures_util::{Stream, StreamExt, stream};
+use axum::{Router, body::Body, extract, http::Method, routing::post};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use proto::registry::{
     v1 as pb,
     v1::{
@@ -15,10 +15,10 @@ use proto::registry::{
 use registry_catalog::InstanceId;
 use registry_core::registry::{Error, Member};
 use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding::Gzip};
-use tower::util::MapRequest;
+use tower::{ServiceExt as _, util::MapRequest};
 
 use super::{
-    Api, auth, convert, legacy, paging, pipeline,
+    Api, Handler, auth, convert, legacy, observe, paging, pipeline,
     request::{Connection, default_by, within},
     rest, watch,
 };
@@ -29,8 +29,7 @@ type Reply<T> = Result<Response<T>, Status>;
 /// `Pipeline`.
 pub fn routes(api: &Api) -> Router<Api> {
     let bytes_max = api.limits.message_bytes_max;
-    let registry =
-        RegistryServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
+    let registry = registry_server(api);
     let admin = AdminServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
     let catalog =
         CatalogServer::new(api.clone()).max_decoding_message_size(bytes_max).accept_compressed(Gzip);
@@ -43,6 +42,32 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route_service("/registry.v1.Catalog/{*call}", MapRequest::new(catalog, timed))
         .route_service("/registry.v1.Admin/{*call}", MapRequest::new(admin, timed))
         .route_service("/serviceregistry.ServiceRegistry/{*call}", MapRequest::new(legacy::grpc(api), timed))
+}
+
+/// Serves the calls that every instance makes without the router, and passes other requests to `router`. The calls go
+/// through the same middleware and service either way.
+pub fn with_direct_calls(api: Api, router: Handler) -> Handler {
+    let server = registry_server(&api);
+    Handler::new(move |request| {
+        let path = request.uri().path();
+        let name = path.strip_prefix("/registry.v1.Registry/").filter(|_| request.method() == Method::POST);
+        if !matches!(name, Some("Register" | "Heartbeat" | "Deregister" | "SetStatus")) {
+            return router.call(request);
+        }
+        let (call, server, limit) = (observe::grpc_operation(path), server.clone(), api.limits.body_timeout);
+        let serve = move |request: extract::Request| {
+            server
+                .oneshot(request.map(|body| within(limit, body)))
+                .map(|Ok(response)| response.map(Body::new))
+        };
+        observe::run(api.clone(), call, request, serve).boxed()
+    })
+}
+
+fn registry_server(api: &Api) -> RegistryServer<Api> {
+    RegistryServer::new(api.clone())
+        .max_decoding_message_size(api.limits.message_bytes_max)
+        .accept_compressed(Gzip)
 }
 
 #[tonic::async_trait]

@@ -29,11 +29,21 @@ use super::{
     slow_consumer, tokens, warnings,
 };
 
-/// Runs a request. A panic fails only that request, even if others share its connection.
-pub async fn observe(State(api): State<Api>, mut request: Request, next: Next) -> Response {
+/// The middleware of the router.
+pub async fn observe(State(api): State<Api>, request: Request, next: Next) -> Response {
+    run(api, operation(&request), request, |request| next.run(request)).await
+}
+
+/// Runs a request with the operation and protocol labels `call`. A panic fails only that request, even if others share
+/// its connection.
+pub async fn run<F: Future<Output = Response>>(
+    api: Api,
+    call: Option<(&'static str, &'static str)>,
+    mut request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let begun = Instant::now();
     let grpc = is_grpc(request.headers());
-    let call = operation(&request);
     let streams = call.is_some_and(|(name, _)| {
         matches!(name, "pipeline" | "watch" | "health_watch") || deploys::waits(name)
     });
@@ -57,7 +67,7 @@ pub async fn observe(State(api): State<Api>, mut request: Request, next: Next) -
             api.refusals.note(Limit::Streams, max);
             return overload::refuse(grpc, Limit::Streams, max);
         };
-        let response = encoding.apply(warnings::report(next.run(request)).await).await;
+        let response = encoding.apply(warnings::report(next(request)).await).await;
         let response = if is_long(call) { response.map(slow_consumer::in_chunks) } else { response };
         if let Some(permit) = permit { overload::hold_permit(permit, response) } else { response }
     });
@@ -127,7 +137,8 @@ fn operation(request: &Request) -> Option<(&'static str, &'static str)> {
     Some((operation, "rest"))
 }
 
-fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
+/// Returns the labels of the gRPC call at `path`.
+pub fn grpc_operation(path: &str) -> Option<(&'static str, &'static str)> {
     if path == "/grpc.health.v1.Health/Watch" {
         return Some(("health_watch", "grpc"));
     }

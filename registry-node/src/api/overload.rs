@@ -22,11 +22,10 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use registry_core::{consensus, metrics::Metrics, registry::Error};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
-use tower::ServiceExt as _;
 use tracing::warn;
 
 use super::{
-    convert,
+    Handler, convert,
     event_source::Reconnect,
     health,
     reply::Problem,
@@ -116,15 +115,15 @@ pub fn refuse(grpc: bool, limit: Limit, max: usize) -> Response {
     }
 }
 
-/// Builds the router for an excess connection, which serves one request and closes. Probes and scrapes are passed to
-/// `router`. Any other request receives the connection limit error.
-pub fn too_many_connections(max: usize, router: Router) -> Router {
-    Router::new().fallback(async move |request: Request| {
+/// Builds the handler for an excess connection, which serves one request and closes. Probes and scrapes are passed to
+/// `handler`. Any other request receives the connection limit error.
+pub fn too_many_connections(max: usize, handler: Handler) -> Handler {
+    let router: Router = Router::new().fallback(async move |request: Request| {
         if let Some(connection) = Connection::of(request.extensions()) {
             connection.stop.cancel();
         }
         if health::is_probe_path(request.uri().path()) {
-            let mut response = router.oneshot(request).await.unwrap_or_else(|never| match never {});
+            let mut response = handler.call(request).await;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             return response;
         }
@@ -136,7 +135,8 @@ pub fn too_many_connections(max: usize, router: Router) -> Router {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
-    })
+    });
+    router.into()
 }
 
 /// Wraps a response so that it holds its stream permit until the body has been sent.

@@ -6,25 +6,24 @@
 
 use std::{
     convert::Infallible,
-    future::{self, poll_fn},
-    io,
+    future, io,
     net::SocketAddr,
     pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::Poll,
+    task::{Context, Poll},
     time::Duration,
 };
 
 use axum::{
-    Router,
     body::Body,
     extract::Request,
     http::{HeaderValue, Version, header},
     response::Response,
 };
+use futures_util::future::BoxFuture;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -42,15 +41,15 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tower::ServiceExt;
 use tracing::{debug, warn};
 
 use super::{
-    observe,
+    Handler, observe,
     overload::{self, Limit, REJECTION_TIMEOUT, REJECTIONS_MAX, Refusals},
     reply::Problem,
     request::{Connection, discard, is_grpc},
     slow_consumer::{StreamExecutor, run_until_stalled},
+    write_buffer,
 };
 
 /// Idle timeout of an HTTP/1.1 connection. It exceeds the 90 s after which common clients close idle connections. A
@@ -76,11 +75,11 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(5);
 /// The limits of a port, and its TLS configuration if it has one.
 type Settings = (Arc<Limits>, Option<Arc<Tls>>);
 
-/// Serves `router` on `listener` until `stop` is cancelled. Each connection runs as a task of `tracker` and ends within
+/// Serves `handler` on `listener` until `stop` is cancelled. Each connection runs as a task of `tracker` and ends within
 /// the grace period. Connections over the limit receive an error and are counted in `metrics`.
 pub async fn serve(
     listener: TcpListener,
-    router: Router,
+    handler: Handler,
     settings: Settings,
     metrics: Arc<Metrics>,
     stop: CancellationToken,
@@ -89,10 +88,10 @@ pub async fn serve(
     let max = settings.0.connections_max;
     let (permits, rejection_permits) =
         (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
-    let (full, refusals) = (overload::too_many_connections(max, router.clone()), Refusals::new(metrics));
+    let (full, refusals) = (overload::too_many_connections(max, handler.clone()), Refusals::new(metrics));
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
         if let Ok(permit) = permits.clone().try_acquire_owned() {
-            let serve_client = serve_client(stream, peer, router.clone(), settings.clone(), stop.clone());
+            let serve_client = serve_client(stream, peer, handler.clone(), settings.clone(), stop.clone());
             tracker.spawn(async move {
                 serve_client.await;
                 drop(permit);
@@ -138,7 +137,7 @@ fn is_connection_error(error: &io::Error) -> bool {
 async fn serve_client(
     stream: TcpStream,
     peer: SocketAddr,
-    router: Router,
+    handler: Handler,
     (limits, tls): Settings,
     stop: CancellationToken,
 ) {
@@ -159,7 +158,8 @@ async fn serve_client(
         return Box::pin(refuse_plain_text(stream, &limits)).await;
     }
     // Pings detect a dead HTTP/2 client. An HTTP/1.1 client must send a request within the timeout.
-    let has_request = AtomicBool::new(stream.is_http2());
+    let is_http2 = stream.is_http2();
+    let has_request = AtomicBool::new(is_http2);
     let streams = Arc::new(Semaphore::new(limits.streams_per_connection_max as usize));
     let service = service_fn(|mut request: hyper::Request<Incoming>| {
         has_request.store(true, Ordering::Relaxed);
@@ -169,27 +169,39 @@ async fn serve_client(
             streams: streams.clone(),
             tls,
         });
-        // Boxed so that its memory is freed once the response headers are ready, not when a long stream ends.
-        let answer = Box::pin(router.clone().oneshot(request.map(Body::new)));
-        async move { Ok::<Response, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
+        ResponseFuture(handler.call(request.map(Body::new)))
     });
     let http = builder(&limits);
+    let (stream, flusher) = write_buffer::wrap(stream, is_http2);
     // An HTTP/1.1 response is polled by the connection task. Each HTTP/2 stream has its own task and stall check.
     let serving = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(serving);
     let ended = tokio::select! {
-        ended = coalesce_writes(run_until_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
-            Some(ended) => ended,
-            None => return debug!(%peer, "closed a connection: the client stopped reading"),
+        ended = flusher.drive(run_until_stalled(limits.stall_timeout, connection.as_mut())) => match ended {
+            Ok(Some(ended)) => ended,
+            Ok(None) => return debug!(%peer, "closed a connection: the client stopped reading"),
+            Err(error) => Err(error.into()),
         },
         () = first_request_timeout(&has_request, limits.head_timeout) => return,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
-            timeout(GRACE, connection).await.unwrap_or(Ok(()))
+            let Ok(ended) = timeout(GRACE, flusher.drive(connection)).await else { return };
+            ended.unwrap_or_else(|error| Err(error.into()))
         }
     };
     if let Err(error) = ended {
         debug!(%peer, error, "a connection ended with an error");
+    }
+}
+
+/// The future of hyper's service. With an async block instead, the compiler cannot prove that a connection is `Send`.
+struct ResponseFuture(BoxFuture<'static, Response>);
+
+impl Future for ResponseFuture {
+    type Output = Result<Response, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.as_mut().poll(cx).map(Ok)
     }
 }
 
@@ -208,21 +220,6 @@ async fn refuse_plain_text(stream: DetectedConnection, limits: &Limits) {
     });
     let http = builder(limits);
     let _ = timeout(REJECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
-}
-
-/// Yields once before each poll of `connection`. Responses that become ready together, such as those of one log entry,
-/// are then sent in one write instead of one write each.
-async fn coalesce_writes<F: Future + Unpin>(mut connection: F) -> F::Output {
-    let mut yielded = false;
-    poll_fn(|cx| {
-        yielded = !yielded;
-        if yielded {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Pin::new(&mut connection).poll(cx)
-    })
-    .await
 }
 
 /// Completes after `wait` if no request has arrived by then. Otherwise it never completes.

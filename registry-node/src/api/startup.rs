@@ -3,20 +3,19 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::{
-    Router,
     body::Body,
     extract::Request,
     http::{StatusCode, Version},
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use registry_core::{
     consensus::{self, PeerServer},
     registry::Error,
 };
-use tower::ServiceExt as _;
 
 use super::{
-    convert,
+    Handler, convert,
     event_source::Reconnect,
     reply::Problem,
     request::{discard, is_grpc},
@@ -29,7 +28,7 @@ pub struct Startup(Arc<Stages>);
 #[derive(Default)]
 struct Stages {
     peers: OnceLock<PeerServer>,
-    api: OnceLock<Router>,
+    api: OnceLock<Handler>,
 }
 
 impl Startup {
@@ -39,20 +38,20 @@ impl Startup {
     }
 
     /// Passes all later requests to `api`, including those on open connections.
-    pub fn finish(&self, api: Router) {
+    pub fn finish(&self, api: Handler) {
         self.0.api.get_or_init(|| api);
     }
 
-    /// Returns the router for the client ports.
-    pub fn router(&self) -> Router {
+    /// Returns the handler for the client ports.
+    pub fn handler(&self) -> Handler {
         let startup = self.clone();
-        Router::new().fallback(async move |request: Request| match startup.0.api.get() {
-            Some(api) => api.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
-            None => startup.respond(request).await,
+        Handler::new(move |request| match startup.0.api.get() {
+            Some(api) => api.call(request),
+            None => startup.clone().respond(request).boxed(),
         })
     }
 
-    async fn respond(&self, request: Request) -> Response {
+    async fn respond(self, request: Request) -> Response {
         let opening = || "opening and verifying the data directory".to_owned();
         let why = self.0.peers.get().map_or_else(opening, PeerServer::startup_phase);
         let error = Error::from(consensus::Error::NotReady { why });

@@ -41,17 +41,17 @@ impl Listeners {
     ) -> anyhow::Result<Listeners> {
         let (startup, tasks, context) = (api::Startup::default(), TaskTracker::new(), Arc::default());
         let mut ports =
-            vec![("REST", config.rest, startup.router()), ("gRPC", config.grpc, startup.router())];
+            vec![("REST", config.rest, startup.handler()), ("gRPC", config.grpc, startup.handler())];
         for (what, address, adapter) in [
             ("Consul's API", settings.consul, HttpAdapter::Consul),
             ("Eureka's API", settings.eureka, HttpAdapter::Eureka),
         ] {
-            let router = || adapter.router(Arc::clone(&context), limits.clone());
-            ports.extend(address.map(|address| (what, address, router())));
+            let handler = || adapter.router(Arc::clone(&context), limits.clone()).into();
+            ports.extend(address.map(|address| (what, address, handler())));
         }
-        for (what, address, router) in ports {
+        for (what, address, handler) in ports {
             let (listener, port) = (listen(what, address).await?, (limits.clone(), config.tls.clone()));
-            tasks.spawn(api::serve(listener, router, port, metrics.clone(), stop.clone(), tasks.clone()));
+            tasks.spawn(api::serve(listener, handler, port, metrics.clone(), stop.clone(), tasks.clone()));
         }
         if let Some(address) = settings.dns {
             let tcp = listen("DNS", address).await?;
@@ -67,7 +67,7 @@ impl Listeners {
         let Context { gate, limits, metrics, settings, .. } = context.clone();
         // First, so that the adapters work once `/readyz` succeeds.
         self.context.get_or_init(|| context);
-        self.startup.finish(api::router(gate, metrics, limits));
+        self.startup.finish(api::handler(gate, metrics, limits));
         for (adapter, address) in
             [("consul", settings.consul), ("eureka", settings.eureka), ("dns", settings.dns)]
         {
