@@ -285,6 +285,7 @@ impl Control {
         if !self.discovery.received.initialized() {
             self.publish();
             let _ = self.discovery.received.set(());
+            self.update_probed();
         }
     }
 
@@ -339,7 +340,6 @@ impl Control {
             self.publish();
         }
         self.acknowledge(now);
-        self.update_probed();
         self.resolver.add(self.state.hosts().take_added());
         for order in orders {
             let prober = self.prober.clone();
@@ -351,7 +351,8 @@ impl Control {
         self.save();
     }
 
-    /// Sets the `probed` flag once the published table has no unproven endpoint.
+    /// Sets the `probed` flag once the published table has no unproven endpoint. It may scan all endpoints, so it runs
+    /// once per table and counts as part of the build time.
     fn update_probed(&self) {
         let is_first = self.discovery.is_known() && !self.discovery.probed.initialized();
         if is_first && self.table.load().entries().all(|e| e.health != HealthStatus::Unproven) {
@@ -366,6 +367,7 @@ impl Control {
         self.metrics.follow(&table);
         self.table.store(Arc::new(table));
         self.pending_queue.changed();
+        self.update_probed();
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
     }
 
@@ -413,6 +415,7 @@ impl Control {
                 self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));
+                self.update_probed();
             }
             Some(Err(error)) => warn!(%error, "cannot read the saved endpoints; starting without them"),
             Some(Ok(_)) | None => {}

@@ -85,6 +85,22 @@ async fn probed_flag_waits_for_all_endpoints() {
     assert!(control.discovery.probed.initialized());
 }
 
+/// No probe result, and so no further table, follows such a catalog.
+#[tokio::test]
+async fn probed_flag_is_set_by_a_catalog_without_endpoints_to_probe() {
+    let mut received = control(None);
+    received.apply_update(reset(0, &[]), Instant::now());
+    assert!(received.discovery.probed.initialized());
+
+    received.apply_update(reset(7, &["a"]), Instant::now());
+    let drain =
+        |record: &record::Record| record::Record { intent: record::InstanceStatus::Drain, ..record.clone() };
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(dir.path(), "lb").unwrap();
+    store.save(&Saved::new(7, received.state.records().map(drain).collect())).unwrap();
+    assert!(control(Some(store)).discovery.probed.initialized());
+}
+
 /// Without a result, the endpoint would never be probed again.
 #[tokio::test]
 async fn panicking_probe_counts_as_failed() {
