@@ -72,6 +72,12 @@ bugs! {
     DrainIgnoresBudget = "drain-ignores-budget",
     /// The drained barrier counts a participant as confirmed if it is silent or has not reported to the leader.
     DrainSkipsSilent = "drain-skips-silent",
+    /// A follower that cannot connect to the leader starts an election without a pre-vote.
+    ElectionWithoutPreVote = "election-without-pre-vote",
+    /// A leader acknowledges heartbeats for longer than the leader lease that it has announced.
+    LongLeaderLease = "long-leader-lease",
+    /// Followers wait for the election timeout although the leader refuses connections.
+    NoEarlyElection = "no-early-election",
 }
 
 impl Display for Bug {

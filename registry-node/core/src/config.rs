@@ -114,7 +114,7 @@ pub enum Origin {
 pub struct Timers {
     /// The interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// The minimum election timeout.
+    /// The minimum election timeout. Also the length of the leader lease.
     pub election_min: Duration,
     /// The maximum election timeout. Also how long leadership stays confirmed after a quorum responds.
     pub election_max: Duration,

@@ -11,6 +11,7 @@ mod corruption_check;
 mod dialer;
 mod disk_monitor;
 mod disk_space;
+mod early_election;
 mod error;
 mod feature_level;
 mod flag_check;
@@ -18,6 +19,7 @@ mod forwarder;
 mod hash_checkpoints;
 mod heartbeat;
 mod leader_calls;
+mod leader_lease;
 mod log_store;
 mod low_disk_transfer;
 mod membership;
@@ -86,6 +88,7 @@ pub use self::{
 use self::{
     corruption_check::{Alarm, CorruptionCheck},
     disk_monitor::DiskMonitor,
+    early_election::LeaderContact,
     error::stopped,
     forwarder::Forwarder,
     hash_checkpoints::HashCheckpoints,
@@ -155,6 +158,11 @@ struct Inner {
     started: Instant,
     /// Milliseconds from `started` to the last contact with a leader.
     heard_ms: AtomicU64,
+    contact: LeaderContact,
+    /// Whether this node had voted before this process started.
+    restarted: bool,
+    /// The last term in which this node began a leadership transfer.
+    transferred_term: AtomicU64,
     /// Tracks the background tasks.
     tracker: TaskTracker,
 }
@@ -256,6 +264,9 @@ impl Consensus {
             halted: OnceLock::new(),
             started: Instant::now(),
             heard_ms: AtomicU64::new(0),
+            contact: LeaderContact::default(),
+            restarted: recovered.vote.is_some(),
+            transferred_term: AtomicU64::new(0),
             tracker: tracker.clone(),
         }));
         // A newer binary may have written the snapshot and log. Check this before serving any peer.
@@ -279,6 +290,7 @@ impl Consensus {
         }
         server.open(consensus.clone());
         tracker.spawn(scoped(consensus.clone().monitor_peers()));
+        tracker.spawn(scoped(consensus.clone().watch_leader()));
         Ok(consensus)
     }
 
@@ -329,22 +341,18 @@ impl Consensus {
         self.check_added()
     }
 
-    /// Waits until the leader changes, a short retry delay passes or `deadline` is reached.
+    /// Waits until the leader changes, a new leader's first entry is applied, a short retry delay passes or `deadline`
+    /// is reached.
     pub async fn await_change(&self, deadline: Instant) {
-        let mut lead = self.0.lead.clone();
+        let (mut lead, mut applied) = (self.0.lead.clone(), self.0.applied.clone());
         lead.mark_unchanged();
-        changed_or(deadline.min(Instant::now() + RETRY), &mut lead).await;
-    }
-
-    /// Returns this node's term if it is the leader, has applied the first entry of its term, and has been acknowledged
-    /// by a quorum within the maximum election timeout. No other node can be the leader then.
-    pub fn confirmed_term(&self) -> Option<u64> {
-        let inner = &self.0;
-        let LeaderState::Here { term } = self.leader_state() else { return None };
-        self.0.quarantine.check().ok()?;
-        let applied_own = (*inner.applied.borrow())
-            .is_some_and(|id| id.leader_id.term == term && id.leader_id.node_id == inner.id);
-        (applied_own && self.quorum_age().is_some_and(|age| age < inner.timers.election_max)).then_some(term)
+        let leader_of = |applied: &Option<LogId>| applied.map(|id| id.leader_id);
+        let before = leader_of(&applied.borrow());
+        tokio::select! {
+            biased;
+            () = changed_or(deadline.min(Instant::now() + RETRY), &mut lead) => {}
+            Ok(()) = applied.wait_for(|applied| leader_of(applied) != before) => {}
+        }
     }
 
     /// Returns whether a call that began at `since` should stop waiting for a leader. That is the case if this node is

@@ -268,6 +268,7 @@ impl Inner {
             self.confirm(term).await?;
             recorded = record()?;
         }
+        self.consensus.await_lease(term).await?;
         Ok(recorded.map(|(receipt, newly_acknowledged)| {
             if let Some(committed) =
                 newly_acknowledged.and_then(|revision| self.watchable.applied_at(revision))

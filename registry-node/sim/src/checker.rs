@@ -248,6 +248,11 @@ impl Checker {
         self.state().acked_revision
     }
 
+    /// Returns the term and node of the leader that created the last committed entry.
+    pub fn latest_leader(&self) -> (u64, u64) {
+        self.state().log.last().map_or((0, 0), |entry| (entry.term, entry.node))
+    }
+
     /// The members, voting or not.
     pub fn members(&self) -> BTreeSet<u64> {
         self.state().nodes.clone()

@@ -48,6 +48,8 @@ struct State {
     nodes: BTreeMap<u64, Port>,
     /// Blocked directions, as (from, to).
     cut: BTreeMap<(u64, u64), ()>,
+    /// Whether a blocked direction refuses new calls, like a firewall that rejects packets instead of dropping them.
+    refusing: bool,
     conditions: NetworkConditions,
     /// Directions that override the default conditions.
     local: BTreeMap<(u64, u64), NetworkConditions>,
@@ -95,6 +97,7 @@ impl Net {
             trace,
             nodes: BTreeMap::new(),
             cut: BTreeMap::new(),
+            refusing: false,
             conditions: NetworkConditions::FAIR,
             local: BTreeMap::new(),
             sent: 0,
@@ -116,6 +119,21 @@ impl Net {
     /// Blocks all messages from `from` to `to`.
     pub fn cut(&self, from: u64, to: u64) {
         self.state().cut.insert((from, to), ());
+    }
+
+    /// Sets whether partitions refuse new calls.
+    pub fn set_refusing(&self, refusing: bool) {
+        self.state().refusing = refusing;
+    }
+
+    /// Returns whether a new call from `from` to `to` is refused, and records that.
+    fn refuses(&self, from: u64, to: u64) -> bool {
+        let state = self.state();
+        let refuses = state.refusing && state.cut.contains_key(&(from, to));
+        if refuses {
+            state.trace.note(&[1, from, to], "connection refused");
+        }
+        refuses
     }
 
     /// Removes all partitions and restores normal conditions.
@@ -404,6 +422,12 @@ impl Service<http::Request<Body>> for Connection {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let Self { net, from, to } = self.clone();
+        if net.refuses(from, to) {
+            return Box::pin(async {
+                sleep(NetworkConditions::FAIR.delay_max).await;
+                Err(WireError(NoConnection.into()))
+            });
+        }
         if request.uri().path() == STREAMING_PATH {
             return Box::pin(net.call_streaming(from, to, request));
         }

@@ -1,6 +1,8 @@
 //! Runs one seed: starts a cluster and its clients, injects random faults, checks progress while some faults persist,
 //! and finally removes all faults and checks recovery.
 
+mod failover;
+
 use std::{
     collections::BTreeSet,
     sync::{
@@ -71,6 +73,9 @@ pub struct Faults {
     pub messages: u64,
     pub lost: u64,
     pub cores: u64,
+    pub leader_kills: u64,
+    pub flaky_links: u64,
+    pub firewalls: u64,
 }
 
 /// Options for one run.
@@ -160,8 +165,11 @@ impl World {
         self.start_clients();
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         checks::start(seed, &self.cluster, &self.trace, &self.stop);
+        self.check_failover(seed).await;
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
+        self.net.set_refusing(seed.is_multiple_of(3));
         self.chaos(chaos).await;
+        self.net.set_refusing(false);
         // After a membership change the voter set is uncertain, so a majority cannot be chosen.
         if self.rng.u32(..3) == 0 && self.params.voters > 1 && self.faults.members == 0 {
             self.check_majority_progress().await;
@@ -212,6 +220,7 @@ impl World {
         sleep(TICK).await;
         let observed = self.cluster.observe();
         self.cluster.checker().look(&observed);
+        self.check_leader_leases();
         self.cluster.note_repaired(&observed);
         let ((messages, _), now) = (self.net.counts(), self.trace.now());
         if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.has_failed() {

@@ -49,6 +49,31 @@ async fn client_with_one_url_survives_leader_failure() {
     assert_eq!(listed(&cluster.nodes[leader].rest).await, ["second"]);
 }
 
+/// The followers would wait ten minutes for an ordinary election, so only an early one lets the write succeed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killed_leader_is_replaced_before_the_election_timeout() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let first = cluster.leader().await;
+    for follower in [(first + 1) % 3, (first + 2) % 3] {
+        // The minimum is also the timeout of a vote, which must suffice on a loaded machine.
+        let timeouts = ["--election-min-ms=3000", "--election-max-ms=600000"];
+        cluster.nodes[follower].restart_with(&timeouts).await;
+    }
+    let leader = cluster.leader().await;
+    let url = format!("{}/api/v1/services/register", cluster.nodes[(leader + 1) % 3].rest);
+    assert_eq!(call("POST", &url, &body("before")).await.status, 201);
+    cluster.nodes[leader].kill();
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
+        let reply = try_call("POST", &url, &body("after")).await;
+        if reply.as_ref().is_ok_and(|reply| matches!(reply.status, 200 | 201)) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "no new leader was elected: {reply:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// A node returns 503, never an incomplete list: without a quorum, during startup, and after all nodes were killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_returns_503_instead_of_an_incomplete_list() {

@@ -11,14 +11,15 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::{peers::Wire, types::Types};
+use super::{metadata, peers::Wire, types::Types};
 
 /// Sends appends to one peer, one at a time. Cancelling an append drops the stream, so that a late response cannot be
 /// matched with the next request.
-#[derive(Default)]
 pub struct AppendStream {
+    /// The length of the leader lease, which each stream announces.
+    lease: Duration,
     open: Option<Open>,
 }
 
@@ -28,6 +29,10 @@ struct Open {
 }
 
 impl AppendStream {
+    pub fn new(lease: Duration) -> Self {
+        Self { lease, open: None }
+    }
+
     /// Returns whether the next append can use an existing stream.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
@@ -49,7 +54,9 @@ impl AppendStream {
         let (requests, waiting) = mpsc::channel(1);
         // Queue the first request before opening the stream.
         let _ = requests.try_send(request); // the channel is empty and open
-        let answers = client.append(ReceiverStream::new(waiting)).await?.into_inner();
+        let mut call = Request::new(ReceiverStream::new(waiting));
+        metadata::set_leader_lease(call.metadata_mut(), self.lease);
+        let answers = client.append(call).await?.into_inner();
         self.answer(Open { requests, answers }).await
     }
 

@@ -211,12 +211,14 @@ impl Consensus {
     /// Like `transfer`, for the leader of `term`. Also works after the node has halted.
     pub(super) async fn transfer_in(&self, term: u64, to: Option<u64>) -> Result<(), Error> {
         let transfer_target = self.transfer_target(to)?;
-        let trigger = self.0.raft.trigger();
-        trigger.transfer_leader(transfer_target).await.map_err(|e| Error::Unknown { why: e.to_string() })?;
-        // Spawned so that it continues if the caller is cancelled.
-        let handed_over =
-            self.0.tracker.spawn(scoped(self.clone().await_successor(term, transfer_target))).await;
-        match handed_over {
+        let node = self.clone();
+        // Spawned so that it continues if the caller is cancelled. A leader without its lease must step down.
+        let handed_over = self.0.tracker.spawn(scoped(async move {
+            node.give_up_lease(term);
+            let triggered = node.0.raft.trigger().transfer_leader(transfer_target).await;
+            triggered.is_ok() && node.await_successor(term, transfer_target).await
+        }));
+        match handed_over.await {
             Ok(true) => Ok(()),
             _ => Err(Error::Unknown { why: format!("node {transfer_target} has not become the leader") }),
         }

@@ -1,5 +1,7 @@
 //! The gRPC metadata that nodes attach to peer requests and responses.
 
+use std::time::Duration;
+
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// The newest feature level that the sender supports.
@@ -8,6 +10,8 @@ const FEATURE_LEVEL: &str = "feature-level";
 const HAS_SPACE: &str = "has-room";
 /// The ids of the members that the sender knows, separated by commas.
 const MEMBERS: &str = "members";
+/// The length of the leader lease in milliseconds, on an append stream.
+const LEADER_LEASE: &str = "leader-lease-ms";
 
 pub fn set_feature_level(metadata: &mut MetadataMap, level: u32) {
     metadata.insert(FEATURE_LEVEL, level.into());
@@ -39,4 +43,14 @@ pub fn set_members(metadata: &mut MetadataMap, ids: impl Iterator<Item = u64>) {
 pub fn members(metadata: &MetadataMap) -> Vec<u64> {
     let list = metadata.get(MEMBERS).and_then(|list| list.to_str().ok()).unwrap_or_default();
     list.split(',').filter_map(|id| id.parse().ok()).collect()
+}
+
+pub fn set_leader_lease(metadata: &mut MetadataMap, lease: Duration) {
+    metadata.insert(LEADER_LEASE, (lease.as_millis() as u64).into());
+}
+
+/// Returns the length of the sender's leader lease, if it announced one.
+pub fn leader_lease(metadata: &MetadataMap) -> Option<Duration> {
+    let ms: u32 = metadata.get(LEADER_LEASE)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_millis(ms.into()))
 }

@@ -77,7 +77,7 @@ impl Network {
         Link {
             client: self.0.peers.client(id, &address.peer, purpose),
             header: self.0.peers.header(id),
-            append_stream: AppendStream::default(),
+            append_stream: AppendStream::new(self.0.timers.election_min),
             network: self.clone(),
             id,
             purpose,

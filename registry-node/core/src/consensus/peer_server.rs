@@ -100,6 +100,8 @@ impl PeerServer {
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20)
+            // The sender writes each frame separately, so a full entry must fit into one.
+            .max_frame_size(128 << 10)
             .add_service(service.raft)
             .add_service(service.leader);
         let incoming = peer_port::accept(listener, &self.0.config, tracker, stop.clone());
@@ -224,8 +226,13 @@ impl PeerServer {
         Ok(consensus)
     }
 
-    /// Handles an append request, which carries entries or is a heartbeat.
-    async fn take(&self, sender: Sender, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
+    /// Handles an append request, which carries entries or is a heartbeat. `lease` is the leader's announced lease.
+    async fn take(
+        &self,
+        sender: Sender,
+        lease: Option<Duration>,
+        request: pb::AppendRequest,
+    ) -> Result<pb::AppendResponse, Status> {
         let consensus = self.checked(sender, request.header.as_ref())?;
         let append = message::append(&request)?;
         sender.must_own(&append.vote)?;
@@ -236,6 +243,7 @@ impl PeerServer {
             // A failed append would stop this node, whereas the leader retries a rejected one.
             self.0.store.space().for_replication(0).map_err(full)?;
         }
+        consensus.0.contact.record(append.vote, lease).await;
         let answer = consensus.append(append).await.map_err(stopped)?;
         use pb::append_response::{Conflict, Result as Answer, Success};
         let result = match answer {
@@ -291,16 +299,17 @@ impl raft_server::Raft for PeerServer {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
+        let lease = metadata::leader_lease(request.metadata());
         let (sender, mut requests) = (Sender::of(&request), request.into_inner());
         let first = requests.message().await?.ok_or_else(|| missing("append"))?;
-        let begin = (self.clone(), sender, requests, Some(first));
-        let answers = stream::try_unfold(begin, async |(server, sender, mut requests, first)| {
+        let begin = (self.clone(), sender, lease, requests, Some(first));
+        let answers = stream::try_unfold(begin, async |(server, sender, lease, mut requests, first)| {
             let next = match first {
                 Some(first) => Some(first),
                 None => requests.message().await?,
             };
             let Some(next) = next else { return Ok(None) };
-            Ok(Some((server.take(sender, next).await?, (server, sender, requests, None))))
+            Ok(Some((server.take(sender, lease, next).await?, (server, sender, lease, requests, None))))
         });
         Ok(Response::new(Box::pin(answers)))
     }
@@ -310,7 +319,7 @@ impl raft_server::Raft for PeerServer {
         let consensus = self.voting(sender, request.header.as_ref())?;
         let vote = message::vote(&request)?;
         sender.must_own(&vote.vote)?;
-        consensus.0.raft.vote(vote).await.map(vote_response).map_err(stopped)
+        consensus.vote(vote).await.map(vote_response).map_err(stopped)
     }
 
     async fn pre_vote(
@@ -321,7 +330,7 @@ impl raft_server::Raft for PeerServer {
         let consensus = self.voting(sender, request.header.as_ref())?;
         let vote = message::vote(&request)?;
         sender.must_own(&vote.vote)?;
-        consensus.0.raft.pre_vote(vote).await.map(vote_response).map_err(stopped)
+        consensus.pre_vote(vote).await.map(vote_response).map_err(stopped)
     }
 
     async fn transfer_leader(
@@ -352,6 +361,7 @@ impl raft_server::Raft for PeerServer {
         let (vote, described) = message::snapshot(&meta)?;
         sender.must_own(&vote)?;
         consensus.shares_history(&vote, described.last_log_id)?;
+        consensus.0.contact.record(vote, None).await;
         if let Some(vote) = consensus.holds(vote, described.last_log_id).await? {
             return Ok(Response::new(pb::SnapshotAck { vote: Some(to_vote(&vote)) }));
         }

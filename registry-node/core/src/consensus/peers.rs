@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeMap,
     error::Error as _,
+    io,
     sync::{Arc, Mutex},
 };
 
@@ -38,7 +39,7 @@ pub type Dial = Arc<dyn Fn(&str) -> Wire + Send + Sync>;
 #[error("{0}")]
 pub struct WireError(#[source] pub BoxError);
 
-/// A call failed because there was no connection, so the peer did not receive it.
+/// A call failed because the connection was refused, so the peer did not receive it.
 #[derive(Debug, thiserror::Error)]
 #[error("no connection")]
 pub struct NoConnection;
@@ -233,6 +234,14 @@ fn never_sent(status: &Status) -> bool {
         cause = error.source();
     }
     false
+}
+
+/// Returns whether a call failed because the peer's host refused the connection.
+pub fn was_refused(status: &Status) -> bool {
+    std::iter::successors(status.source(), |&error| error.source()).any(|error| {
+        let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+        kind == Some(io::ErrorKind::ConnectionRefused) || error.is::<NoConnection>()
+    })
 }
 
 /// Checks that the leader returned exactly `count` results.

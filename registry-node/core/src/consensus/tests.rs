@@ -27,6 +27,7 @@ mod channels;
 mod checks;
 mod crash;
 mod disk_space;
+mod early_elections;
 mod elections;
 mod fan_out;
 mod feature_level;

@@ -29,7 +29,7 @@ use crate::{
     audit::AuditLog,
     consensus::{Consensus, Error, LeaderState},
     deploys::Cause,
-    lease::{STALL, TICK},
+    lease::{STALL, StallDetector, TICK},
     ordered_watch,
     watch::{Changes, WatchableStore},
 };
@@ -131,8 +131,8 @@ impl CheckKeeper {
         loop {
             confirm()?;
             match inner.with_table(term, |table, now| step(&mut table.deadlines, now))? {
-                Decision::Accepted => return confirm().map(|()| true),
-                Decision::Gone => return confirm().map(|()| false),
+                Decision::Accepted => return inner.consensus.await_lease(term).await.map(|()| true),
+                Decision::Gone => return inner.consensus.await_lease(term).await.map(|()| false),
                 // The timeout notices a loss of leadership, after which a change may never be settled.
                 Decision::Wait => drop(timeout(TICK, settled.changed()).await),
                 Decision::Propose => {
@@ -153,19 +153,14 @@ impl CheckKeeper {
     pub async fn run(self) {
         let inner = &*self.0;
         let _stop = inner.stop.drop_guard_ref();
-        let mut last_confirmed_tick = Instant::now();
+        let mut stalls = StallDetector::new(Instant::now());
         loop {
             sleep(TICK).await;
             let now = Instant::now();
-            let Some(term) = inner.consensus.confirmed_term() else {
-                // Time spent as an unconfirmed leader counts as a stall. Time spent in another role does not.
-                if inner.clear_if_not_leader() {
-                    last_confirmed_tick = now;
-                }
+            let confirmed = inner.consensus.confirmed_term();
+            let Some((term, late)) = stalls.tick(now, confirmed, || inner.clear_if_not_leader()) else {
                 continue;
             };
-            let late = now.saturating_duration_since(last_confirmed_tick + TICK);
-            last_confirmed_tick = now;
             let due = inner.with_table(term, |table, _| inner.tick(table, late, now.into_std()));
             for (record, check) in due.unwrap_or_default() {
                 self.spawn(term, Change::at_deadline(&record, check), None);

@@ -5,8 +5,8 @@
 //! the registration it renews.
 //!
 //! A leader acknowledges a heartbeat only if it has applied the first entry of its term and a quorum has responded
-//! within the election timeout. This is checked before and after the renewal. While leadership is unconfirmed no lease
-//! expires, because clients cannot renew their leases.
+//! within the election timeout. After the renewal, it also makes sure that no later leader existed. While leadership is
+//! unconfirmed no lease expires, because clients cannot renew their leases.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -28,6 +28,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 
+use super::{STALL, StallDetector, TICK};
 use crate::{
     audit::AuditLog,
     consensus::{self, Consensus, Error, LeaderState},
@@ -39,10 +40,6 @@ use crate::{
 /// A heartbeat: an instance ID and its incarnation. `None` renews the current incarnation.
 pub type Beat = (InstanceId, Option<u64>);
 
-/// The interval between expiry checks. Well below the shortest TTL.
-pub(crate) const TICK: Duration = Duration::from_millis(100);
-/// If a tick is later than this, heartbeats were delayed too, so all deadlines are extended by the delay.
-pub(crate) const STALL: Duration = Duration::from_millis(200);
 /// The maximum number of instances in one expiry proposal. Bounds the log entry and the resulting watch message.
 const VICTIMS_MAX: usize = 100;
 /// The maximum number of expiry proposals per tick. In the largest supported registry, any expiry that does not trigger
@@ -158,9 +155,7 @@ impl LeaseKeeper {
                 }
                 table.revision
             };
-            if inner.consensus.confirmed_term() != Some(term) {
-                return Err(Error::NoLeader);
-            }
+            inner.consensus.await_lease(term).await?;
             if results.iter().all(Option::is_some) {
                 let renewed: Vec<bool> = results.into_iter().flatten().collect();
                 inner.count(&renewed);
@@ -171,11 +166,11 @@ impl LeaseKeeper {
         }
     }
 
-    /// Renews leases without waiting. Returns `None` if this node is not the confirmed leader or one of the leases has
-    /// a pending expiry. The caller then uses [`LeaseKeeper::renew`].
+    /// Renews leases without waiting. Returns `None` if this node does not hold the leader lease, or one of the leases
+    /// has a pending expiry. The caller then uses [`LeaseKeeper::renew`].
     pub fn renew_now(&self, beats: &[Beat]) -> Option<Vec<bool>> {
         let inner = &self.0;
-        let term = inner.consensus.confirmed_term()?;
+        let term = inner.consensus.leased_term()?;
         let now = Instant::now().into_std();
         let renewed: Option<Vec<bool>> = {
             let mut table = inner.up_to_date(term);
@@ -186,7 +181,7 @@ impl LeaseKeeper {
             };
             beats.iter().map(renew).collect()
         };
-        let renewed = renewed.filter(|_| inner.consensus.confirmed_term() == Some(term))?;
+        let renewed = renewed.filter(|_| inner.consensus.leased_term() == Some(term))?;
         inner.count(&renewed);
         Some(renewed)
     }
@@ -231,7 +226,7 @@ impl LeaseKeeper {
     /// time, so that a slow commit is not mistaken for a stall.
     async fn expire_overdue(&self) {
         let inner = &self.0;
-        let mut last_confirmed_tick = Instant::now();
+        let mut stalls = StallDetector::new(Instant::now());
         let mut expiring: Option<BoxFuture<'_, ()>> = None;
         loop {
             let tick = tokio::time::sleep(TICK);
@@ -247,15 +242,10 @@ impl LeaseKeeper {
                 tick.await;
             }
             let now = Instant::now();
-            let Some(term) = inner.consensus.confirmed_term() else {
-                // Time spent as an unconfirmed leader counts as a stall. Time spent in another role does not.
-                if inner.clear_if_not_leader() {
-                    last_confirmed_tick = now;
-                }
+            let confirmed = inner.consensus.confirmed_term();
+            let Some((term, late)) = stalls.tick(now, confirmed, || inner.clear_if_not_leader()) else {
                 continue;
             };
-            let late = now.saturating_duration_since(last_confirmed_tick + TICK);
-            last_confirmed_tick = now;
             let victims = inner.tick(term, late, now, expiring.is_none());
             if !victims.is_empty() {
                 let expiries =

@@ -43,6 +43,8 @@ struct Net {
     hung: BTreeSet<u64>,
     /// One-way delay of requests and responses.
     delay: Duration,
+    /// A metadata key that is removed from all calls.
+    stripped: Option<&'static str>,
     /// Arrival time and sender of each append.
     appends: Vec<(Instant, u64)>,
     /// How often each method was called.
@@ -150,6 +152,11 @@ impl Trio {
     /// Silently drops all messages to and from a node. Its connections stay open.
     pub fn hang(&self, id: u64) {
         self.net().hung.insert(id);
+    }
+
+    /// Removes a metadata key from all later calls, as if an older version made them.
+    pub fn strip_metadata(&self, key: &'static str) {
+        self.net().stripped = Some(key);
     }
 
     /// Sets the one-way delay of requests and responses.
@@ -307,9 +314,12 @@ fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
             net.channels.push(Channel { from, url: url.clone(), methods: BTreeSet::new() });
             net.channels.len() - 1
         };
-        BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
+        BoxCloneSyncService::new(service_fn(move |mut request: http::Request<Body>| {
             let called = {
                 let mut net = net.lock().expect("mutex poisoned");
+                if let Some(key) = net.stripped {
+                    request.headers_mut().remove(key);
+                }
                 let path = request.uri().path();
                 *net.calls.entry(path.to_owned()).or_default() += 1;
                 let method = path.rsplit('/').next().unwrap_or_default();
