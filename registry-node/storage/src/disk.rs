@@ -127,8 +127,9 @@ pub struct Sled {
     unsynced_bytes: usize,
 }
 
-/// Size of sled's cache. It is small, to leave the node's memory for the catalog.
-const CACHE_BYTES: u64 = 32 << 20;
+/// Size of sled's cache. A node rarely reads what it has written, and the kernel caches the file as well. Whatever the
+/// size, sled keeps one page in each of its 256 shards.
+const CACHE_BYTES: u64 = 1 << 20;
 /// The size of changes after which a batch is synced early. sled overwrites the old copy of a page as soon as 512 KiB
 /// of its log follow the new copy, which must be durable by then. It writes up to three bytes per byte changed.
 const UNSYNCED_BYTES_MAX: usize = 128 << 10;

@@ -21,8 +21,11 @@ use super::{
     types::{Entry, LogId, Types, Vote},
 };
 
-/// Memory limit for cached entries. It is small, to leave memory for the catalog.
+/// Memory limit for cached entries. An entry that is not committed yet is about to be sent or applied.
 const TAIL_BYTES: usize = 16 << 20;
+/// The lower limit above which committed entries are dropped. Only a follower that is behind still needs them, and it
+/// can be served from the disk. This much holds about 2,000 registrations.
+const TAIL_BYTES_COMMITTED: usize = 4 << 20;
 /// An entry's size in memory as a multiple of its size on disk: 1 for the encoded entry, 1 for the encoded proposals on
 /// a leader, and 3 for the decoded records with their small strings and containers.
 const IN_MEMORY: usize = 5;
@@ -86,10 +89,14 @@ impl Tail {
         self.entries.front().map(|(entry, _)| entry.log_id.index)
     }
 
-    fn push(&mut self, entry: Entry, bytes: usize) {
+    fn push(&mut self, entry: Entry, bytes: usize, committed: Option<LogId>) {
         self.bytes += bytes;
         self.entries.push_back((entry, bytes));
-        while self.bytes > TAIL_BYTES && self.entries.len() > 1 {
+        let limit = |first: Option<u64>| match first <= committed.map(|id| id.index) {
+            true => TAIL_BYTES_COMMITTED,
+            false => TAIL_BYTES,
+        };
+        while self.bytes > limit(self.first()) && self.entries.len() > 1 {
             self.bytes -= self.entries.pop_front().map_or(0, |(_, bytes)| bytes);
         }
     }
@@ -209,11 +216,12 @@ impl RaftLogStorage<Types> for LogStore {
         let mut encoded = Vec::new();
         {
             let mut shared = self.shared();
+            let committed = shared.committed;
             for entry in entries {
                 let bytes = codec::encode_entry(&entry);
                 first.get_or_insert(entry.log_id.index);
                 shared.last = Some(entry.log_id);
-                shared.tail.push(entry, IN_MEMORY * bytes.len());
+                shared.tail.push(entry, IN_MEMORY * bytes.len(), committed);
                 encoded.push(bytes);
             }
         }
@@ -250,5 +258,30 @@ impl RaftLogStorage<Types> for LogStore {
             shared.last = shared.last.filter(|last| last.index > upto.index).or(Some(upto));
         }
         self.store.start_purge(Purged { index: upto.index, log_id: codec::encode_log_id(&upto) }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{EntryPayload, vote::RaftLeaderId};
+
+    use super::*;
+    use crate::consensus::types::LeaderId;
+
+    #[test]
+    fn committed_entries_leave_the_cache_first() {
+        let id = |index| LogId { leader_id: LeaderId::new(1, 1), index };
+        // Entries 1 to 20 take 1 MiB each. Each case is the commit index and the first cached entry.
+        for (committed, first) in [(None, 5), (Some(2), 5), (Some(9), 10), (Some(19), 17)] {
+            let mut tail = Tail::default();
+            for index in 1..=20 {
+                tail.push(
+                    Entry { log_id: id(index), payload: EntryPayload::Blank },
+                    1 << 20,
+                    committed.map(id),
+                );
+            }
+            assert_eq!(tail.first(), Some(first), "committed up to {committed:?}");
+        }
     }
 }
