@@ -8,6 +8,7 @@
 //! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
 //! | `balancer` | Measures the balancer against HAProxy and nginx |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
+//! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
 //! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
@@ -15,6 +16,7 @@
 mod balancer;
 mod consul;
 mod deploys;
+mod drains;
 mod etcd;
 mod external;
 mod load;

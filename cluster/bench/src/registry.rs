@@ -9,6 +9,7 @@ mod fanout;
 mod heartbeats;
 mod kills;
 mod latency;
+mod limits;
 mod nodes;
 mod pipeline;
 mod scale;
@@ -41,8 +42,11 @@ pub(crate) struct Args {
     only: Vec<Section>,
     /// The nodes' log store. With `sled,journal`, the writes section measures both in alternating windows, and the other
     /// sections use the first.
-    #[arg(long, value_delimiter = ',', value_name = "STORE", default_value = "sled", value_parser = ["sled", "journal"])]
+    #[arg(long, value_delimiter = ',', value_name = "STORE", default_value = "sled,journal", value_parser = ["sled", "journal"])]
     log_store: Vec<String>,
+    /// Run the writes section only with these numbers of callers [default: 1,16,64,256].
+    #[arg(long, value_delimiter = ',', value_name = "N", value_parser = writes::parse_callers)]
+    callers: Vec<usize>,
     /// Number of rounds of each comparison. The result is their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -55,16 +59,19 @@ pub(crate) struct Args {
     /// Number of watchers on one node in the fanout section.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=9_000))]
     watchers: u16,
-    /// Number of times the leader is killed with SIGKILL, and also stopped with SIGTERM.
+    /// Number of times the leader is sent each of SIGKILL, SIGSTOP and SIGTERM.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     kills: u32,
-    /// Number of instances in the scale section.
+    /// Number of instances in the scale and limits sections.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000))]
     instances: u64,
+    /// Number of simulated balancers in the limits section.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..=4_000))]
+    balancers: u16,
     /// Number of instances that are kept alive by heartbeats.
     #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000))]
     live: u64,
-    /// Run a smoke test of under a minute, with tiny windows and counts. The results are not meaningful.
+    /// Run a smoke test of about a minute, with tiny windows and counts. The results are not meaningful.
     #[arg(long, conflicts_with = "check")]
     quick: bool,
     /// Fail if etcd is not installed, instead of skipping the comparison.
@@ -89,7 +96,7 @@ enum Section {
     Fanout,
     /// Latency from a commit to the event at a watcher.
     Latency,
-    /// Write unavailability when the leader is killed or stopped.
+    /// Write unavailability when the leader is killed, frozen or stopped.
     Kills,
     /// Memory, restart time, reads and writes with a large catalog.
     Scale,
@@ -97,13 +104,15 @@ enum Section {
     Security,
     /// Health reads and DNS answers per second compared with Consul, and the CPU of idle blocking queries.
     Consul,
+    /// CPU, memory and delays with many balancers and a large catalog, at a tenth of the size and at full size.
+    Limits,
 }
 
 impl Args {
     /// Returns these arguments with the small values of `--quick`.
     fn quick(&self) -> Self {
         let few = Self { rounds: 1, window_ms: 200, watchers: 50, kills: 1, ..self.clone() };
-        Self { instances: 1_000, live: 1_000, ..few }
+        Self { instances: 1_000, live: 1_000, balancers: 20, ..few }
     }
 }
 
@@ -118,6 +127,7 @@ impl Section {
             Self::Scale => scale::NAME,
             Self::Security => security::NAME,
             Self::Consul => consul::NAME,
+            Self::Limits => limits::NAME,
         }
     }
 
@@ -131,6 +141,7 @@ impl Section {
             Self::Scale => scale::estimate(run),
             Self::Security => security::estimate(run),
             Self::Consul => consul::estimate(run),
+            Self::Limits => limits::estimate(run),
         }
     }
 
@@ -144,6 +155,7 @@ impl Section {
             Self::Scale => scale::measure(run).await,
             Self::Security => security::measure(run).await,
             Self::Consul => consul::measure(run).await,
+            Self::Limits => limits::measure(run).await,
         }
     }
 }
@@ -152,7 +164,8 @@ impl Section {
 struct Run<'a> {
     args: &'a Args,
     dir: PathBuf,
-    has_etcd: bool,
+    /// `None` if etcd is not installed.
+    etcd_version: Option<String>,
     has_consul: bool,
     note: fn(&str),
     report: Report,
@@ -197,7 +210,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let mut run = Run {
         args,
         dir: dir.path().to_owned(),
-        has_etcd: etcd.is_some(),
+        etcd_version: etcd,
         has_consul: consul.is_some(),
         note,
         report,
@@ -283,7 +296,7 @@ impl Run<'_> {
 
     /// Launches a new three-node etcd cluster, if etcd is installed.
     async fn etcd(&self, name: &str) -> Result<Option<Etcd>> {
-        match self.has_etcd {
+        match self.etcd_version.is_some() {
             true => Etcd::launch(&self.dir.join(name)).await.map(Some),
             false => Ok(None),
         }
@@ -300,7 +313,10 @@ impl Run<'_> {
                 nodes::VALUE_BYTES,
                 self.connections(),
             ),
-            format!("log store: {}", self.args.log_store.join(" and ")),
+            match self.args.log_store.as_slice() {
+                [store] => format!("log store: {store}"),
+                stores => format!("log store: {}; in the writes section {}", stores[0], stores.join(" and ")),
+            },
             format!("nodes, baselines and load generator share the machine; data in {}", parent(&self.dir)),
         ]
     }

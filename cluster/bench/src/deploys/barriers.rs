@@ -1,14 +1,17 @@
 //! Measures how long an idle instance takes to drain, from the call until every participant has confirmed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use cluster::{Cluster, Kind};
-use flux::{Client, Instance, Participant, Status, Update, WriteOptions};
+use flux::{Client, Instance, Participant, Update, WriteOptions};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::JoinSet;
 
-use crate::report::{Bound, Line, quantile};
+use crate::{
+    drains::drain_times,
+    report::{Bound, Line, quantile},
+};
 
 const SECTION: &str = "drain barrier, p99";
 
@@ -19,10 +22,7 @@ const INSTANCES: usize = 10_000;
 /// The number of concurrent registrations while the catalog is filled.
 const WRITERS: usize = 128;
 
-/// The pause before each drain, so that the participants are idle.
-const PAUSE: Duration = Duration::from_millis(50);
-
-/// The time for all simulated participants to receive the catalog.
+/// The time for a simulated participant to join the roster.
 const JOIN_WITHIN: Duration = Duration::from_secs(120);
 
 /// Drains a backend `drains` times with the cluster's balancers. Then stops them, and does the same with simulated
@@ -61,25 +61,6 @@ fn line(what: String, millis: &[f64], goal: f64) -> Line {
     Line::info(SECTION, what, vec![quantile(millis, 0.99)], "ms")
         .with_bound(Bound::AtMost { must: goal * 10.0, goal })
         .with_detail(format!("median {:.1} ms of {} drains", quantile(millis, 0.5), millis.len()))
-}
-
-/// Returns the duration of each drain in milliseconds.
-async fn drain_times(client: &Client, id: &str, drains: u32, participants: usize) -> Result<Vec<f64>> {
-    let mut millis = Vec::new();
-    for _ in 0..drains {
-        let reg_rev = client.set_status(id, Status::Up, None).await?.value.reg_rev;
-        let ready = client.ready_barrier(id).deadline(JOIN_WITHIN).wait().await?;
-        ensure!(ready.is_confirmed(), "{id} is not ready: {ready}");
-        tokio::time::sleep(PAUSE).await;
-        let begun = Instant::now();
-        let drained = client.drain(id).reg_rev(reg_rev).wait().await?;
-        millis.push(begun.elapsed().as_secs_f64() * 1e3);
-        ensure!(
-            drained.confirmed as usize == participants,
-            "expected {participants} confirmations: {drained}"
-        );
-    }
-    Ok(millis)
 }
 
 async fn fill(client: &Client) -> Result<()> {

@@ -1,14 +1,17 @@
-//! Measures how long writes are unavailable when the leader is killed or stopped.
+//! Measures how long writes are unavailable when the leader is killed, frozen or stopped.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::Signal;
+use proto::registry::v1::registry_client::RegistryClient;
 use tokio::{
     sync::mpsc,
+    task::JoinSet,
     time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
 use super::{
     Run,
@@ -16,13 +19,15 @@ use super::{
 };
 use crate::{
     load::Caller as _,
-    report::{Bound, Line, quantile},
+    report::{Bound, Line, median, quantile},
 };
 
 pub(super) const NAME: &str = "kills";
 
 /// Writers per surviving node.
 const WRITERS: usize = 2;
+/// The interval at which each surviving node receives one more write, which does not wait for earlier ones.
+const PACE: Duration = Duration::from_millis(20);
 /// The number of distinct instances that are written.
 const INSTANCES: u64 = 1_000;
 /// The benchmark fails if no write succeeds for this long.
@@ -31,23 +36,31 @@ const RECOVERED_WITHIN: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(2);
 /// Time for the leader to exit after either signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for SIGSTOP to take effect. It is far below the election timeout.
+const FREEZE_TIME: Duration = Duration::from_millis(100);
 /// The estimated duration of one failover and restart.
 const CYCLE: Duration = Duration::from_millis(2_500);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    CYCLE * run.kills() * 2 + Duration::from_secs(3)
+    CYCLE * run.kills() * 3 + Duration::from_secs(3)
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let nodes = run.nodes("kills").await?;
-    for (what, signal, must, goal) in
-        [("kill -9", Signal::SIGKILL, 1_500.0, 1_200.0), ("SIGTERM", Signal::SIGTERM, 250.0, 50.0)]
-    {
-        let mut gaps = Vec::new();
-        for _ in 0..run.kills() {
-            gaps.push(gap(&nodes, signal).await?.as_secs_f64() * 1e3);
+    let cases = [
+        ("kill -9", Signal::SIGKILL, 1_500.0, 1_200.0),
+        ("SIGSTOP", Signal::SIGSTOP, 1_500.0, 1_200.0),
+        ("SIGTERM", Signal::SIGTERM, 250.0, 50.0),
+    ];
+    let mut gaps = cases.map(|_| Vec::new());
+    for round in 1..=run.kills() {
+        for ((_, signal, ..), gaps) in cases.iter().zip(&mut gaps) {
+            gaps.push(gap(&nodes, *signal).await?.as_secs_f64() * 1e3);
         }
-        run.progress(&format!("kills, {what}: done"));
+        run.progress(&format!("kills, round {round}: done"));
+    }
+    let (killed, frozen) = (median(&gaps[0]), median(&gaps[1]));
+    for ((what, _, must, goal), gaps) in cases.into_iter().zip(gaps) {
         let of = |share| vec![quantile(&gaps, share)];
         let what = format!("{what} of the leader, {} times: write outage", gaps.len());
         let all = format!("p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms", of(0.5)[0], of(0.99)[0], of(1.0)[0]);
@@ -57,6 +70,11 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         line.samples = gaps;
         run.line(line);
     }
+    run.line(
+        Line::info(NAME, "write outage after kill -9: p50 vs SIGSTOP", vec![killed / frozen], "x")
+            .with_bound(Bound::AtMost { must: 0.4, goal: 0.4 })
+            .with_detail(format!("{killed:.0} ms vs {frozen:.0} ms")),
+    );
     nodes.shutdown().await
 }
 
@@ -64,7 +82,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
 type Acknowledged = (Instant, Instant);
 
 /// Signals the leader while the other nodes receive writes, then restarts it. Returns the longest gap between
-/// acknowledged writes, from the signal until the first write that was sent after the leader exited.
+/// acknowledged writes, from the signal until the first write that was sent after the leader exited or froze.
 async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
     let leader = nodes.leader().await?;
     let others: Vec<Node> = nodes.running()?.into_iter().filter(|node| node.name != leader.name).collect();
@@ -73,6 +91,8 @@ async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
     let _stop_writers = stop.clone().drop_guard();
     for node in &others {
         let connection = client(&node.grpc).await?;
+        let paced = write_paced(connection.clone(), acknowledged.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(paced));
         for writer in Unary::callers(&[connection], WRITERS) {
             let writes = write(writer, acknowledged.clone());
             tokio::spawn(stop.clone().run_until_cancelled_owned(writes));
@@ -81,13 +101,19 @@ async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
     writes.recv().await.context("no write succeeded before the leader was signalled")?;
     let signalled = Instant::now();
     nodes.signal(&leader, signal)?;
-    let gone = async {
-        match leader.pid.wait_exit(EXIT_TIMEOUT).await {
-            true => Ok(Instant::now()),
-            false => bail!("{} did not exit within {EXIT_TIMEOUT:?}", leader.name),
-        }
+    let exited = async || match leader.pid.wait_exit(EXIT_TIMEOUT).await {
+        true => Ok(Instant::now()),
+        false => bail!("{} did not exit within {EXIT_TIMEOUT:?}", leader.name),
     };
-    let gap = longest(&mut writes, signalled, gone).await?;
+    let gap = if signal == Signal::SIGSTOP {
+        let gap = longest(&mut writes, signalled, async { Ok(signalled + FREEZE_TIME) }).await?;
+        // A resumed node could still report itself as the leader when the next measurement starts.
+        nodes.signal(&leader, Signal::SIGKILL)?;
+        exited().await?;
+        gap
+    } else {
+        longest(&mut writes, signalled, exited()).await?
+    };
     nodes.start(&leader.name).await?;
     nodes.ready(&leader.name).await?;
     Ok(gap)
@@ -118,6 +144,23 @@ async fn longest(
                 }
             }
         }
+    }
+}
+
+/// Starts a write every [`PACE`]. A write that was forwarded to a frozen leader waits for its timeout, so sequential
+/// writers alone would measure that timeout instead of the election.
+async fn write_paced(connection: RegistryClient<Channel>, acknowledged: mpsc::UnboundedSender<Acknowledged>) {
+    let mut writes = JoinSet::new();
+    loop {
+        tokio::time::sleep(PACE).await;
+        let mut writer = Unary::callers(std::slice::from_ref(&connection), 1).remove(0);
+        let acknowledged = acknowledged.clone();
+        writes.spawn(async move {
+            let sent = Instant::now();
+            if writer.call(fastrand::u64(..INSTANCES)).await.is_ok() {
+                let _ = acknowledged.send((sent, Instant::now())); // the measurement may have ended
+            }
+        });
     }
 }
 

@@ -177,6 +177,15 @@ async fn memory(run: &mut Run<'_>, many: &Nodes, etcd: Option<&etcd::Etcd>) -> R
         .with_detail(format!("{} MiB{beside}", shown(&rss)));
     line.samples = rss;
     run.line(line);
+    if let (Some(etcd), Some(version)) = (etcd, &run.etcd_version) {
+        let theirs = etcd.rss_mib().into_iter().fold(0.0, f64::max);
+        let what = format!("memory of the largest node: vs etcd {version}");
+        run.line(
+            Line::info(NAME, what, vec![worst / theirs], "x")
+                .with_bound(Bound::AtMost { must: 1.0, goal: 1.0 })
+                .with_detail(format!("{worst:.0} MiB vs {theirs:.0} MiB; the bound is set for etcd 3.5")),
+        );
+    }
     Ok(())
 }
 

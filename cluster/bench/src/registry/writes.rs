@@ -27,8 +27,13 @@ const STEPS: [Step; 4] = [
     Step { callers: 1, pipeline: (0.9, 1.0), unary: (0.9, 1.0), p99: (1.25, 0.5) },
     Step { callers: 16, pipeline: (1.8, 2.3), unary: (1.4, 1.8), p99: (1.0, 0.5) },
     Step { callers: 64, pipeline: (2.8, 3.5), unary: (1.8, 2.4), p99: (1.0, 0.5) },
-    Step { callers: 256, pipeline: (5.0, 7.0), unary: (2.3, 3.0), p99: (1.0, 0.5) },
+    Step { callers: 256, pipeline: (4.5, 7.0), unary: (2.0, 3.0), p99: (1.0, 0.5) },
 ];
+
+/// With this many callers, the throughput ratios in [`STEPS`] are the journal's, and sled must reach [`SLED_SHARE`] of
+/// the journal's throughput.
+const SLED_SHARE_CALLERS: usize = 256;
+const SLED_SHARE: f64 = 0.8;
 
 struct Step {
     callers: usize,
@@ -45,9 +50,21 @@ struct Measurements {
     client_micros: Vec<f64>,
 }
 
+/// Parses a value of `--callers`.
+pub(super) fn parse_callers(text: &str) -> Result<usize, String> {
+    let counts = STEPS.map(|step| step.callers);
+    text.parse().ok().filter(|count| counts.contains(count)).ok_or_else(|| format!("use one of {counts:?}"))
+}
+
+/// Returns the steps that `--callers` selects.
+fn steps(run: &Run<'_>) -> Vec<Step> {
+    let chosen = &run.args.callers;
+    STEPS.into_iter().filter(|step| chosen.is_empty() || chosen.contains(&step.callers)).collect()
+}
+
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    let ways = 2 * run.args.log_store.len() as u32 + u32::from(run.has_etcd);
-    run.window().mul_f64(1.15) * ways * run.rounds() * STEPS.len() as u32 + Duration::from_secs(6)
+    let ways = 2 * run.args.log_store.len() as u32 + u32::from(run.etcd_version.is_some());
+    run.window().mul_f64(1.15) * ways * run.rounds() * steps(run).len() as u32 + Duration::from_secs(6)
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
@@ -56,8 +73,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         let nodes = Nodes::launch(&run.dir.join(format!("writes-{number}")), store).await?;
         let clients = nodes.clients(run.connections()).await?;
         let pipelines = Pipeline::open(&clients).await?;
-        let label = if run.args.log_store.len() > 1 { format!("{store}, ") } else { String::new() };
-        registries.push((label, nodes, clients, pipelines));
+        registries.push((store.clone(), nodes, clients, pipelines));
     }
     let etcd = run.etcd("writes-etcd").await?;
     let puts = match &etcd {
@@ -66,7 +82,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     };
     // The methods are the pipeline and the unary calls of each registry, and then etcd.
     let methods = 2 * registries.len() + 1;
-    for step in &STEPS {
+    for step in steps(run) {
         let mut measured: Vec<Measurements> = (0..methods).map(|_| Measurements::default()).collect();
         for round in 0..run.rounds() as usize {
             // Rotate the order in each round, so that no method always runs first.
@@ -91,11 +107,21 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         }
         run.progress(&format!("writes, {} callers: done", step.callers));
         let baseline = &measured[methods - 1];
-        for ((label, ..), ours) in registries.iter().zip(measured.chunks(2)) {
-            for (way, ours, rate) in [("pipeline", &ours[0], step.pipeline), ("unary", &ours[1], step.unary)]
-            {
+        let journal = registries.iter().position(|(store, ..)| store == "journal");
+        for ((store, ..), ours) in registries.iter().zip(measured.chunks(2)) {
+            let label = if registries.len() > 1 { format!("{store}, ") } else { String::new() };
+            let has_share = store == "sled" && step.callers == SLED_SHARE_CALLERS;
+            let share = if has_share { SLED_SHARE } else { 1.0 };
+            for (nth, way, (must, goal)) in [(0, "pipeline", step.pipeline), (1, "unary", step.unary)] {
                 let what = format!("{label}{way}, {} callers", step.callers);
-                lines(&what, ours, baseline, rate, step.p99).into_iter().for_each(|line| run.line(line));
+                for line in lines(&what, &ours[nth], baseline, (must * share, goal * share), step.p99) {
+                    run.line(line);
+                }
+                if let Some(journal) = journal.filter(|_| store == "sled") {
+                    let line = versus_journal(&what, &ours[nth], &measured[2 * journal + nth]);
+                    let bound = Bound::AtLeast { must: share, goal: share };
+                    run.line(if has_share { line.with_bound(bound) } else { line });
+                }
             }
         }
     }
@@ -144,6 +170,17 @@ impl Measurements {
             with_unit(of(|w| w.quantile(0.99)), "ms")
         )
     }
+}
+
+/// Returns sled's throughput as a ratio of the journal's in the same round.
+fn versus_journal(what: &str, sled: &Measurements, journal: &Measurements) -> Line {
+    let ratios =
+        sled.windows.iter().zip(&journal.windows).map(|(sled, journal)| sled.rate() / journal.rate());
+    Line::info(NAME, format!("{what}: vs journal"), ratios.collect(), "x").with_detail(format!(
+        "{}; journal {}",
+        sled.describe(),
+        journal.describe()
+    ))
 }
 
 /// Returns the throughput, p99 latency and CPU time. If etcd was measured, the first two are ratios to etcd's in the

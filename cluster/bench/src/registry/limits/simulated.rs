@@ -1,0 +1,280 @@
+//! Simulated balancers. Each has its own connections and makes the calls of a real one: it joins the roster, watches all
+//! services, long-polls the service settings, and acknowledges each new revision, or else twice a second.
+//!
+//! They skip the records in each message. The SDK would decode them, which takes minutes for 1,000 copies of a large
+//! catalog. The intervals and timeouts are the SDK's.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, bail};
+use futures_util::{StreamExt as _, stream};
+use http::uri::PathAndQuery;
+use proto::registry::v1 as pb;
+use proto::registry::v1::{acknowledge_response::Result as Receipt, deploys_client::DeploysClient};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+use tonic::{
+    Request, Response, Status,
+    client::Grpc,
+    transport::{Channel, Endpoint},
+};
+use tonic_prost::ProstCodec;
+
+/// The number of balancers that load the catalog at once. It bounds the data in transit.
+pub(super) const STARTING_MAX: usize = 16;
+/// The interval between acknowledgements when nothing changes.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a node holds a poll of the service settings.
+const SETTINGS_WAIT_MS: u32 = 2_000;
+/// The timeout of a call, and the silence after which a watch moves to another node.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The running balancers. They stop when this is dropped.
+pub(super) struct Balancers {
+    progress: watch::Sender<Progress>,
+    _tasks: JoinSet<()>,
+}
+
+/// What all balancers have received.
+#[derive(Default)]
+struct Progress {
+    /// The revision of each balancer, or 0 before its first catalog.
+    revisions: Vec<u64>,
+    first_catalog_millis: Vec<f64>,
+    snapshots: usize,
+    last_error: Option<String>,
+}
+
+impl Balancers {
+    /// Starts `count` balancers in the background. `nodes` are the gRPC URLs.
+    pub fn start(nodes: &[String], count: usize) -> Result<Balancers> {
+        let progress = watch::Sender::new(Progress { revisions: vec![0; count], ..Progress::default() });
+        let (starting, mut tasks) = (Arc::new(Semaphore::new(STARTING_MAX)), JoinSet::new());
+        for nth in 0..count {
+            let connect =
+                |url: &String| anyhow::Ok((url.clone(), Endpoint::from_shared(url.clone())?.connect_lazy()));
+            let balancer = Balancer {
+                nth,
+                nodes: nodes.iter().map(connect).collect::<Result<_>>()?,
+                leader: AtomicUsize::new(0),
+                position: watch::Sender::default(),
+                progress: progress.clone(),
+            };
+            tasks.spawn(balancer.run(starting.clone()));
+        }
+        Ok(Balancers { progress, _tasks: tasks })
+    }
+
+    /// Waits until every balancer has received `revision`.
+    pub async fn wait_for(&self, revision: u64, within: Duration) -> Result<()> {
+        let mut changes = self.progress.subscribe();
+        let all = changes.wait_for(|progress| progress.revisions.iter().all(|own| *own >= revision));
+        if timeout(within, all).await.is_ok() {
+            return Ok(());
+        }
+        let progress = self.progress.borrow();
+        let behind = progress.revisions.iter().filter(|own| **own < revision).count();
+        let error = progress.last_error.as_deref().unwrap_or("none");
+        bail!("{behind} balancers do not have the current catalog after {within:?}; last error: {error}")
+    }
+
+    /// Returns the time that each balancer took from its first call to the end of its first snapshot.
+    pub fn first_catalog_millis(&self) -> Vec<f64> {
+        self.progress.borrow().first_catalog_millis.clone()
+    }
+
+    /// Returns the number of complete snapshots that the balancers have received.
+    pub fn snapshots(&self) -> usize {
+        self.progress.borrow().snapshots
+    }
+}
+
+struct Balancer {
+    nth: usize,
+    /// The URL of each node, and a connection that opens on first use.
+    nodes: Vec<(String, Channel)>,
+    /// The index of the node that receives the calls.
+    leader: AtomicUsize,
+    /// The cluster id and the revision that the watch has received.
+    position: watch::Sender<(String, u64)>,
+    progress: watch::Sender<Progress>,
+}
+
+impl Balancer {
+    async fn run(self, starting: Arc<Semaphore>) {
+        let permit = starting.acquire().await;
+        let begun = Instant::now();
+        self.join().await;
+        let release_permit = async {
+            // This fails only if the sender is dropped, and `self` holds it.
+            drop(self.position.subscribe().wait_for(|(_, revision)| *revision > 0).await);
+            drop(permit);
+        };
+        tokio::join!(self.watch(begun), release_permit, self.acknowledge(), self.poll_settings());
+    }
+
+    fn id(&self) -> String {
+        format!("simulated-{}", self.nth)
+    }
+
+    /// Makes one call to the leader. After a failure it pauses, turns to the next node and returns `None`.
+    async fn call<T, F>(&self, send: impl FnOnce(DeploysClient<Channel>) -> F) -> Option<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let node = self.leader.load(Ordering::Relaxed);
+        let error =
+            match timeout(TIMEOUT, Box::pin(send(DeploysClient::new(self.nodes[node].1.clone())))).await {
+                Ok(Ok(response)) => return Some(response.into_inner()),
+                Ok(Err(status)) => status.to_string(),
+                Err(_) => format!("no response within {TIMEOUT:?}"),
+            };
+        // Another call may already have found the new leader.
+        let _ = self.leader.compare_exchange(
+            node,
+            (node + 1) % self.nodes.len(),
+            Ordering::Relaxed,
+            Ordering::Relaxed,
+        );
+        self.pause_after(error).await;
+        None
+    }
+
+    async fn pause_after(&self, error: String) {
+        self.progress.send_modify(|progress| progress.last_error = Some(error));
+        sleep(RETRY_PAUSE).await;
+    }
+
+    /// Sends the next calls to the leader that `header` names.
+    fn follow_leader(&self, header: Option<&pb::ResponseHeader>) {
+        let Some(leader) = header.and_then(|header| header.leader.as_ref()) else { return };
+        if let Some(node) = self.nodes.iter().position(|(url, _)| url.ends_with(&leader.grpc)) {
+            self.leader.store(node, Ordering::Relaxed);
+        }
+    }
+
+    async fn join(&self) {
+        loop {
+            let request = pb::JoinRequest { id: self.id(), name: self.id(), service: String::new() };
+            if let Some(response) = self.call(|mut client| async move { client.join(request).await }).await {
+                return self.follow_leader(response.header.as_ref());
+            }
+        }
+    }
+
+    async fn acknowledge(&self) {
+        let (mut position, mut base_seq) = (self.position.subscribe(), 0);
+        for seq in 1..=u64::MAX {
+            let (cluster_id, revision) = position.borrow_and_update().clone();
+            let request = pb::AcknowledgeRequest {
+                id: self.id(),
+                cluster_id,
+                revision,
+                seq,
+                base_seq,
+                ..Default::default()
+            };
+            base_seq = 0;
+            let response = self.call(|mut client| async move { client.acknowledge(request).await }).await;
+            let Some(response) = response else { continue };
+            self.follow_leader(response.header.as_ref());
+            match response.result() {
+                Receipt::Accepted => {
+                    base_seq = seq;
+                    drop(timeout(KEEPALIVE_INTERVAL, position.changed()).await);
+                }
+                Receipt::NotJoined => self.join().await,
+                Receipt::SendAll | Receipt::Unspecified => {}
+            }
+        }
+    }
+
+    async fn poll_settings(&self) {
+        let request = pb::ListServiceSettingsRequest { after_revision: 0, wait_ms: SETTINGS_WAIT_MS };
+        loop {
+            self.call(|mut client| async move { client.list_service_settings(request).await }).await;
+        }
+    }
+
+    /// Watches one node, and resumes on the next after a failure. The balancers are spread evenly over the nodes.
+    async fn watch(&self, begun: Instant) {
+        for (_, channel) in self.nodes.iter().cycle().skip(self.nth % self.nodes.len()) {
+            if let Err(error) = Box::pin(self.read_stream(channel.clone(), begun)).await {
+                self.pause_after(format!("watch: {error:#}")).await;
+            }
+        }
+    }
+
+    async fn read_stream(&self, channel: Channel, begun: Instant) -> Result<()> {
+        let (cluster_id, after_revision) = self.position.borrow().clone();
+        let open =
+            pb::WatchOpen { cluster_id, after_revision, watcher: self.id(), ..pb::WatchOpen::default() };
+        let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
+        let requests = Request::new(stream::iter([open]).chain(stream::pending()));
+        let mut client = Grpc::new(channel);
+        timeout(TIMEOUT, client.ready()).await??;
+        let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
+        let opening = client.streaming(requests, path, ProstCodec::<_, WatchResponse>::default());
+        let mut messages = timeout(TIMEOUT, opening).await??.into_inner();
+        loop {
+            let message =
+                timeout(TIMEOUT, messages.message()).await??.context("the node ended the stream")?;
+            let header = message.header.context("the message has no header")?;
+            let (revision, snapshots) = match (message.reset, message.events) {
+                (Some(Reset { more: true }), _) => continue,
+                (Some(_), _) => (header.revision, 1),
+                (_, Some(Events { events })) => (events.last().map_or(0, |event| event.revision), 0),
+                (None, None) => (header.revision, 0),
+            };
+            if revision > self.position.borrow().1 {
+                self.position.send_replace((header.cluster_id, revision));
+                self.progress.send_modify(|progress| {
+                    if std::mem::replace(&mut progress.revisions[self.nth], revision) == 0 {
+                        progress.first_catalog_millis.push(begun.elapsed().as_secs_f64() * 1e3);
+                    }
+                    progress.snapshots += snapshots;
+                });
+            }
+        }
+    }
+}
+
+/// [`pb::WatchResponse`] without the records. A message with neither a reset nor events reports progress.
+#[derive(Clone, PartialEq, prost::Message)]
+struct WatchResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<pb::ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    reset: Option<Reset>,
+    #[prost(message, optional, tag = "3")]
+    events: Option<Events>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Reset {
+    #[prost(bool, tag = "2")]
+    more: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Events {
+    #[prost(message, repeated, tag = "1")]
+    events: Vec<Event>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Event {
+    #[prost(uint64, tag = "1")]
+    revision: u64,
+}
