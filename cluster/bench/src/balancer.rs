@@ -67,7 +67,7 @@ enum Section {
     Http2,
     /// CPU time of HTTP/2 requests over TLS to HTTP/1 backends.
     Http2Tls,
-    /// CPU time of HTTP/2 requests to HTTP/2 backends, as for gRPC.
+    /// CPU time of HTTP/2 requests to HTTP/2 backends. Unlike gRPC calls, they have no body or trailers.
     H2c,
     /// Latency at a fixed rate.
     Latency,
