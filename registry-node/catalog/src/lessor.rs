@@ -110,12 +110,17 @@ impl Lessor {
     /// for an older incarnation is ignored, and one for the current incarnation can only extend the lease.
     pub fn grant(&mut self, id: InstanceId, reg_rev: u64, ttl: Duration, now: Instant) {
         let mut deadline = now + ttl;
-        if let Some(lease) = self.leases.get(&id) {
+        if let Some(lease) = self.leases.get_mut(&id) {
             if lease.reg_rev > reg_rev {
                 return;
             }
             if lease.reg_rev == reg_rev {
                 deadline = deadline.max(lease.deadline);
+            }
+            // Like a renewal, this keeps a position in the schedule that comes due in time.
+            if matches!(lease.state, LeaseState::Scheduled(key) if key <= deadline) {
+                (lease.reg_rev, lease.ttl, lease.deadline) = (reg_rev, ttl, deadline);
+                return;
             }
         }
         self.remove(&id);

@@ -8,13 +8,15 @@
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
 //! catalog. `maintenance`, `roster`, `settings` and `tokens` hold state that changes without a revision, because
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order. `revisions`
-//! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs.
+//! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
+//! is the map that makes a catalog cheap to clone.
 //!
 //! [`history`] (recent events), [`lessor`] (lease deadlines) and [`barriers`] (acknowledgements) are pure too, but are
 //! not replicated.
 
 pub mod barriers;
 mod codec;
+mod cow_map;
 mod execute;
 mod grants;
 mod guard;
@@ -36,15 +38,13 @@ mod types;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 pub use codec::{
     AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, decode_foreign, decode_outcome, decode_proposal,
     encode_foreign, encode_outcome, encode_proposal,
 };
+use cow_map::CowMap;
 use failpoints::Bug;
 pub use grants::{GRANTS_MAX, Grant, Grants, Guard, Role, Scope};
 pub use hash::HASH_VERSION;
@@ -58,7 +58,7 @@ use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
 pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable, Traffic};
-pub use snapshot::{RestoreError, Restoring};
+pub use snapshot::{Chunks, RestoreError, Restoring};
 pub use tokens::{
     ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
     check_token_name,
@@ -71,14 +71,14 @@ pub use types::{
     check_name, clip_output,
 };
 
-/// The registered instances at one revision. A clone shares its records.
+/// The registered instances at one revision. A clone shares its records and their indexes, so it is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     revision: u64,
     feature_level: u32,
-    records: BTreeMap<InstanceId, HashedRecord>,
+    records: CowMap<InstanceId, HashedRecord>,
     /// Index of `records` by service. It contains only services that have an instance.
-    services: BTreeMap<ServiceName, ServiceInstances>,
+    services: CowMap<ServiceName, ServiceInstances>,
     /// The keys of `services` by folded name.
     names: Index<ServiceName>,
     foreign: ForeignIndex,
@@ -104,7 +104,7 @@ struct HashedRecord {
 /// The instances of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ServiceInstances {
-    ids: BTreeSet<InstanceId>,
+    ids: CowMap<InstanceId, ()>,
     /// The number of instances whose effective status is up, maintained incrementally to avoid scanning the records.
     up: usize,
 }
@@ -213,10 +213,8 @@ impl Catalog {
         limit: usize,
         visible: impl Fn(&Record) -> bool,
     ) -> Vec<Arc<Record>> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let Some(service) = service else {
-            let records = self.records.range::<InstanceId, _>(range);
+            let records = self.records.iter_after(after);
             return records
                 .map(|(_, kept)| &kept.record)
                 .filter(|record| visible(record))
@@ -225,8 +223,12 @@ impl Catalog {
                 .collect();
         };
         let members = self.services.get(service).into_iter();
-        let ids = members.flat_map(|members| members.ids.range::<InstanceId, _>(range));
-        ids.filter_map(|id| self.get(id)).filter(|record| visible(record)).take(limit).cloned().collect()
+        let ids = members.flat_map(|members| members.ids.iter_after(after));
+        ids.filter_map(|(id, ())| self.get(id))
+            .filter(|record| visible(record))
+            .take(limit)
+            .cloned()
+            .collect()
     }
 
     /// Returns every service that has an instance, sorted by name.
@@ -289,7 +291,7 @@ impl Catalog {
     }
 
     fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
-        let ids = self.services.get(service).into_iter().flat_map(|members| &members.ids);
+        let ids = self.services.get(service).into_iter().flat_map(|members| members.ids.keys());
         ids.map(|id| self.get(id).expect("every id in `services` is in `records`"))
     }
 
@@ -344,11 +346,11 @@ impl Catalog {
 
     /// Adds a record to the service index.
     fn join(&mut self, record: &Record) {
-        let members = self.services.entry(record.service().clone()).or_default();
+        let members = self.services.get_or_insert_with(record.service(), ServiceInstances::default);
         if members.ids.is_empty() {
             self.names.insert(&fold_name(record.service().as_str()), record.service());
         }
-        members.ids.insert(record.spec.id.clone());
+        members.ids.insert(record.spec.id.clone(), ());
         members.up += usize::from(record.spec.effective_status() == Status::Up);
     }
 

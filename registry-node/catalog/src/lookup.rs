@@ -1,15 +1,11 @@
 //! Lookups by the keys of other registries' APIs, and the indexes behind them. The indexes are derived from the records,
 //! so they are neither hashed nor stored.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{borrow::Cow, sync::Arc};
 
 use compact_str::CompactString;
 
-use super::{Catalog, HEALTH_LEVEL, InstanceId, Protocol, Record, ServiceName, Spec};
+use super::{Catalog, HEALTH_LEVEL, InstanceId, Protocol, Record, ServiceName, Spec, cow_map::CowMap};
 
 /// Returns `name` in ASCII lower case, the form in which lookups compare service names.
 pub fn fold_name(name: &str) -> Cow<'_, str> {
@@ -21,17 +17,17 @@ pub fn fold_name(name: &str) -> Cow<'_, str> {
 
 /// Sets of values by a string key. No set is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Index<T>(BTreeMap<CompactString, BTreeSet<T>>);
+pub struct Index<T>(CowMap<CompactString, CowMap<T, ()>>);
 
 impl<T> Default for Index<T> {
     fn default() -> Self {
-        Index(BTreeMap::new())
+        Index(CowMap::default())
     }
 }
 
-impl<T: Ord + Clone> Index<T> {
+impl<T: AsRef<str> + Clone> Index<T> {
     pub fn insert(&mut self, key: &str, value: &T) {
-        self.0.entry(key.into()).or_default().insert(value.clone());
+        self.0.get_or_insert_with(&key.into(), CowMap::default).insert(value.clone(), ());
     }
 
     pub fn remove(&mut self, key: &str, value: &T) {
@@ -43,11 +39,11 @@ impl<T: Ord + Clone> Index<T> {
     }
 
     pub fn contains(&self, key: &str) -> bool {
-        self.0.contains_key(key)
+        self.0.get(key).is_some()
     }
 
     fn get<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
-        self.0.get(key).into_iter().flatten()
+        self.0.get(key).into_iter().flat_map(CowMap::keys)
     }
 }
 

@@ -1,16 +1,17 @@
 //! The revision of the last change of each service, from feature level 3. It cannot be derived from the records, because
 //! a removal leaves none, so it is replicated state: hashed, and stored in snapshots.
 
-use std::collections::BTreeMap;
-
 use compact_str::CompactString;
 
-use super::hash::{chain, mix, name_hash, tag};
+use super::{
+    cow_map::CowMap,
+    hash::{chain, mix, name_hash, tag},
+};
 
 /// Revisions by folded service name. Only names that have an instance are stored, which bounds the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceRevisions {
-    services: BTreeMap<CompactString, Entry>,
+    services: CowMap<CompactString, Entry>,
     /// The revision of every name that has no instance.
     absent: u64,
     /// Wrapping sum of the hashes of `services`, maintained incrementally.

@@ -1,18 +1,18 @@
 //! Catalog snapshots, encoded as items in checksummed chunks. The first item is a header with the expected counts and
-//! hash.
+//! hash. `encode` writes a snapshot, and this module restores one.
 
+mod encode;
 mod items;
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use compact_str::CompactString;
 use registry_envelope::{self as envelope, Kind};
 
+pub use self::encode::Chunks;
 use self::items::{HeaderV1, ItemV1};
 use super::{
-    Catalog, HEALTH_LEVEL,
-    codec::{self, RecordV1},
-    hash,
+    Catalog, codec, hash,
     roster::Participant,
     sessions::Done,
     settings::Settings,
@@ -24,10 +24,6 @@ use super::{
 /// 1 covers only the revision and records. Versions 3, 4 and 5 add the items of feature levels 1, 2 and 3.
 /// A catalog is written with the lowest version from 2 that has all of its items.
 const VERSION: u16 = 5;
-
-/// Maximum chunk size including the envelope, unless a single item is larger. A store leaf of 16 such chunks fits in
-/// one file.
-const CHUNK_BYTES: usize = 7 << 10;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
@@ -67,93 +63,7 @@ pub enum RestoreError {
 }
 
 impl Catalog {
-    /// Encodes the catalog as chunks of at most 7 KiB. A larger item gets its own chunk. The order is header, records
-    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
-    /// revisions. Equal catalogs produce equal chunks.
-    pub fn to_chunks(&self) -> Vec<Vec<u8>> {
-        let has_level_1_items = self.expired_in_maintenance().next().is_some()
-            || self.roster.version() > 0
-            || self.settings.revision() > 0;
-        let mut chunks = Chunks { version: if has_level_1_items { 3 } else { 2 }, ..Chunks::default() };
-        chunks.push(&ItemV1::Header(HeaderV1::of(self)));
-        for record in self.records() {
-            chunks.push_identity(&record.changed.identity);
-            chunks.push_foreign(record.spec.foreign.as_deref());
-            chunks.push(&ItemV1::Record(Box::new(RecordV1::from(record.as_ref()))));
-        }
-        for (client, session) in self.sessions.iter() {
-            let (client, used, forgotten) = (client.as_str(), session.used, session.forgotten);
-            chunks.push(&ItemV1::Session { client: client.into(), used, forgotten });
-            for (seq, done) in &session.outcomes {
-                if codec::outcome_version(&done.outcome) >= 3 {
-                    chunks.require(4);
-                }
-                chunks.push_identity(done.outcome.identity());
-                chunks.push_foreign(done.outcome.foreign());
-                let (digest, outcome) = (done.digest, (&done.outcome).into());
-                chunks.push(&ItemV1::Outcome { client: client.into(), seq: *seq, digest, outcome });
-            }
-        }
-        let (floor, nodes) = self.retired.parts();
-        if let Some((id, revision)) = floor {
-            chunks.push(&ItemV1::RetiredFloor { id, revision });
-        }
-        for (id, revision) in nodes {
-            chunks.push(&ItemV1::Retired { id, revision });
-        }
-        if has_level_1_items {
-            self.push_level_1_items(&mut chunks);
-        }
-        if self.tokens.version() > 0 {
-            self.push_tokens(&mut chunks);
-        }
-        if self.feature_level >= HEALTH_LEVEL {
-            chunks.require(5);
-            chunks.push(&ItemV1::AbsentRevision(self.revisions.absent()));
-            for (name, revision) in self.revisions.iter() {
-                chunks.push(&ItemV1::ServiceRevision { name, revision });
-            }
-        }
-        chunks.finish()
-    }
-
-    fn push_tokens(&self, chunks: &mut Chunks) {
-        chunks.require(4);
-        let (revoked_floor, revoked) = self.tokens.revoked();
-        chunks.push(&ItemV1::Tokens { version: self.tokens.version(), revoked_floor });
-        for token in self.tokens.iter() {
-            chunks.push(&ItemV1::Token(Box::new(token.as_ref().into())));
-        }
-        for (created_at_ms, hash) in revoked {
-            chunks.push(&ItemV1::RevokedToken { created_at_ms: *created_at_ms, hash: hash.0 });
-        }
-    }
-
-    fn push_level_1_items(&self, chunks: &mut Chunks) {
-        for (revision, record) in self.maintenance.iter() {
-            chunks.push_identity(&record.changed.identity);
-            chunks.push_foreign(record.spec.foreign.as_deref());
-            let record = Box::new(RecordV1::from(record.as_ref()));
-            chunks.push(&ItemV1::ExpiredInMaintenance { revision: *revision, record });
-        }
-        chunks.push(&ItemV1::Versions { roster: self.roster.version(), settings: self.settings.revision() });
-        for (id, Participant { name, service, revision, version, owner }) in self.roster.iter() {
-            chunks.push_identity(owner);
-            chunks.push(&ItemV1::Participant {
-                id: id.into(),
-                name: name.into(),
-                service: service.as_ref().map(|service| service.as_str().into()),
-                revision: *revision,
-                version: *version,
-            });
-        }
-        for (service, Settings { min_ready, traffic }) in self.settings.iter() {
-            let (service, traffic) = (service.as_str().into(), Cow::Borrowed(traffic));
-            chunks.push(&ItemV1::Settings { service, min_ready: *min_ready, traffic });
-        }
-    }
-
-    /// Rebuilds a catalog from the chunks of [`Catalog::to_chunks`], in order, and verifies its counts and hash against
+    /// Rebuilds a catalog from the chunks of [`Catalog::chunks`], in order, and verifies its counts and hash against
     /// the header. Accepts every snapshot version.
     pub fn from_chunks<B: AsRef<[u8]>>(chunks: impl IntoIterator<Item = B>) -> Result<Catalog, RestoreError> {
         let mut restoring = Restoring::default();
@@ -249,59 +159,6 @@ impl Restoring {
     pub fn finish(self) -> Result<Catalog, RestoreError> {
         let (version, header) = self.header.ok_or(RestoreError::Header { found: 0 })?;
         header.confirm(version, self.catalog)
-    }
-}
-
-/// Packs items into chunks.
-#[derive(Default)]
-struct Chunks {
-    /// The lowest version that has all items so far.
-    version: u16,
-    /// The payloads of the complete chunks.
-    closed: Vec<Vec<u8>>,
-    /// The payload of the current chunk: a sequence of length-prefixed items.
-    open: Vec<u8>,
-}
-
-impl Chunks {
-    fn push(&mut self, item: &ItemV1<'_>) {
-        let item = envelope::encode(item);
-        let capacity = CHUNK_BYTES - envelope::HEADER_BYTES;
-        if !self.open.is_empty() && self.open.len() + item.len() + LENGTH_BYTES > capacity {
-            self.close();
-        }
-        self.open.extend_from_slice(&(item.len() as u32).to_le_bytes());
-        self.open.extend_from_slice(&item);
-    }
-
-    /// Records the identity of the item that is pushed next, if it has one.
-    fn push_identity(&mut self, identity: &str) {
-        if !identity.is_empty() {
-            self.require(4);
-            self.push(&ItemV1::Identity(identity));
-        }
-    }
-
-    /// Records the foreign part of the item that is pushed next, if it has one. It must follow the item's identity.
-    fn push_foreign(&mut self, foreign: Option<&Foreign>) {
-        if let Some(foreign) = foreign {
-            self.require(5);
-            self.push(&ItemV1::Foreign(Box::new(foreign.into())));
-        }
-    }
-
-    fn require(&mut self, version: u16) {
-        self.version = self.version.max(version);
-    }
-
-    fn close(&mut self) {
-        self.closed.push(std::mem::take(&mut self.open));
-    }
-
-    fn finish(mut self) -> Vec<Vec<u8>> {
-        self.close();
-        let seal = |payload: Vec<u8>| envelope::seal_bytes(Kind::RECORDS, self.version, &payload);
-        self.closed.into_iter().map(seal).collect()
     }
 }
 

@@ -2,6 +2,8 @@ mod level_1;
 mod level_2;
 mod level_3;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 use registry_envelope::{self as envelope, Kind};
@@ -432,7 +434,7 @@ fn incomplete_snapshot_is_rejected() {
         catalog.apply(7, &parse(&format!("register web/{number} #client-{}.{number}", number % 20)));
     }
     let chunks = catalog.to_chunks();
-    assert!(chunks.len() > 5 && chunks.iter().all(|chunk| chunk.len() <= 7 << 10));
+    assert!(chunks.len() > 5 && chunks.iter().all(|chunk| chunk.len() <= 2 << 10));
     assert_eq!(Catalog::from_chunks(&chunks).expect("the snapshot is complete"), catalog);
 
     let missing =

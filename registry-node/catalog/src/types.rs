@@ -243,9 +243,9 @@ impl Spec {
         let fixed = [&self.host, &self.url, &self.health_path, &self.zone, &self.version];
         let tags = self.tags.iter().map(String::len);
         let texts = fixed.into_iter().map(CompactString::len).chain(tags).map(|bytes| bytes + 8);
-        let pairs = self.metadata.iter().map(|(key, value)| key.len() + value.len() + 16);
+        let pairs = self.metadata.text_bytes() + 16 * self.metadata.len();
         let foreign = self.foreign.as_deref().map_or(0, Foreign::bytes);
-        self.id.as_str().len() + self.service.as_str().len() + foreign + texts.chain(pairs).sum::<usize>()
+        self.id.as_str().len() + self.service.as_str().len() + foreign + pairs + texts.sum::<usize>()
     }
 }
 
@@ -253,6 +253,20 @@ impl Record {
     /// Returns the service that the instance belongs to.
     pub fn service(&self) -> &ServiceName {
         &self.spec.service
+    }
+}
+
+impl AsRef<str> for InstanceId {
+    #[inline]
+    fn as_ref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl AsRef<str> for ServiceName {
+    #[inline]
+    fn as_ref(&self) -> &str {
+        &self.0
     }
 }
 

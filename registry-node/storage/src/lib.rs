@@ -196,8 +196,15 @@ pub struct SnapshotHandle {
 
 impl SnapshotHandle {
     fn of(Snapshot { index, meta, chunks }: &Snapshot) -> Self {
-        let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        Self { index: *index, meta: meta.clone(), bytes, crc: schema::crc_of(chunks) }
+        let mut handle = Self { index: *index, meta: meta.clone(), bytes: 0, crc: 0 };
+        handle.add(chunks);
+        handle
+    }
+
+    /// Adds the next chunks to the size and the checksum.
+    fn add(&mut self, chunks: &[Bytes]) {
+        self.bytes += chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
+        self.crc = schema::continue_crc(self.crc, chunks);
     }
 }
 
@@ -381,17 +388,29 @@ impl Store {
 
     /// Saves a snapshot in place of the previous one. Durable on return. Appends proceed between groups of chunks.
     pub async fn save_snapshot(&self, snapshot: Snapshot) -> io::Result<()> {
-        let kept = SnapshotHandle::of(&snapshot);
         let Snapshot { index, meta, chunks } = snapshot;
+        self.stream_snapshot(index, meta, chunks.into_iter()).await
+    }
+
+    /// Like [`Store::save_snapshot`], but takes each group of chunks from the iterator after the previous group has
+    /// been written, so that the whole snapshot is never in memory.
+    pub async fn stream_snapshot<C: Into<Bytes>>(
+        &self,
+        index: u64,
+        meta: Vec<u8>,
+        chunks: impl Iterator<Item = C>,
+    ) -> io::Result<()> {
+        let mut kept = SnapshotHandle { index, meta: meta.clone(), bytes: 0, crc: 0 };
         let _one_at_a_time = self.saving.lock().await;
         let covered = self.bytes_since_snapshot();
-        let mut first = 0;
+        let (mut chunks, mut saved) = (chunks.peekable(), 0);
         loop {
-            let to = chunks.len().min(first + writer::CHUNKS_AT_ONCE);
-            let (number, group) = (first as u32, chunks[first..to].to_vec());
-            self.wait(|done| Job::SaveChunks { first: number, chunks: group, done }).await?;
-            first = to;
-            if to == chunks.len() {
+            let group: Vec<Bytes> = chunks.by_ref().take(writer::CHUNKS_AT_ONCE).map(Into::into).collect();
+            kept.add(&group);
+            let first = saved;
+            saved += group.len() as u32;
+            self.wait(|done| Job::SaveChunks { first, chunks: group, done }).await?;
+            if chunks.peek().is_none() {
                 break;
             }
         }

@@ -75,5 +75,10 @@ pub(super) fn chunk_key(generation: u64, number: u32) -> [u8; 12] {
 }
 
 pub(super) fn crc_of(chunks: &[Bytes]) -> u32 {
-    chunks.iter().fold(0, |crc, chunk| crc32c::crc32c_append(crc, chunk))
+    continue_crc(0, chunks)
+}
+
+/// Extends `crc`, the checksum of the earlier chunks, over `chunks`.
+pub(super) fn continue_crc(crc: u32, chunks: &[Bytes]) -> u32 {
+    chunks.iter().fold(crc, |crc, chunk| crc32c::crc32c_append(crc, chunk))
 }

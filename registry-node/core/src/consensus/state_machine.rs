@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, error::Error, io, sync::Arc};
 
-use bytes::Bytes;
 use failpoints::Bug;
 use futures_util::{Stream, TryStreamExt};
 use openraft::{
@@ -109,7 +108,7 @@ async fn check_snapshot_space(watchable: &WatchableStore, store: &Store) -> Resu
     }
     let catalog = watchable.catalog();
     // The database writes some of the data twice.
-    let count = move || 2 * catalog.to_chunks().iter().map(|chunk| chunk.len() as u64).sum::<u64>();
+    let count = move || 2 * catalog.chunks().map(|chunk| chunk.len() as u64).sum::<u64>();
     let bytes = tokio::task::spawn_blocking(count).await.unwrap_or(u64::MAX);
     store.space().for_replication(bytes)
 }
@@ -211,9 +210,6 @@ fn to_store(meta: &SnapshotMeta, chunks: Chunks) -> storage::Snapshot {
     storage::Snapshot { index: index_of(meta), meta: codec::encode_snapshot_meta(meta), chunks }
 }
 
-/// Smaller catalogs are encoded inline, which is faster than waking a thread.
-const INLINE_MAX: usize = 128;
-
 /// Writes a copy of the catalog at one log id to disk as a snapshot.
 pub struct Builder {
     meta: SnapshotMeta,
@@ -225,21 +221,16 @@ impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = Payload;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let catalog = self.catalog.clone();
-        let encode = move || catalog.to_chunks().into_iter().map(Bytes::from).collect::<Chunks>();
-        let chunks = match self.catalog.len() {
-            0..INLINE_MAX => encode(),
-            _ => tokio::task::spawn_blocking(encode).await.map_err(io::Error::other)?,
-        };
-        let count = chunks.len();
-        self.store.save_snapshot(to_store(&self.meta, chunks)).await?;
+        // The store asks for about 128 KiB at a time, which takes too little time to need a blocking thread.
+        let meta = codec::encode_snapshot_meta(&self.meta);
+        self.store.stream_snapshot(index_of(&self.meta), meta, self.catalog.chunks()).await?;
+        let kept = self.store.snapshot().expect("a snapshot has just been saved");
         info!(
             revision = self.catalog.revision(),
             instances = self.catalog.len(),
-            chunks = count,
+            bytes = kept.bytes,
             "took a snapshot"
         );
-        let kept = self.store.snapshot().expect("a snapshot has just been saved");
         Ok(Snapshot { meta: self.meta.clone(), snapshot: Payload::Stored(self.store.clone(), kept) })
     }
 }

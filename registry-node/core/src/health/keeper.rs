@@ -232,7 +232,6 @@ impl Inner {
 
     /// Brings the table up to date from the catalog. Deadlines and pending changes that are in the table remain.
     fn load(&self, table: &mut Table) {
-        // Copy the records out, because holding the catalog would make the next write clone all of it.
         let (revision, records): (u64, Vec<_>) = self.watchable.read(|catalog| {
             (
                 catalog.revision(),

@@ -305,7 +305,6 @@ impl Inner {
     fn arm(&self, table: &mut LeaseTable, term: u64) {
         // A delayed caller may pass an earlier term. Rebuilding for that term would discard pending expiries.
         let term = table.term.map_or(term, |armed| armed.max(term));
-        // Copy the leases out, because holding the catalog would make the next write clone all of it.
         let (revision, mut leases): (u64, Vec<_>) = self.watchable.read(|catalog| {
             let lease = |record: &Arc<Record>| {
                 (record.spec.id.clone(), record.reg_rev, Duration::from_millis(record.spec.ttl_ms.into()))

@@ -58,7 +58,7 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Shared with snapshots being built; copied on the next write while one is.
+    /// Shared with snapshots and backups in progress. The next write then clones it, which copies no records.
     catalog: Arc<Catalog>,
     /// The index of the last applied log entry.
     index: u64,

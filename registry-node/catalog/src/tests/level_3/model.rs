@@ -11,6 +11,7 @@ const NODES: [&str; 2] = ["n1", "n2"];
 const NAMES: [&str; 3] = ["web", "db", "unused"];
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most steps are registrations")]
 enum Step {
     Register(Spec),
     /// Repeats the last registration of this id.

@@ -68,7 +68,6 @@ impl WatchableStore {
     /// the error is the oldest available revision. Scans the whole catalog and history, so call it on a blocking
     /// thread.
     pub fn at(&self, service: Option<&ServiceName>, revision: u64) -> Result<Vec<Arc<Record>>, u64> {
-        // Copy the records out, because holding the catalog would make the next write clone all of it.
         let (records, batches) = {
             let state = self.state();
             match state.history.since(revision) {

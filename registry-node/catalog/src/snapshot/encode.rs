@@ -1,0 +1,162 @@
+//! Encodes a catalog as a snapshot, one chunk at a time, so that the whole snapshot is never in memory.
+
+use std::{borrow::Cow, iter::once, mem};
+
+use registry_envelope::{self as envelope, Kind};
+
+use super::{
+    LENGTH_BYTES,
+    items::{HeaderV1, ItemV1},
+};
+use crate::{
+    Catalog, Foreign, HEALTH_LEVEL, Participant, Record, Settings,
+    codec::{self, RecordV1},
+};
+
+/// Maximum chunk size including the envelope, unless a single item is larger. sled keeps some hundred pages of 8 to 16
+/// chunks in memory whatever its cache size, so small chunks save memory. A page must also stay below 128 KiB, from
+/// which sled writes it to a file of its own.
+const CHUNK_BYTES: usize = 2 << 10;
+
+/// An iterator that encodes the chunks of a snapshot. See [`Catalog::chunks`].
+pub struct Chunks<'a> {
+    version: u16,
+    items: Box<dyn Iterator<Item = ItemV1<'a>> + Send + 'a>,
+    /// The length-prefixed items that have been encoded but not returned.
+    payload: Vec<u8>,
+}
+
+impl Iterator for Chunks<'_> {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let seal = |payload: &[u8]| envelope::seal_bytes(Kind::RECORDS, self.version, payload);
+        let payload = &mut self.payload;
+        for item in &mut self.items {
+            let start = payload.len();
+            payload.extend_from_slice(&[0; LENGTH_BYTES]);
+            envelope::feed(&item, |bytes| payload.extend_from_slice(bytes));
+            let (length, item) = payload[start..].split_at_mut(LENGTH_BYTES);
+            length.copy_from_slice(&(item.len() as u32).to_le_bytes());
+            if start > 0 && envelope::HEADER_BYTES + payload.len() > CHUNK_BYTES {
+                return Some(seal(payload.drain(..start).as_slice()));
+            }
+        }
+        (!payload.is_empty()).then(|| seal(&mem::take(payload)))
+    }
+}
+
+impl Catalog {
+    /// Encodes the catalog as chunks of at most 2 KiB. A larger item gets its own chunk. The order is header, records
+    /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
+    /// revisions. Equal catalogs produce equal chunks.
+    pub fn chunks(&self) -> Chunks<'_> {
+        Chunks { version: self.snapshot_version(), items: Box::new(self.items().fuse()), payload: Vec::new() }
+    }
+
+    /// Returns all of [`Catalog::chunks`].
+    pub fn to_chunks(&self) -> Vec<Vec<u8>> {
+        self.chunks().collect()
+    }
+
+    /// Returns the lowest version from 2 that has all items of this catalog.
+    fn snapshot_version(&self) -> u16 {
+        // The service revisions need version 5 and no item needs more, which saves a pass over the items.
+        if self.feature_level >= HEALTH_LEVEL {
+            return 5;
+        }
+        let mut outcomes = self.sessions.iter().flat_map(|(_, session)| &session.outcomes);
+        let least = if outcomes.any(|(_, done)| codec::outcome_version(&done.outcome) >= 3) { 4 } else { 2 };
+        self.items().map(|item| item.version()).fold(least, u16::max)
+    }
+
+    fn items(&self) -> impl Iterator<Item = ItemV1<'_>> + Send {
+        let (floor, retired) = self.retired.parts();
+        let has_level_1_items = self.expired_in_maintenance().next().is_some()
+            || self.roster.version() > 0
+            || self.settings.revision() > 0;
+        once(ItemV1::Header(HeaderV1::of(self)))
+            .chain(self.records().flat_map(|record| record_items(record, ItemV1::Record)))
+            .chain(self.session_items())
+            .chain(floor.map(|(id, revision)| ItemV1::RetiredFloor { id, revision }))
+            .chain(retired.map(|(id, revision)| ItemV1::Retired { id, revision }))
+            .chain(only_if(has_level_1_items, self.level_1_items()))
+            .chain(only_if(self.tokens.version() > 0, self.token_items()))
+            .chain(only_if(self.feature_level >= HEALTH_LEVEL, self.revision_items()))
+    }
+
+    fn session_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
+        self.sessions.iter().flat_map(|(client, session)| {
+            let (client, used, forgotten) = (client.as_str(), session.used, session.forgotten);
+            let outcomes = session.outcomes.iter().flat_map(move |(seq, done)| {
+                let (digest, outcome) = (done.digest, (&done.outcome).into());
+                let item = ItemV1::Outcome { client: client.into(), seq: *seq, digest, outcome };
+                annotated(done.outcome.identity(), done.outcome.foreign(), item)
+            });
+            once(ItemV1::Session { client: client.into(), used, forgotten }).chain(outcomes)
+        })
+    }
+
+    fn level_1_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
+        let expired = self.maintenance.iter().flat_map(|(revision, record)| {
+            let revision = *revision;
+            record_items(record, move |record| ItemV1::ExpiredInMaintenance { revision, record })
+        });
+        let versions = ItemV1::Versions { roster: self.roster.version(), settings: self.settings.revision() };
+        let roster = self.roster.iter().flat_map(|(id, participant)| {
+            let Participant { name, service, revision, version, owner } = participant;
+            let item = ItemV1::Participant {
+                id: id.into(),
+                name: name.into(),
+                service: service.as_ref().map(|service| service.as_str().into()),
+                revision: *revision,
+                version: *version,
+            };
+            annotated(owner, None, item)
+        });
+        let settings = self.settings.iter().map(|(service, Settings { min_ready, traffic })| {
+            let (service, traffic) = (service.as_str().into(), Cow::Borrowed(traffic));
+            ItemV1::Settings { service, min_ready: *min_ready, traffic }
+        });
+        expired.chain([versions]).chain(roster).chain(settings)
+    }
+
+    fn token_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
+        let (revoked_floor, revoked) = self.tokens.revoked();
+        let revoked = revoked.map(|(created_at_ms, hash)| ItemV1::RevokedToken {
+            created_at_ms: *created_at_ms,
+            hash: hash.0,
+        });
+        once(ItemV1::Tokens { version: self.tokens.version(), revoked_floor })
+            .chain(self.tokens.iter().map(|token| ItemV1::Token(Box::new(token.as_ref().into()))))
+            .chain(revoked)
+    }
+
+    fn revision_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
+        let services =
+            self.revisions.iter().map(|(name, revision)| ItemV1::ServiceRevision { name, revision });
+        once(ItemV1::AbsentRevision(self.revisions.absent())).chain(services)
+    }
+}
+
+fn only_if<I: Iterator>(condition: bool, items: I) -> impl Iterator<Item = I::Item> {
+    condition.then_some(items).into_iter().flatten()
+}
+
+/// Returns the items of a record. `item` creates the one that holds the record itself.
+fn record_items<'a>(
+    record: &'a Record,
+    item: impl FnOnce(Box<RecordV1<'a>>) -> ItemV1<'a>,
+) -> impl Iterator<Item = ItemV1<'a>> {
+    annotated(&record.changed.identity, record.spec.foreign.as_deref(), item(Box::new(record.into())))
+}
+
+/// Returns `item`, preceded by its identity and then its foreign part if it has them.
+fn annotated<'a>(
+    identity: &'a str,
+    foreign: Option<&'a Foreign>,
+    item: ItemV1<'a>,
+) -> impl Iterator<Item = ItemV1<'a>> {
+    let identity = (!identity.is_empty()).then_some(ItemV1::Identity(identity));
+    identity.into_iter().chain(foreign.map(|foreign| ItemV1::Foreign(Box::new(foreign.into())))).chain([item])
+}
