@@ -1,10 +1,12 @@
-//! Transport below HTTP: listeners, the PROXY protocol, TLS, sockets, buffers and timers.
+//! Transport below HTTP: listeners, the PROXY protocol, TLS, sockets, buffers, pipes and timers.
 
 pub(crate) mod acceptor;
 pub(crate) mod buffer;
+pub(crate) mod coalesce;
 pub(crate) mod deadline;
 pub mod listeners;
 mod proxy_protocol;
 pub(crate) mod socket;
+pub(crate) mod splice;
 pub(crate) mod stream;
 pub(crate) mod tls;

@@ -30,10 +30,10 @@ const SIZE_DIGITS_MAX: u8 = 15;
 const EXTENSION_BYTES_MAX: u16 = 4096;
 
 /// Maximum size of a trailer section, equal to the default head limit. gRPC puts long error details in trailers.
-const TRAILER_BYTES_MAX: usize = 64 * 1024;
+pub const TRAILER_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum data ranges per call. A body with many tiny chunks takes several calls.
-const PIECES_MAX: usize = 16;
+pub const PIECES_MAX: usize = 16;
 
 /// An incremental decoder for one body.
 #[derive(Clone, Debug)]
@@ -142,6 +142,30 @@ impl BodyDecoder {
     #[inline]
     pub fn ends_with_connection(&self) -> bool {
         self.state == State::UntilClose
+    }
+
+    /// Returns how many bytes of an incomplete body with a Content-Length are still to come.
+    #[inline]
+    pub fn remaining(&self) -> Option<u64> {
+        if let State::Length(left) = self.state { Some(left) } else { None }
+    }
+
+    /// Records that `len` bytes were forwarded without being decoded.
+    ///
+    /// # Panics
+    /// If `len` exceeds [`BodyDecoder::remaining`].
+    pub fn skip(&mut self, len: usize) {
+        let left = self.remaining().and_then(|left| left.checked_sub(len as u64));
+        self.state = match left.expect("only the remaining bytes of a Content-Length are skipped") {
+            0 => State::Done,
+            left => State::Length(left),
+        };
+    }
+
+    /// Ends the body after `left` more bytes, with the validated lines in `trailer`. This is for a body whose end is
+    /// signalled outside its data, as in HTTP/2.
+    pub fn end_after(&mut self, left: u64, trailer: Vec<u8>) {
+        *self = BodyDecoder { trailer, ..BodyDecoder::new(Framing::Length(left)) };
     }
 
     /// Returns the trailer lines of a complete body, without the final empty line.

@@ -2,6 +2,7 @@
 
 use std::mem::MaybeUninit;
 use std::net::Ipv6Addr;
+use std::ops::Range;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -17,6 +18,9 @@ pub const OPTIONS_MAX: usize = 32;
 
 /// Maximum digits in a Content-Length. Any such number fits in 64 bits.
 const LENGTH_DIGITS_MAX: usize = 18;
+
+/// The valid status codes (RFC 9110 §15).
+const STATUS_CODES: Range<u16> = 100..600;
 
 /// Space for the fields that httparse finds.
 type FieldBuffer<'a> = [MaybeUninit<httparse::Header<'a>>];
@@ -297,7 +301,7 @@ impl Response {
             Ok(_) => return Err(Malformed::StartLine),
             Err(error) => return Err(from_httparse(error)),
         }
-        let code = parsed.code.filter(|code| (100..600).contains(code));
+        let code = parsed.code.filter(|code| STATUS_CODES.contains(code));
         let status = code.and_then(|code| StatusCode::from_u16(code).ok());
         self.status = status.ok_or(Malformed::StartLine)?;
         self.fields.clear();
@@ -309,8 +313,35 @@ impl Response {
         for field in parsed.headers.iter() {
             self.fields.push(field.name.as_bytes(), field.value);
         }
+        self.interpret_fields(parsed.version == Some(1), method)
+    }
+
+    /// Sets the head of the response to a `method` request from already parsed parts. Each name and value in `fields`
+    /// must be syntactically valid.
+    pub fn set_parts<'a>(
+        &mut self,
+        status: StatusCode,
+        method: &Method,
+        fields: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Result<(), Malformed> {
+        if !STATUS_CODES.contains(&status.as_u16()) {
+            return Err(Malformed::StartLine);
+        }
+        (self.status, self.reason) = (status, Span::default());
+        self.fields.clear();
+        for (nth, (name, value)) in fields.enumerate() {
+            if nth == self.fields.limit() {
+                return Err(Malformed::TooMany);
+            }
+            self.fields.push(name, value.trim_ascii());
+        }
+        self.interpret_fields(true, method)
+    }
+
+    /// Validates the fields and derives the framing and keep-alive state.
+    #[inline]
+    fn interpret_fields(&mut self, is_http11: bool, method: &Method) -> Result<(), Malformed> {
         let summary = FramingHeaders::of(&self.fields)?;
-        let is_http11 = parsed.version == Some(1);
         self.is_http11 = is_http11;
         let bodiless = self.status.is_informational()
             || matches!(self.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)

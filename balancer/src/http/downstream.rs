@@ -75,8 +75,8 @@ pub trait Downstream {
         head: &[u8],
     ) -> Poll<Result<(), UploadError>>;
 
-    /// Returns `buffered`, the contents of the replay buffer, with the HTTP/1 framing that the request head announces.
-    fn frame_body(&self, buffered: &[u8]) -> Vec<u8>;
+    /// Returns the trailers of a completely read request as header lines.
+    fn request_trailer(&self) -> &[u8];
 
     /// Sends `100 Continue`.
     fn send_continue(&mut self, cx: &mut Context<'_>);

@@ -369,7 +369,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if D::SUPPORTS_UPGRADE && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
             return Box::pin(self.upgrade(endpoint, upstream)).await;
         }
-        let Some(mut download) = self.start_response(&upstream) else {
+        let Some(mut download) = self.start_response(&mut upstream) else {
             // Only HTTP/2 restricts fields further than the response parser does.
             return self.bad_gateway(endpoint, "sent a header field that is not valid in HTTP/2").await;
         };
@@ -387,15 +387,16 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Commits the request to the received response. Returns `None` if its head cannot be sent to the client.
-    fn start_response(&mut self, upstream: &UpstreamConnection) -> Option<Download> {
+    fn start_response(&mut self, upstream: &mut UpstreamConnection) -> Option<Download> {
         let framing = self.response.framing.unwrap_or(Framing::UntilClose);
         let is_buffered = upstream.has_buffered_body(framing);
         let response =
             UpstreamResponse { head: self.response, is_buffered, request_complete: self.upload.complete };
         let mut download = Download::new(framing);
+        upstream.apply_stream_end(&mut download.decoder);
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
-        let body = || self.upload.buffered_body().map(|body| self.downstream.frame_body(body));
+        let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailer()));
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
         self.upload.replay.discard();
         self.upload.upstream_closed = false;

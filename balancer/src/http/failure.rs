@@ -50,7 +50,8 @@ pub fn nothing_sent(
     request: &Request,
     upstream: &UpstreamConnection,
 ) -> AttemptError {
-    let fault = if upstream.reused { Fault::Unsent } else { Fault::Connect };
+    let fault =
+        upstream.stream_fault().unwrap_or(if upstream.reused { Fault::Unsent } else { Fault::Connect });
     no_response(context, request, HeadError::Closed, fault)
 }
 

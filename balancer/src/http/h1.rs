@@ -21,6 +21,7 @@ mod body;
 mod client;
 mod downstream;
 mod half_close;
+mod splice;
 
 /// Serves `stream` until it ends. A connection that starts with the HTTP/2 preface continues as HTTP/2.
 pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {

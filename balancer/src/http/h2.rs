@@ -28,10 +28,11 @@ use self::client::Client;
 pub use self::client::Peer;
 use self::frames::ConnectionError;
 use self::streams::{Piece, Stream, Streams};
-use self::wire::Wire;
+use self::wire::Monitored;
 use self::writer::Writer;
 use super::worker::Worker;
 use crate::clock;
+use crate::net::coalesce::Coalescing;
 use crate::net::deadline::Deadline;
 use crate::upstream::binding::Bindings;
 
@@ -77,6 +78,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for the client to complete a graceful shutdown once nothing remains to be sent.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The connection's I/O, as h2 sees it.
+type Wire<S> = Coalescing<Monitored<S>>;
+
 /// Serves `stream` until it ends. `already_read` holds the bytes that were consumed while detecting the preface.
 /// Returns whether the connection ended without an error.
 pub async fn serve<S>(worker: Rc<Worker>, stream: S, already_read: Vec<u8>, peer: Peer) -> bool
@@ -84,7 +88,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let streams = Streams::new(clock::now());
-    let wire = Wire::new(stream, already_read, streams.clone());
+    let wire = Coalescing::new(Monitored::new(stream, already_read, streams.clone()));
     let timer = worker.deadlines.add();
     let client = Rc::new(Client { worker, peer, streams, bindings: Bindings::default() });
     let result = match handshake(&client.worker, &wire, &timer).await {
@@ -148,7 +152,7 @@ where
                     None => return Poll::Ready(Ok(())),
                 }
             }
-            let write_failed = matches!(wire.poll_send(cx), Poll::Ready(Err(_)));
+            let write_failed = matches!(wire.poll_send_batch(cx, streams.active()), Poll::Ready(Err(_)));
             if write_failed || ping_timeout.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(Ok(()));
             }
@@ -179,7 +183,9 @@ where
 fn spawn_stream(client: &Rc<Client>, request: http::Request<RecvStream>, response: SendResponse<Piece>) {
     let writer = Writer::new(response, client.streams.clone());
     let stream = Stream::open(&client.streams);
-    client.worker.tasks.spawn_local(downstream::serve(client.clone(), stream, request, writer));
+    // The future takes several kilobytes, and spawning would copy it several times.
+    let task = Box::pin(downstream::serve(client.clone(), stream, request, writer));
+    client.worker.tasks.spawn_local(task);
 }
 
 /// Sends PINGs to an idle client, and returns when one is not acknowledged. The timeout is extended while the client is still

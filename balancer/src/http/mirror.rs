@@ -6,11 +6,11 @@
 
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use balancer_http1::{BodyDecoder, BodyRanges, Framing, Request, Response};
 use http::{Method, StatusCode};
-use tokio::io::AsyncWriteExt;
 
 use super::context::RequestContext;
 use super::worker::Worker;
@@ -18,7 +18,7 @@ use crate::picker::{self, PickError, PickRequest, Settings, Strategy};
 use crate::pool::{Endpoint, InFlight};
 use crate::telemetry::metrics::MirrorResult;
 use crate::telemetry::request_info::ClientInfo;
-use crate::upstream::connection::UpstreamConnection;
+use crate::upstream::connection::{RequestPart, UpstreamConnection};
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::reuse::SentRequest;
 
@@ -28,34 +28,38 @@ const IN_FLIGHT_MAX: u32 = 100;
 /// The copy of a request.
 struct MirrorRequest {
     method: Method,
-    /// The serialised head and body.
-    bytes: Vec<u8>,
+    head: Vec<u8>,
+    data: Vec<u8>,
+    trailer: Vec<u8>,
+    is_chunked: bool,
     summary: SentRequest,
     authenticates_connection: bool,
 }
 
-/// Sends a copy of `request` if it is mirrored. `body` returns the body with the framing that the head announces, or `None`
-/// if the body is not completely buffered.
-pub fn spawn(
+/// Sends a copy of `request` if it is mirrored. `body` returns the data and the trailer lines, or `None` if the body is not
+/// completely buffered.
+pub fn spawn<'a>(
     context: &RequestContext,
     request: &Request,
     client: &ClientInfo<'_>,
-    body: impl FnOnce() -> Option<Vec<u8>>,
+    body: impl FnOnce() -> Option<(&'a [u8], &'a [u8])>,
 ) {
     let Some(selector) = context.mirror.filter(|_| request.upgrade().is_none()) else { return };
     let metrics = &context.worker.metrics;
-    let Some(body) = body() else { return metrics.count_mirror(MirrorResult::Incomplete) };
+    let Some((data, trailer)) = body() else { return metrics.count_mirror(MirrorResult::Incomplete) };
     let slot = match pick_endpoint(context, selector) {
         Ok(slot) => slot,
         Err(PickError::NoEndpoint) => return metrics.count_mirror(MirrorResult::NoEndpoint),
         Err(PickError::Full) => return metrics.count_mirror(MirrorResult::Full),
     };
-    let mut bytes = Vec::new();
-    context.write_request_head(request, client, slot.endpoint(), &mut bytes);
-    bytes.extend_from_slice(&body);
+    let mut head = Vec::new();
+    context.write_request_head(request, client, slot.endpoint(), &mut head);
     let copy = MirrorRequest {
         method: request.method.clone(),
-        bytes,
+        head,
+        data: data.to_vec(),
+        trailer: trailer.to_vec(),
+        is_chunked: request.framing == Framing::Chunked,
         summary: SentRequest::of(request),
         authenticates_connection: request.authenticates_connection,
     };
@@ -94,7 +98,10 @@ async fn round_trip(pool: &ConnectionPool, endpoint: &Endpoint, copy: &MirrorReq
         Some(upstream) => upstream,
         None => pool.connect(endpoint).await.ok()?,
     };
-    upstream.stream.write_all(&copy.bytes).await.ok()?;
+    let MirrorRequest { head, data, trailer, is_chunked, .. } = copy;
+    let part = RequestPart { head, data: &[data], is_chunked: *is_chunked, end: Some(trailer) };
+    poll_fn(|cx| Poll::Ready(upstream.send(cx, &part))).await.ok()?;
+    poll_fn(|cx| upstream.output.poll_flush(cx, &mut upstream.stream)).await.ok()?;
     let mut response = Response::default();
     loop {
         poll_fn(|cx| upstream.poll_head(cx, &mut response, &copy.method)).await.ok()?;

@@ -72,7 +72,7 @@ pub enum DownloadError {
     Upstream,
 }
 
-/// A copy of the part of the request body that has been sent. It holds either all of that part or nothing.
+/// A copy of the part of the request body that has been sent, without framing. It holds either all of that part or nothing.
 #[derive(Debug, Default)]
 pub struct ReplayBuffer {
     bytes: Vec<u8>,
@@ -266,7 +266,7 @@ impl Download {
     }
 
     /// Reads more of the body into the input buffer of `upstream`. Ready with `false` if the endpoint ended the body by
-    /// closing the connection, or if the body [is cut](Download::is_cut).
+    /// closing the connection or the stream, or if the body [is cut](Download::is_cut).
     pub fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -276,9 +276,11 @@ impl Download {
             return Poll::Ready(Ok(false));
         }
         self.awaiting_upstream = true;
-        upstream.input.poll_fill(cx, &mut upstream.stream).map(|read| match read {
+        let read = upstream.input.poll_fill(cx, &mut upstream.stream);
+        upstream.apply_stream_end(&mut self.decoder);
+        read.map(|read| match read {
             Ok(1..) => Ok(true),
-            Ok(0) if self.decoder.ends_with_connection() => Ok(false),
+            Ok(0) if self.decoder.ends_with_connection() || self.decoder.is_done() => Ok(false),
             Ok(0) | Err(_) => Err(DownloadError::Upstream),
         })
     }

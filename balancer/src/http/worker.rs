@@ -20,6 +20,7 @@ use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;
 use crate::net::deadline::{Deadline, Deadlines};
 use crate::net::socket::WriteBatch;
+use crate::net::splice::PipePool;
 use crate::pool::{PendingQueue, hash};
 use crate::report::Reporter;
 use crate::route::Route;
@@ -115,6 +116,8 @@ pub struct Worker {
     pub endpoints: EndpointMonitor,
     /// Read buffers.
     pub buffers: Rc<BufferPool>,
+    /// Pipes for splicing large responses.
+    pub pipes: Rc<PipePool>,
     /// Short writes that are sent with one system call.
     pub write_batch: Rc<WriteBatch>,
     /// The timeouts of this worker's tasks.
@@ -159,6 +162,7 @@ impl Worker {
             endpoints: EndpointMonitor::default(),
             buffers,
             write_batch,
+            pipes: Rc::default(),
             deadlines: Rc::default(),
             requests: FreeList::default(),
             exchange_buffers: FreeList::default(),

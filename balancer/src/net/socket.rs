@@ -86,7 +86,7 @@ impl Socket {
         matches!(self.state.borrow().written, Written::Queued { .. })
     }
 
-    /// Returns the underlying stream. Do not write to it.
+    /// Returns the underlying stream. Write to it only while the socket [is flushed](Socket::is_flushed).
     pub fn tcp(&self) -> Ref<'_, TcpStream> {
         Ref::map(self.state.borrow(), |state| &state.tcp)
     }

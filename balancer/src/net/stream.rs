@@ -11,6 +11,21 @@ use super::socket::Socket;
 /// A TCP or TLS stream. The TLS state is boxed because it is large and most connections are plaintext.
 pub type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
+/// A stream that may be a socket without TLS.
+pub trait MaybePlain {
+    /// Returns the socket if bytes can be written to it directly.
+    fn plain_socket(&mut self) -> Option<&mut Socket>;
+}
+
+impl MaybePlain for Stream {
+    fn plain_socket(&mut self) -> Option<&mut Socket> {
+        match self {
+            Either::Left(socket) => Some(socket),
+            Either::Right(_) => None,
+        }
+    }
+}
+
 /// Returns the underlying socket.
 pub fn socket(stream: &mut Stream) -> &mut Socket {
     match stream {

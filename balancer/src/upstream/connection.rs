@@ -1,11 +1,11 @@
 //! An upstream connection while one request uses it.
 
+use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use balancer_http1::{Framing, HeadScanner, Response};
+use balancer_http1::{BodyDecoder, Framing, HeadScanner, PIECES_MAX, Response, chunk_header};
 use http::Method;
-use tokio::io::DuplexStream;
 use tokio_util::either::Either;
 
 use super::error::HeadError;
@@ -18,8 +18,20 @@ use crate::net::socket::Socket;
 /// An HTTP/1 connection, with or without TLS.
 pub type Http1Stream = Either<Socket, TlsSocket>;
 
-/// A dedicated connection, or an in-memory pipe to a stream of a shared HTTP/2 connection.
-pub type Transport = Either<Http1Stream, DuplexStream>;
+/// A dedicated connection, or a stream of a shared HTTP/2 connection. The stream reads and writes only body data.
+pub type Transport = Either<Http1Stream, Box<h2c::Stream>>;
+
+/// The next part of a request, in a form that does not depend on the endpoint's protocol.
+pub struct RequestPart<'a> {
+    /// The serialised head. Empty in all parts but the first.
+    pub head: &'a [u8],
+    /// Body data without framing, in at most [`PIECES_MAX`] slices.
+    pub data: &'a [&'a [u8]],
+    /// Whether the head announces a chunked body. No other body has trailers.
+    pub is_chunked: bool,
+    /// Present in the last part: the trailers as header lines, if there are any.
+    pub end: Option<&'a [u8]>,
+}
 
 /// One connection for one request. Dropping it closes the connection.
 pub struct UpstreamConnection {
@@ -33,8 +45,6 @@ pub struct UpstreamConnection {
     pub reused: bool,
     /// Whether any byte of a response has arrived.
     pub received_bytes: bool,
-    /// The HTTP/2 stream behind a pipe, which reports the exact cause of a failure.
-    pub(super) guard: Option<h2c::StreamGuard>,
     pub(super) key: u64,
     pub(super) lines: HeadScanner,
     pub(super) head_bytes_max: usize,
@@ -44,9 +54,22 @@ pub struct UpstreamConnection {
 }
 
 impl UpstreamConnection {
+    /// Whether this is a stream of an HTTP/2 connection.
+    pub fn is_http2(&self) -> bool {
+        matches!(self.stream, Either::Right(_))
+    }
+
+    /// Returns the exact cause of a failure, which only an HTTP/2 stream may know.
+    pub fn stream_fault(&self) -> Option<Fault> {
+        match &self.stream {
+            Either::Left(_) => None,
+            Either::Right(stream) => stream.fault(),
+        }
+    }
+
     /// Classifies an attempt in which the connection closed before the response.
     pub fn fault(&self) -> Fault {
-        match self.guard.as_ref().and_then(h2c::StreamGuard::fault) {
+        match self.stream_fault() {
             Some(fault) => fault,
             None if self.reused && !self.received_bytes => Fault::Stale,
             None => Fault::Broke,
@@ -56,7 +79,15 @@ impl UpstreamConnection {
     /// Whether a `method` request sent on this connection might be retried: the method is idempotent, or the endpoint
     /// can report that it did not process the request.
     pub fn may_repeat(&self, method: &Method) -> bool {
-        self.guard.is_some() || is_idempotent(method)
+        self.is_http2() || is_idempotent(method)
+    }
+
+    /// Returns the socket if the connection uses HTTP/1 without TLS.
+    pub fn plain_socket(&self) -> Option<&Socket> {
+        match &self.stream {
+            Either::Left(Either::Left(socket)) => Some(socket),
+            _ => None,
+        }
     }
 
     /// Whether the whole body with this framing is already buffered.
@@ -68,6 +99,58 @@ impl UpstreamConnection {
         }
     }
 
+    /// Writes `part` in the endpoint's protocol, and keeps in `output` what the endpoint does not accept yet.
+    pub fn send(&mut self, cx: &mut Context<'_>, part: &RequestPart<'_>) -> io::Result<()> {
+        let len: usize = part.data.iter().map(|slice| slice.len()).sum();
+        match &mut self.stream {
+            Either::Left(stream) if len == 0 && !part.is_chunked => {
+                self.output.send(cx, stream, &[part.head])?
+            }
+            Either::Left(stream) => {
+                let (mut slices, mut count) = ([&[][..]; PIECES_MAX + 6], 0);
+                let mut scratch = [0; 18];
+                let (size, crlf): (&[u8], &[u8]) = match part.is_chunked && len > 0 {
+                    true => (chunk_header(len, &mut scratch), b"\r\n"),
+                    false => (b"", b""),
+                };
+                let last_chunk: [&[u8]; 3] = match part.end {
+                    Some(trailer) if part.is_chunked => [b"0\r\n", trailer, b"\r\n"],
+                    _ => [b"", b"", b""],
+                };
+                for group in [&[part.head, size][..], part.data, &[crlf], &last_chunk] {
+                    for &slice in group.iter().filter(|slice| !slice.is_empty()) {
+                        slices[count] = slice;
+                        count += 1;
+                    }
+                }
+                self.output.send(cx, stream, &slices[..count])?
+            }
+            Either::Right(stream) => {
+                let end = part.end.map(|trailer| if part.is_chunked { trailer } else { &[] });
+                if !part.head.is_empty() {
+                    let has_body = len > 0 || !end.is_some_and(<[u8]>::is_empty);
+                    stream.open(part.head, has_body)?;
+                }
+                if let Some(trailer) = end {
+                    stream.end_request_after(self.output.len() + len, trailer);
+                }
+                self.output.send(cx, stream, part.data)?
+            }
+        };
+        Ok(())
+    }
+
+    /// Tells `body` where it ends, if it has no declared length and its HTTP/2 stream has ended. Call it after each read.
+    #[inline]
+    pub fn apply_stream_end(&mut self, body: &mut BodyDecoder) {
+        if let Either::Right(stream) = &mut self.stream
+            && body.ends_with_connection()
+            && let Some(trailer) = stream.take_trailer()
+        {
+            body.end_after(self.input.bytes().len() as u64, trailer);
+        }
+    }
+
     /// Reads the next interim or final response head into `response`. `method` is the method of the request.
     pub fn poll_head(
         &mut self,
@@ -75,10 +158,19 @@ impl UpstreamConnection {
         response: &mut Response,
         method: &Method,
     ) -> Poll<Result<(), HeadError>> {
+        response.fields.set_limit(self.fields_max);
+        if let Either::Right(stream) = &mut self.stream {
+            let result = ready!(stream.poll_head(cx, response, method));
+            self.received_bytes |= result != Err(HeadError::Closed);
+            if result.is_ok() && response.framing != Some(Framing::Empty) {
+                // Take the data that came with the head, so that both reach the client together. An error recurs later.
+                let _ = self.input.poll_fill(cx, stream);
+            }
+            return Poll::Ready(result);
+        }
         loop {
             let head = self.lines.scan(self.input.bytes(), self.head_bytes_max);
             if let Some(place) = head.map_err(HeadError::Malformed)? {
-                response.fields.set_limit(self.fields_max);
                 response.parse(&self.input.bytes()[place.clone()], method).map_err(HeadError::Malformed)?;
                 self.input.consume(place.end);
                 self.lines = HeadScanner::default();

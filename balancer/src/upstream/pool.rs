@@ -179,7 +179,7 @@ impl ConnectionPool {
         if let Some(announced) = response.idle_timeout {
             link.idle_limit = self.idle.min(reuse::idle_limit(announced));
         }
-        let is_isolated = self.is_private || link.guard.is_some();
+        let is_isolated = self.is_private || link.is_http2();
         let reuse = if is_isolated { Reuse::Now } else { request.reuse_after(response) };
         if response.keep_alive && reuse != Reuse::Never {
             self.store(link, reuse == Reuse::AfterPause);
@@ -196,10 +196,10 @@ impl ConnectionPool {
             link.input.is_empty() && link.output.is_empty(),
             "a connection was returned to the pool with buffered data"
         );
-        if let Some(guard) = link.guard {
-            return guard.end();
-        }
-        let Either::Left(mut stream) = link.stream else { return };
+        let mut stream = match link.stream {
+            Either::Left(stream) => stream,
+            Either::Right(stream) => return stream.finish(),
+        };
         let is_drained = match &mut stream {
             Either::Left(socket) => socket.is_flushed(),
             Either::Right(tls) => tls.is_drained(),
@@ -230,8 +230,7 @@ impl ConnectionPool {
     }
 
     fn stream(&self, key: u64, permit: h2c::StreamPermit, reused: bool) -> UpstreamConnection {
-        let (pipe, guard) = h2c::open(permit);
-        UpstreamConnection { guard: Some(guard), ..self.link(key, Either::Right(pipe), reused) }
+        self.link(key, Either::Right(Box::new(h2c::Stream::new(permit))), reused)
     }
 
     fn link(&self, key: u64, stream: Transport, reused: bool) -> UpstreamConnection {
@@ -241,7 +240,6 @@ impl ConnectionPool {
             output: WriteBuffer::default(),
             reused,
             received_bytes: false,
-            guard: None,
             key,
             lines: HeadScanner::default(),
             head_bytes_max: self.head_bytes_max,

@@ -38,6 +38,8 @@ struct BackendState {
     resets: AtomicUsize,
     /// Number of `/late-end` streams that ended normally.
     ends: AtomicUsize,
+    /// Number of `/count-body` requests whose body ended normally.
+    whole_bodies: AtomicUsize,
     /// Number of small messages sent by `/drip`.
     drips: AtomicUsize,
     /// Each permit releases one held stream.
@@ -59,6 +61,7 @@ impl H2Backend {
             holding: AtomicUsize::new(0),
             resets: AtomicUsize::new(0),
             ends: AtomicUsize::new(0),
+            whole_bodies: AtomicUsize::new(0),
             drips: AtomicUsize::new(0),
             release: Semaphore::new(0),
             shutdown: Notify::new(),
@@ -171,6 +174,31 @@ async fn answer(
             let mut stream = respond.send_response(response.body(()).unwrap(), false)?;
             send(&mut stream, Bytes::from_static(b"part")).await?;
             stream.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]))?;
+        }
+        // Sends the request's `x-body` as the body, and ends with the trailer that `x-trailer` names.
+        "/end-with" => {
+            let mut stream = respond.send_response(Response::new(()), false)?;
+            send(&mut stream, Bytes::copy_from_slice(head.headers["x-body"].as_bytes())).await?;
+            let name = head.headers["x-trailer"].to_str().unwrap().parse().unwrap();
+            stream.send_trailers(HeaderMap::from_iter([(name, 7.into())]))?;
+        }
+        // Responds with `x-count` fields that have the name in `x-name`.
+        "/fields" => {
+            let count = head.headers["x-count"].to_str().unwrap().parse().unwrap();
+            let name = head.headers["x-name"].as_bytes();
+            let response = (0..count).fold(Response::builder(), |response, _| response.header(name, 0));
+            respond.send_response(response.body(()).unwrap(), true)?;
+        }
+        // Holds the stream until its request body ends or fails.
+        "/count-body" => {
+            seen.holding.fetch_add(1, Ordering::SeqCst);
+            let (mut body, mut is_whole) = (body, true);
+            while is_whole && let Some(data) = body.data().await {
+                is_whole = data.is_ok();
+            }
+            seen.whole_bodies.fetch_add(usize::from(is_whole), Ordering::SeqCst);
+            seen.holding.fetch_sub(1, Ordering::SeqCst);
+            respond.send_response(Response::new(()), true)?;
         }
         "/big" => {
             let mut stream = respond.send_response(Response::new(()), false)?;
@@ -366,6 +394,117 @@ async fn trailers_pass_both_ways() {
     let answer =
         client::raw(lb.http, b"GET /grpc-error HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
     assert!(answer.contains("grpc-status: 5\r\n") && answer.contains("content-length: 0\r\n"), "{answer}");
+}
+
+/// Sends `request` over HTTP/2, with `data` and then an `x-sum` trailer. Returns the response's body and trailers.
+async fn call(
+    lb: &Balancer,
+    request: Request<()>,
+    data: Bytes,
+) -> Result<(Vec<u8>, Option<HeaderMap>), h2::Error> {
+    let (sender, connection) = h2::client::handshake(TcpStream::connect(lb.http).await.unwrap()).await?;
+    tokio::spawn(async move { drop(connection.await) });
+    let (response, mut stream) = sender.ready().await?.send_request(request, false)?;
+    if !data.is_empty() {
+        stream.send_data(data, false)?;
+    }
+    stream.send_trailers(HeaderMap::from_iter([("x-sum".parse().unwrap(), 7.into())]))?;
+    let (mut body, mut bytes) = (response.await?.into_body(), Vec::new());
+    while let Some(data) = body.data().await {
+        bytes.extend_from_slice(&data?);
+    }
+    Ok((bytes, body.trailers().await?))
+}
+
+/// The largest body exceeds the endpoint's window, so its trailers have to wait behind it.
+#[tokio::test(flavor = "multi_thread")]
+async fn request_trailers_follow_a_body_of_any_size() {
+    let (_registry, _peer, lb) = plain_system(100).await;
+    for size in [0, 1, 16 * 1024, 16 * 1024 + 1, 1024 * 1024] {
+        let data = "y".repeat(size);
+        let chunk = if size == 0 { String::new() } else { format!("{size:x}\r\n{data}\r\n") };
+        let head = "POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
+        let from_http1 = client::raw(lb.http, format!("{head}{chunk}0\r\nx-sum: 7\r\n\r\n").as_bytes()).await;
+        let request = Request::post("http://a/").body(()).unwrap();
+        let from_http2 = String::from_utf8(call(&lb, request, data.into()).await.unwrap().0).unwrap();
+        for answer in [from_http1, from_http2] {
+            assert!(answer.contains(&format!("\"body_bytes\":{size},")), "{size}: {answer}");
+            assert!(answer.contains(r#""trailers":[["x-sum","7"]]"#), "{size}: {answer}");
+        }
+    }
+}
+
+/// A trailer that could change the framing aborts the response.
+#[tokio::test(flavor = "multi_thread")]
+async fn response_trailers_are_validated_and_forwarded_even_without_data() {
+    let (_registry, _peer, lb) = plain_system(100).await;
+    for (body, chunk) in [("", ""), ("part", "4\r\npart\r\n")] {
+        for (name, is_valid) in [("grpc-status", true), ("content_length", false)] {
+            let fields = format!("connection: close\r\nx-body: {body}\r\nx-trailer: {name}\r\n");
+            let request = format!("GET /end-with HTTP/1.1\r\nhost: a\r\n{fields}\r\n");
+            let answer = client::raw(lb.http, request.as_bytes()).await;
+            let end = if is_valid { "0\r\ngrpc-status: 7\r\n\r\n" } else { "" };
+            assert!(answer.ends_with(&format!("\r\n\r\n{chunk}{end}")), "{name}: {answer}");
+
+            let request = Request::post("http://a/end-with").header("x-body", body).header("x-trailer", name);
+            let answer = call(&lb, request.body(()).unwrap(), Bytes::new()).await.ok();
+            let trailers = HeaderMap::from_iter([(name.parse().unwrap(), 7.into())]);
+            assert_eq!(answer, is_valid.then(|| (body.as_bytes().to_vec(), Some(trailers))), "{name}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_heads_are_validated_like_http1_heads() {
+    let (_registry, _peer, lb) = plain_system(100).await;
+    for (name, count, status) in [
+        ("content-length", "2", 502),
+        ("content-length", "1", 200),
+        ("transfer_encoding", "1", 502),
+        ("x-many", "90", 200),
+        ("x-many", "200", 502),
+    ] {
+        let request = client::request(Method::POST, "/fields", &[("x-name", name), ("x-count", count)], "");
+        let answer = client::send(lb.http, request).await.unwrap();
+        assert_eq!(answer.status, status, "{count} of {name}: {}", answer.text());
+    }
+}
+
+/// The retry must neither lose the end of the body nor read the pipelined request as more of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_chunked_request_is_retried_with_its_trailers() {
+    for (chunks, size) in [("", 0), ("1\r\na\r\n2\r\nbc\r\n", 3)] {
+        let (_registry, peer, lb) = plain_system(100).await;
+        let requests = format!(
+            "POST /refuse-once HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n{chunks}0\r\nx-sum: 7\r\n\r\n\
+             GET /next HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n"
+        );
+        let answers = client::raw(lb.http, requests.as_bytes()).await;
+        let answers: Vec<&str> = answers.split("HTTP/1.1 200 ").collect();
+        let ["", first, second] = answers[..] else { panic!("{answers:?}") };
+        assert!(first.contains(&format!("\"body_bytes\":{size},")), "{first}");
+        assert!(first.contains(r#""trailers":[["x-sum","7"]]"#), "{first}");
+        assert!(second.contains("http://a/next"), "{second}");
+        assert_eq!(peer.requests(), 3);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_request_does_not_look_complete_to_the_endpoint() {
+    let (_registry, peer, lb) = plain_system(100).await;
+    let mut stream = TcpStream::connect(lb.http).await.unwrap();
+    let request = b"POST /count-body HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n";
+    stream.write_all(request).await.unwrap();
+    peer.wait_for_held(1).await;
+    stream.shutdown().await.unwrap();
+    // The balancer passes a half-close on only after it has seen that the client still reads.
+    let _ = tokio::time::timeout(Duration::from_secs(1), stream.read_to_end(&mut Vec::new())).await;
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+    drop(stream);
+    peer.wait_for_held(0).await;
+    assert_eq!(peer.seen.whole_bodies.load(Ordering::SeqCst), 0);
+    assert_eq!(client::post(lb.http, "/count-body", "abc").await.unwrap().status, 200);
+    assert_eq!(peer.seen.whole_bodies.load(Ordering::SeqCst), 1);
 }
 
 /// This includes requests that arrive before the endpoint has sent its stream limit.

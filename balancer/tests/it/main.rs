@@ -41,6 +41,7 @@ mod scripted;
 mod session_cookies;
 mod slow_clients;
 mod smuggling;
+mod splice;
 mod syscalls;
 mod systemd;
 mod tls_backend;

@@ -93,7 +93,7 @@ fn has(what: &str, is_there: bool) -> bool {
     is_there
 }
 
-fn has_strace() -> bool {
+pub fn has_strace() -> bool {
     has("strace", Command::new("strace").arg("-V").stdout(Stdio::null()).status().is_ok_and(|s| s.success()))
 }
 

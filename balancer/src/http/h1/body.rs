@@ -3,14 +3,16 @@
 
 use std::task::{Context, Poll, ready};
 
-use balancer_http1::{BodyDecoder, BodyRanges, Framing, Request, chunk_header};
+use balancer_http1::{BodyDecoder, BodyRanges, Framing, PIECES_MAX, Request, chunk_header};
 use tokio::io::AsyncWrite;
 
 use super::client::{Client, Input};
+use super::splice::Splicer;
 use crate::clock;
 use crate::http::relay::{self, ClientError, Download, DownloadError, Upload, UploadError};
 use crate::net::buffer::WriteBuffer;
-use crate::upstream::connection::UpstreamConnection;
+use crate::net::stream::MaybePlain;
+use crate::upstream::connection::{RequestPart, UpstreamConnection};
 
 #[cfg(test)]
 mod tests;
@@ -26,26 +28,28 @@ pub fn poll_upload(
     head: &[u8],
 ) -> Poll<Result<(), UploadError>> {
     if !request.has_body() && !upload.head_sent {
-        upstream.output.send(cx, &mut upstream.stream, &[head]).map_err(|_| UploadError::NothingSent)?;
+        let part = RequestPart { head, data: &[], is_chunked: false, end: Some(&[]) };
+        upstream.send(cx, &part).map_err(|_| UploadError::NothingSent)?;
         (upload.head_sent, upload.complete) = (true, true);
         if upstream.output.is_empty() {
             return Poll::Ready(Ok(()));
         }
     }
-    let mut ranges = BodyRanges::default();
+    let (mut ranges, is_chunked) = (BodyRanges::default(), request.framing == Framing::Chunked);
     loop {
         upload.awaiting_client = false;
         ready!(upload.poll_flush(cx, upstream))?;
         if upload.complete {
             return Poll::Ready(Ok(()));
         }
-        // A retry starts with the part of the body that the previous attempt sent.
-        if let Some(replay) = upload.replay.bytes().filter(|bytes| !upload.head_sent && !bytes.is_empty()) {
-            upstream
-                .output
-                .send(cx, &mut upstream.stream, &[head, replay])
-                .map_err(|_| UploadError::NothingSent)?;
-            upload.record_write(0, client.decoder.body().is_none_or(BodyDecoder::is_done));
+        // A retry starts with the part of the body that the previous attempt sent, which may be only its end.
+        if let Some(replay) = upload.replay.bytes().filter(|_| !upload.head_sent)
+            && let end = body_end(client)
+            && (!replay.is_empty() || end.is_some())
+        {
+            let part = RequestPart { head, data: &[replay], is_chunked, end };
+            upstream.send(cx, &part).map_err(|_| UploadError::NothingSent)?;
+            upload.record_write(0, end.is_some());
             continue;
         }
         ranges.clear();
@@ -67,39 +71,45 @@ pub fn poll_upload(
             upload.last_progress = clock::now();
             continue;
         }
-        let body = client.decoder.body();
-        let is_end = body.is_none_or(BodyDecoder::is_done);
-        let is_chunked = request.framing == Framing::Chunked;
-        let mut scratch = [0; 18];
-        let chunk = is_chunked.then(|| chunk_header(ranges.len(), &mut scratch));
-        let mut slices = Slices::new(if upload.head_sent { &[] } else { head });
-        slices.push_data(&ranges, client.input.bytes(), chunk);
-        if is_chunked && is_end {
-            slices.push_last_chunk(body.map(BodyDecoder::trailer).unwrap_or_default());
+        let (mut slices, mut count) = ([&[][..]; PIECES_MAX], 0);
+        for range in ranges.iter() {
+            slices[count] = &client.input.bytes()[range];
+            count += 1;
         }
-        if upstream.output.send(cx, &mut upstream.stream, slices.all()).is_err() {
+        let head = if upload.head_sent { &[] } else { head };
+        let part = RequestPart { head, data: &slices[..count], is_chunked, end: body_end(client) };
+        let is_end = part.end.is_some();
+        if upstream.send(cx, &part).is_err() {
             // The unsent data is still in the read buffer, and a retry decodes it again.
             if let Some(checkpoint) = checkpoint {
                 client.decoder = checkpoint;
             }
             return Poll::Ready(Err(upload.write_error()));
         }
-        upload.replay.append(upstream.may_repeat(&request.method), slices.body());
+        upload.replay.append(upstream.may_repeat(&request.method), part.data);
         client.input.consume(consumed);
         upload.record_write(ranges.len(), is_end);
     }
+}
+
+/// Returns the trailer lines of the request body, if the body has ended.
+fn body_end(client: &Client) -> Option<&[u8]> {
+    let body = client.decoder.body();
+    body.is_none_or(BodyDecoder::is_done).then(|| body.map(BodyDecoder::trailer).unwrap_or_default())
 }
 
 /// Writes one response to the client.
 pub struct ResponseWriter {
     is_chunked: bool,
     head_sent: bool,
+    /// Present if the body is long enough to be spliced.
+    pub splicer: Option<Box<Splicer>>,
 }
 
 impl ResponseWriter {
     /// Creates a writer that uses chunked encoding if `is_chunked`.
     pub fn new(is_chunked: bool) -> ResponseWriter {
-        ResponseWriter { is_chunked, head_sent: false }
+        ResponseWriter { is_chunked, head_sent: false, splicer: None }
     }
 
     /// Writes `head` on the first call, and then the available response body. Ready when `stream` has accepted the whole
@@ -108,7 +118,7 @@ impl ResponseWriter {
         &mut self,
         cx: &mut Context<'_>,
         download: &mut Download,
-        (output, stream): (&mut WriteBuffer, &mut (impl AsyncWrite + Unpin)),
+        (output, stream): (&mut WriteBuffer, &mut (impl AsyncWrite + MaybePlain + Unpin)),
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), DownloadError>> {
@@ -127,6 +137,13 @@ impl ResponseWriter {
             }
             if download.complete {
                 return Poll::Ready(Ok(()));
+            }
+            if let Some(splicer) = &mut self.splicer
+                && self.head_sent
+                && let Some(client) = stream.plain_socket()
+                && ready!(splicer.poll(cx, download, (output, client), upstream))?
+            {
+                continue;
             }
             ranges.clear();
             let (mut consumed, mut is_end) = (0, false);
@@ -162,15 +179,12 @@ impl ResponseWriter {
 struct Slices<'a> {
     list: [&'a [u8]; 24],
     len: usize,
-    /// The index of the first slice after the head.
-    body_start: usize,
 }
 
 impl<'a> Slices<'a> {
     fn new(head: &'a [u8]) -> Slices<'a> {
-        let mut slices = Slices { list: [&[]; 24], len: 0, body_start: 0 };
+        let mut slices = Slices { list: [&[]; 24], len: 0 };
         slices.push(head);
-        slices.body_start = slices.len;
         slices
     }
 
@@ -198,9 +212,5 @@ impl<'a> Slices<'a> {
 
     fn all(&self) -> &[&'a [u8]] {
         &self.list[..self.len]
-    }
-
-    fn body(&self) -> &[&'a [u8]] {
-        &self.list[self.body_start..self.len]
     }
 }

@@ -3,12 +3,13 @@
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 
-use balancer_http1::{Framing, Request, Response};
+use balancer_http1::{BodyDecoder, Framing, Request, Response};
 use http::{Method, StatusCode};
 
 use super::body::{self, ResponseWriter};
 use super::client::{After, Client, Input};
 use super::half_close::{HalfClose, NextByte};
+use super::splice::{SPLICE_BYTES_MIN, Splicer};
 use crate::clock;
 use crate::http::context::RequestContext;
 use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
@@ -202,9 +203,8 @@ impl Downstream for H1Downstream<'_> {
         }
     }
 
-    fn frame_body(&self, buffered: &[u8]) -> Vec<u8> {
-        // The replay buffer includes the chunk framing.
-        buffered.to_vec()
+    fn request_trailer(&self) -> &[u8] {
+        self.client.decoder.body().map(BodyDecoder::trailer).unwrap_or_default()
     }
 
     fn send_continue(&mut self, cx: &mut Context<'_>) {
@@ -233,6 +233,9 @@ impl Downstream for H1Downstream<'_> {
         };
         self.keep_alive = self.can_keep_alive(response.request_complete) && framing != Framing::UntilClose;
         self.writer = ResponseWriter::new(framing == Framing::Chunked);
+        if matches!(framing, Framing::Length(SPLICE_BYTES_MIN..)) && !response.is_buffered {
+            self.writer.splicer = Some(Box::new(Splicer::new(context.worker.pipes.clone())));
+        }
         self.write_response_head(context, response.head, framing, None, head);
         // A buffered response takes one write, which can be combined with other clients' writes or with the FIN.
         if response.is_buffered {

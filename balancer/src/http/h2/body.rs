@@ -1,18 +1,18 @@
-//! Copies bodies between a client's HTTP/2 stream and an upstream connection, which uses HTTP/1 framing.
+//! Copies bodies between a client's HTTP/2 stream and an upstream connection.
 //!
 //! Request data that has not been read still occupies the stream's flow-control window, which makes the client wait.
 
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 
-use balancer_http1::{BodyRanges, Framing, Malformed, Request, chunk_header};
+use balancer_http1::{BodyRanges, Framing, Malformed, Request};
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 
 use super::heads;
 use super::writer::Writer;
 use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
-use crate::upstream::connection::UpstreamConnection;
+use crate::upstream::connection::{RequestPart, UpstreamConnection};
 use crate::{clock, header_map};
 
 /// Reads a request body from the client's stream.
@@ -89,27 +89,19 @@ impl RequestReader {
                 }
             }
             let head = if upload.head_sent { &[] } else { head };
-            let mut scratch = [0; 18];
-            let [size, data, crlf, last_chunk, trailer, end] =
-                self.frame(self.unsent.as_deref().unwrap_or_default(), &mut scratch);
-            let slices = [head, size, data, crlf, last_chunk, trailer, end];
-            upstream.output.send(cx, &mut upstream.stream, &slices).map_err(|_| upload.write_error())?;
+            let data = self.unsent.as_deref().unwrap_or_default();
+            let end = self.ended.then_some(&self.trailer[..]);
+            let part = RequestPart { head, data: &[data], is_chunked: self.is_chunked, end };
+            upstream.send(cx, &part).map_err(|_| upload.write_error())?;
             upload.replay.append(upstream.may_repeat(&request.method), &[data]);
             upload.record_write(data.len(), self.ended);
             self.unsent = None;
         }
     }
 
-    /// Returns `data` with HTTP/1 framing, followed by the last chunk if the body has ended. `scratch` holds the chunk size.
-    pub fn frame<'a>(&'a self, data: &'a [u8], scratch: &'a mut [u8; 18]) -> [&'a [u8]; 6] {
-        let (size, crlf): (&[u8], &[u8]) = match self.is_chunked && !data.is_empty() {
-            true => (chunk_header(data.len(), scratch), b"\r\n"),
-            false => (b"", b""),
-        };
-        match self.is_chunked && self.ended {
-            true => [size, data, crlf, b"0\r\n", &self.trailer, b"\r\n"],
-            false => [size, data, crlf, b"", b"", b""],
-        }
+    /// Returns the trailers as header lines, once the body has ended.
+    pub fn trailer(&self) -> &[u8] {
+        &self.trailer
     }
 
     /// Returns the next data, or `None` at the end of the body.

@@ -159,8 +159,8 @@ impl Downstream for H2Downstream<'_> {
         self.reader.poll_upload(cx, upload, self.request, upstream, head)
     }
 
-    fn frame_body(&self, buffered: &[u8]) -> Vec<u8> {
-        self.reader.frame(buffered, &mut [0; 18]).concat()
+    fn request_trailer(&self) -> &[u8] {
+        self.reader.trailer()
     }
 
     fn send_continue(&mut self, _: &mut Context<'_>) {
@@ -197,7 +197,7 @@ impl Downstream for H2Downstream<'_> {
         headers::to_downstream(response.head, &parts, head);
         response_head::finish(context, self.request, &self.client(), response.head, head);
         let converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
-        download.complete = download.decoder.is_done();
+        download.complete = download.decoder.is_done() && download.trailer().is_empty();
         self.writer.head(converted, download.complete);
         Ok(())
     }

@@ -53,6 +53,11 @@ impl Streams {
         self.any.get()
     }
 
+    /// Returns the number of streams that are being served.
+    pub fn active(&self) -> usize {
+        self.served.get()
+    }
+
     /// Records a protocol violation by the client, which stops further reads.
     pub fn set_connection_error(&self, connection_error: ConnectionError) {
         self.connection_error.set(Some(connection_error));

@@ -1,10 +1,6 @@
-//! The I/O layer between a downstream socket and h2. It replays the bytes read during protocol detection and checks
-//! incoming frames.
-//!
-//! h2 writes each piece of a response separately. This layer buffers the writes until the connection has no more work
-//! and sends them with one system call, so a client with many streams is woken only once.
+//! The I/O layer between a downstream socket and h2. It replays the bytes read during protocol detection, checks
+//! incoming frames, and records activity for the timeouts.
 
-use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -16,60 +12,22 @@ use super::frames::{ConnectionError, Frames};
 use super::streams::Streams;
 use crate::clock;
 
-/// Maximum buffered output. Larger writes bypass the buffer.
-const COLLECTED_MAX: usize = 16 * 1024;
-
-/// A shared handle to the connection's I/O. h2 holds one clone and the connection task holds another.
-pub struct Wire<S>(Rc<RefCell<Inner<S>>>);
-
-impl<S> Clone for Wire<S> {
-    fn clone(&self) -> Wire<S> {
-        Wire(self.0.clone())
-    }
-}
-
-struct Inner<S> {
+/// A client's socket, with the checks and accounting of its HTTP/2 connection.
+pub struct Monitored<S> {
     stream: S,
     early: Vec<u8>,
     given: usize,
     frames: Frames,
     streams: Rc<Streams>,
-    collected: Vec<u8>,
-    /// Bytes of `collected` already written to the socket.
-    sent: usize,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
+impl<S> Monitored<S> {
     /// Wraps `stream`. `early` holds the bytes already read from it.
-    pub fn new(stream: S, early: Vec<u8>, streams: Rc<Streams>) -> Wire<S> {
-        let frames = Frames::new(clock::refresh());
-        let (collected, sent) = (Vec::new(), 0);
-        Wire(Rc::new(RefCell::new(Inner { stream, early, given: 0, frames, streams, collected, sent })))
+    pub fn new(stream: S, early: Vec<u8>, streams: Rc<Streams>) -> Monitored<S> {
+        Monitored { stream, early, given: 0, frames: Frames::new(clock::refresh()), streams }
     }
 
-    /// Writes and flushes the buffered output.
-    pub fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.borrow_mut().poll_send(cx)
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Inner<S> {
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.collected.len() {
-            let sent = Pin::new(&mut self.stream).poll_write(cx, &self.collected[self.sent..]);
-            match ready!(self.wrote(sent))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                n => self.sent += n,
-            }
-        }
-        self.collected.clear();
-        self.sent = 0;
-        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.streams.blocked(flushed.is_pending());
-        flushed
-    }
-
-    fn wrote(&mut self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn record_write(&mut self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.streams.blocked(sent.is_pending());
         if let Poll::Ready(Ok(bytes)) = sent {
             self.streams.record_write();
@@ -77,24 +35,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inner<S> {
         }
         sent
     }
-
-    fn poll_write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let len = slices.iter().map(|slice| slice.len()).sum();
-        if self.collected.len() + len > COLLECTED_MAX {
-            ready!(self.poll_send(cx))?;
-        }
-        if len > COLLECTED_MAX {
-            let sent = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-            return self.wrote(sent);
-        }
-        slices.iter().for_each(|slice| self.collected.extend_from_slice(slice));
-        Poll::Ready(Ok(len))
-    }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Monitored<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let me = &mut *self.0.borrow_mut();
+        let me = self.get_mut();
         if me.streams.connection_error().is_some() {
             // The connection task closes the connection.
             return Poll::Pending;
@@ -123,31 +68,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Wire<S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.0.borrow_mut().poll_write(cx, &[IoSlice::new(buf)])
+impl<S: AsyncWrite + Unpin> AsyncWrite for Monitored<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let sent = Pin::new(&mut self.stream).poll_write(cx, buf);
+        self.record_write(sent)
     }
 
     fn poll_write_vectored(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.0.borrow_mut().poll_write(cx, bufs)
+        let sent = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.record_write(sent)
     }
 
-    fn is_write_vectored(&self) -> bool {
-        true
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.streams.blocked(flushed.is_pending());
+        flushed
     }
 
-    /// Does nothing. [`Wire::poll_send`] flushes the output.
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut me = self.0.borrow_mut();
-        ready!(me.poll_send(cx))?;
-        Pin::new(&mut me.stream).poll_shutdown(cx)
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -5,6 +5,7 @@ use std::task::Waker;
 use super::*;
 use crate::config::Limits;
 use crate::net::buffer::BufferPool;
+use crate::net::socket::Socket;
 use crate::pool::{Address, Endpoint};
 use crate::upstream::pool::ConnectionPool;
 
@@ -13,6 +14,12 @@ use crate::upstream::pool::ConnectionPool;
 struct StallingWriter {
     taken: Vec<u8>,
     stuck: bool,
+}
+
+impl MaybePlain for StallingWriter {
+    fn plain_socket(&mut self) -> Option<&mut Socket> {
+        None
+    }
 }
 
 impl AsyncWrite for StallingWriter {

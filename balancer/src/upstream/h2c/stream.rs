@@ -1,0 +1,290 @@
+//! One request on an upstream HTTP/2 connection.
+//!
+//! [`AsyncWrite`] and [`AsyncRead`] carry only body data. Heads and trailers have their own methods.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use balancer_http1::{Response, TRAILER_BYTES_MAX, check_trailer};
+use bytes::{Buf, Bytes};
+use h2::client::ResponseFuture;
+use h2::{RecvStream, SendStream};
+use http::{HeaderMap, Method};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tracing::debug;
+
+use super::{StreamPermit, convert};
+use crate::header_map;
+use crate::upstream::error::HeadError;
+use crate::upstream::retry::Fault;
+
+/// How much of a request body is queued without a flow-control window. h2 assigns a window only after it has sent the
+/// head, so waiting for one would split a short request into two writes.
+const FIRST_WRITE_BYTES_MAX: usize = 16 * 1024;
+
+/// How long an endpoint may take to end its stream after a complete response, before the stream is reset.
+const END_STREAM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A request and its response. Dropping it before both have ended resets the stream.
+pub struct Stream {
+    permit: StreamPermit,
+    /// Present from the request's head to its end.
+    request: Option<RequestBody>,
+    response: ResponseState,
+    fault: Option<Fault>,
+}
+
+struct RequestBody {
+    stream: SendStream<Bytes>,
+    is_started: bool,
+    /// Once the end of the body is known: the number of bytes before it, and the trailers.
+    end: Option<(usize, Option<Box<HeaderMap>>)>,
+}
+
+enum ResponseState {
+    /// The request has not been sent, or the stream has failed.
+    Closed,
+    Head(ResponseFuture),
+    /// `unread` is the rest of the last DATA frame.
+    Body {
+        stream: RecvStream,
+        unread: Bytes,
+    },
+    /// All data has been read. Holds the trailers as header lines.
+    Ended(Vec<u8>),
+}
+
+impl Stream {
+    /// Creates a stream on which nothing has been sent.
+    pub fn new(permit: StreamPermit) -> Stream {
+        Stream { permit, request: None, response: ResponseState::Closed, fault: None }
+    }
+
+    /// Returns the cause of a failure before the response, if it is known.
+    pub fn fault(&self) -> Option<Fault> {
+        self.fault
+    }
+
+    /// Queues the request with the serialised `head`. If this fails, the endpoint receives nothing.
+    pub fn open(&mut self, head: &[u8], has_body: bool) -> io::Result<()> {
+        let connection = &self.permit.0;
+        let Some(request) = convert::request(head, connection.scheme.clone()) else {
+            self.fault = Some(Fault::InvalidForHttp2);
+            return Err(ErrorKind::InvalidInput.into());
+        };
+        let (response, stream) = connection.send_request(request, !has_body).map_err(|error| {
+            connection.retired.set(true);
+            self.fault = Some(if is_declined(&error) { Fault::Declined } else { Fault::Unsent });
+            io::Error::other(error)
+        })?;
+        self.request = has_body.then_some(RequestBody { stream, is_started: false, end: None });
+        self.response = ResponseState::Head(response);
+        Ok(())
+    }
+
+    /// Ends the request, with the header lines in `trailer`, once `left` more bytes have been written.
+    pub fn end_request_after(&mut self, left: usize, trailer: &[u8]) {
+        let Some(request) = &mut self.request else { return };
+        let trailers = if trailer.is_empty() { None } else { header_map::parse(trailer).map(Box::new) };
+        request.end = Some((left, trailers));
+        if left == 0 {
+            self.send(Bytes::new());
+        }
+    }
+
+    /// Queues `data`, and the end of the request if that follows it.
+    fn send(&mut self, data: Bytes) {
+        let Some(request) = &mut self.request else { return };
+        request.is_started = true;
+        if let Some((left, _)) = &mut request.end {
+            *left -= data.len();
+        }
+        let stream = &mut request.stream;
+        let (sent, is_end) = match request.end.take_if(|(left, _)| *left == 0) {
+            None => (stream.send_data(data, false), false),
+            Some((_, None)) => (stream.send_data(data, true), true),
+            Some((_, Some(trailers))) => {
+                let sent = if data.is_empty() { Ok(()) } else { stream.send_data(data, false) };
+                (sent.and_then(|()| stream.send_trailers(*trailers)), true)
+            }
+        };
+        // The head is already queued, so the caller must not conclude that nothing was sent. Reading the response reports
+        // the cause.
+        if let Err(error) = &sent {
+            debug!(%error, "endpoint stopped accepting the request body");
+        }
+        if is_end || sent.is_err() {
+            self.request = None;
+        }
+    }
+
+    /// Reads the next interim or final response head into `response`. `method` is the method of the request.
+    pub fn poll_head(
+        &mut self,
+        cx: &mut Context<'_>,
+        response: &mut Response,
+        method: &Method,
+    ) -> Poll<Result<(), HeadError>> {
+        let ResponseState::Head(future) = &mut self.response else {
+            return Poll::Ready(Err(HeadError::Closed));
+        };
+        let converted = if let Some(Ok(interim)) = ready!(future.poll_informational(cx)) {
+            convert::response(&interim.into_parts().0, method, false, response)
+        } else {
+            let (head, stream) = match ready!(Pin::new(future).poll(cx)) {
+                Ok(received) => received.into_parts(),
+                Err(error) => {
+                    self.record_failure(&error);
+                    return Poll::Ready(Err(HeadError::Closed));
+                }
+            };
+            let is_end = stream.is_end_stream();
+            self.response = ResponseState::Body { stream, unread: Bytes::new() };
+            convert::response(&head, method, is_end, response)
+        };
+        Poll::Ready(converted.map_err(HeadError::Malformed))
+    }
+
+    fn record_failure(&mut self, error: &h2::Error) {
+        self.response = ResponseState::Closed;
+        self.fault =
+            if is_declined(error) { Some(Fault::Declined) } else { error.is_reset().then_some(Fault::Broke) };
+        debug!(%error, fault = ?self.fault, "an HTTP/2 stream failed");
+        if !error.is_reset() {
+            self.permit.0.retired.set(true);
+        }
+    }
+
+    /// Takes the response's trailers as header lines. Returns `None` until all of its data has been read.
+    pub fn take_trailer(&mut self) -> Option<Vec<u8>> {
+        match &mut self.response {
+            ResponseState::Ended(trailer) => Some(std::mem::take(trailer)),
+            _ => None,
+        }
+    }
+
+    /// Releases the stream after a complete response. If END_STREAM is still to come, a task waits for it, because servers
+    /// close connections on which many streams are reset.
+    pub fn finish(mut self: Box<Self>) {
+        if matches!(&self.response, ResponseState::Body { stream, .. } if !stream.is_end_stream()) {
+            let end = poll_fn(move |cx| Pin::new(&mut *self).poll_read(cx, &mut ReadBuf::new(&mut [0])));
+            tokio::task::spawn_local(tokio::time::timeout(END_STREAM_TIMEOUT, end));
+        }
+    }
+}
+
+/// Whether the endpoint guarantees that it did not process the request: it sent REFUSED_STREAM, or a GOAWAY with a
+/// lower last stream ID (RFC 9113 §8.7).
+fn is_declined(error: &h2::Error) -> bool {
+    error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
+}
+
+/// Copies data into `buf` until it is full or no more has arrived. Returns the next state if the body has ended.
+fn read_body(
+    cx: &mut Context<'_>,
+    stream: &mut RecvStream,
+    unread: &mut Bytes,
+    buf: &mut ReadBuf<'_>,
+) -> Option<ResponseState> {
+    loop {
+        let len = unread.len().min(buf.remaining());
+        buf.put_slice(&unread[..len]);
+        unread.advance(len);
+        if !unread.is_empty() {
+            return None;
+        }
+        match stream.poll_data(cx) {
+            Poll::Pending => return None,
+            Poll::Ready(Some(Err(_))) => return Some(ResponseState::Closed),
+            Poll::Ready(Some(Ok(data))) => *unread = data,
+            Poll::Ready(None) => break,
+        }
+    }
+    let mut lines = Vec::new();
+    match stream.poll_trailers(cx) {
+        Poll::Pending => return None,
+        Poll::Ready(Err(_)) => return Some(ResponseState::Closed),
+        Poll::Ready(Ok(trailers)) => trailers.iter().for_each(|map| header_map::write(map, &mut lines)),
+    }
+    let is_valid = lines.len() <= TRAILER_BYTES_MAX && check_trailer(&lines).is_ok();
+    Some(if is_valid { ResponseState::Ended(lines) } else { ResponseState::Closed })
+}
+
+impl AsyncRead for Stream {
+    /// Reads response data. A failure is reported only after the data that preceded it.
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        if let ResponseState::Body { stream, unread } = &mut self.response {
+            let next = read_body(cx, stream, unread, buf);
+            if buf.filled().len() > before {
+                // This fails only when releasing more than was received.
+                let _ = stream.flow_control().release_capacity(buf.filled().len() - before);
+            }
+            if let Some(next) = next {
+                self.response = next;
+            }
+        }
+        match self.response {
+            _ if buf.filled().len() > before => Poll::Ready(Ok(())),
+            ResponseState::Ended(_) => Poll::Ready(Ok(())),
+            ResponseState::Body { .. } => Poll::Pending,
+            ResponseState::Head(_) | ResponseState::Closed => {
+                Poll::Ready(Err(ErrorKind::ConnectionReset.into()))
+            }
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    /// Queues as much request data as the flow-control window allows.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let closed = || Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        let Some(RequestBody { stream, is_started, .. }) = &mut self.request else { return closed() };
+        let offered: usize = slices.iter().map(|slice| slice.len()).sum();
+        let mut window = FIRST_WRITE_BYTES_MAX;
+        if *is_started {
+            stream.reserve_capacity(offered);
+            window = stream.capacity();
+            while window == 0 {
+                let Some(Ok(capacity)) = ready!(stream.poll_capacity(cx)) else { return closed() };
+                window = capacity;
+            }
+        }
+        let len = offered.min(window);
+        let mut data = Vec::with_capacity(len);
+        for slice in slices {
+            data.extend_from_slice(&slice[..slice.len().min(len - data.len())]);
+        }
+        self.send(data.into());
+        Poll::Ready(Ok(len))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// Does nothing. The connection's task sends all queued frames.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// Does nothing. HTTP/2 cannot express a half-close in the middle of a body: END_STREAM would make it look complete.
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
