@@ -42,7 +42,7 @@ pub(crate) struct Args {
     only: Vec<Section>,
     /// The nodes' log store. With `sled,journal`, the writes section measures both in alternating windows, and the other
     /// sections use the first.
-    #[arg(long, value_delimiter = ',', value_name = "STORE", default_value = "sled,journal", value_parser = ["sled", "journal"])]
+    #[arg(long, value_delimiter = ',', value_name = "STORE", default_value = "sled", value_parser = ["sled", "journal"])]
     log_store: Vec<String>,
     /// Run the writes section only with these numbers of callers [default: 1,16,64,256].
     #[arg(long, value_delimiter = ',', value_name = "N", value_parser = writes::parse_callers)]
