@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::Signal;
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard};
@@ -237,6 +239,9 @@ impl Node {
     /// Suspends the process with SIGSTOP. Its sockets stay open.
     pub fn pause(&self) {
         self.signal(Signal::SIGSTOP);
+        // On a busy machine, threads can still serve requests for a while after the signal has been sent.
+        let stopped = WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
+        waitid(Id::Pid(self.process_id()), stopped).expect("the process is our child");
     }
 
     /// Resumes a suspended process.
@@ -246,9 +251,12 @@ impl Node {
 
     /// Sends `signal`.
     pub fn signal(&self, signal: Signal) {
+        nix::sys::signal::kill(self.process_id(), signal).expect("the process is our child");
+    }
+
+    fn process_id(&self) -> Pid {
         let pid = self.process.as_ref().expect("the node should be running").id();
-        let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).expect("a pid"));
-        nix::sys::signal::kill(pid, signal).expect("the process is our child");
+        Pid::from_raw(i32::try_from(pid).expect("a pid"))
     }
 
     /// Sends SIGTERM, waits for the process to exit, and returns its exit code.
