@@ -11,12 +11,9 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use failpoints::Bug;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Consensus, error::Error, network::quorum_silence, types::LeaderState};
-
-/// How often a response that waits for the lease checks it.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Consensus {
     /// Returns this node's term if it is the leader, has applied the first entry of its term, has been acknowledged by
@@ -35,9 +32,10 @@ impl Consensus {
 
     /// Returns once it is certain that no later leader than this one, in `term`, existed when the call began. That
     /// needs no wait unless the quorum is slow to respond. Fails with [`Error::NoLeader`] if `term` is no longer the
-    /// confirmed term, which limits the wait to the difference between the two election timeouts.
+    /// confirmed term, which limits the wait to the difference between the two election timeouts, plus one
+    /// heartbeat interval.
     pub async fn await_lease(&self, term: u64) -> Result<(), Error> {
-        let began = Instant::now();
+        let (began, mut metrics) = (Instant::now(), self.0.raft.metrics());
         loop {
             if self.term_acknowledged_within(self.lease_duration() + began.elapsed()) == Some(term) {
                 return Ok(());
@@ -45,7 +43,10 @@ impl Consensus {
             if self.confirmed_term() != Some(term) {
                 return Err(Error::NoLeader);
             }
-            sleep(POLL_INTERVAL).await;
+            // An acknowledgement changes the metrics. The confirmed term can also end without any change.
+            if let Ok(Err(_stopped)) = timeout(self.0.timers.heartbeat, metrics.changed()).await {
+                return Err(Error::NoLeader);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    super::settings,
+    super::startup::settings,
     trio::{TEST_TIMEOUT, Trio},
 };
 use crate::config::Config;
