@@ -33,6 +33,59 @@ pub struct RequestPart<'a> {
     pub end: Option<&'a [u8]>,
 }
 
+impl RequestPart<'_> {
+    fn data_len(&self) -> usize {
+        self.data.iter().map(|slice| slice.len()).sum()
+    }
+
+    fn send_http1(
+        &self,
+        cx: &mut Context<'_>,
+        stream: &mut Http1Stream,
+        output: &mut WriteBuffer,
+    ) -> io::Result<()> {
+        let len = self.data_len();
+        if len == 0 && !self.is_chunked {
+            return output.send(cx, stream, &[self.head]).map(drop);
+        }
+        let (mut slices, mut count) = ([&[][..]; PIECES_MAX + 6], 0);
+        let mut scratch = [0; 18];
+        let (size, crlf): (&[u8], &[u8]) = match self.is_chunked && len > 0 {
+            true => (chunk_header(len, &mut scratch), b"\r\n"),
+            false => (b"", b""),
+        };
+        let last_chunk: [&[u8]; 3] = match self.end {
+            Some(trailer) if self.is_chunked => [b"0\r\n", trailer, b"\r\n"],
+            _ => [b"", b"", b""],
+        };
+        for group in [&[self.head, size][..], self.data, &[crlf], &last_chunk] {
+            for &slice in group.iter().filter(|slice| !slice.is_empty()) {
+                slices[count] = slice;
+                count += 1;
+            }
+        }
+        output.send(cx, stream, &slices[..count]).map(drop)
+    }
+
+    fn send_http2(
+        &self,
+        cx: &mut Context<'_>,
+        stream: &mut h2c::Stream,
+        output: &mut WriteBuffer,
+    ) -> io::Result<()> {
+        let len = self.data_len();
+        let end = self.end.map(|trailer| if self.is_chunked { trailer } else { &[] });
+        if !self.head.is_empty() {
+            let has_body = len > 0 || !end.is_some_and(<[u8]>::is_empty);
+            stream.open(self.head, has_body)?;
+        }
+        if let Some(trailer) = end {
+            stream.end_request_after(output.len() + len, trailer);
+        }
+        output.send(cx, stream, self.data).map(drop)
+    }
+}
+
 /// One connection for one request. Dropping it closes the connection.
 pub struct UpstreamConnection {
     /// The transport.
@@ -101,43 +154,10 @@ impl UpstreamConnection {
 
     /// Writes `part` in the endpoint's protocol, and keeps in `output` what the endpoint does not accept yet.
     pub fn send(&mut self, cx: &mut Context<'_>, part: &RequestPart<'_>) -> io::Result<()> {
-        let len: usize = part.data.iter().map(|slice| slice.len()).sum();
         match &mut self.stream {
-            Either::Left(stream) if len == 0 && !part.is_chunked => {
-                self.output.send(cx, stream, &[part.head])?
-            }
-            Either::Left(stream) => {
-                let (mut slices, mut count) = ([&[][..]; PIECES_MAX + 6], 0);
-                let mut scratch = [0; 18];
-                let (size, crlf): (&[u8], &[u8]) = match part.is_chunked && len > 0 {
-                    true => (chunk_header(len, &mut scratch), b"\r\n"),
-                    false => (b"", b""),
-                };
-                let last_chunk: [&[u8]; 3] = match part.end {
-                    Some(trailer) if part.is_chunked => [b"0\r\n", trailer, b"\r\n"],
-                    _ => [b"", b"", b""],
-                };
-                for group in [&[part.head, size][..], part.data, &[crlf], &last_chunk] {
-                    for &slice in group.iter().filter(|slice| !slice.is_empty()) {
-                        slices[count] = slice;
-                        count += 1;
-                    }
-                }
-                self.output.send(cx, stream, &slices[..count])?
-            }
-            Either::Right(stream) => {
-                let end = part.end.map(|trailer| if part.is_chunked { trailer } else { &[] });
-                if !part.head.is_empty() {
-                    let has_body = len > 0 || !end.is_some_and(<[u8]>::is_empty);
-                    stream.open(part.head, has_body)?;
-                }
-                if let Some(trailer) = end {
-                    stream.end_request_after(self.output.len() + len, trailer);
-                }
-                self.output.send(cx, stream, part.data)?
-            }
-        };
-        Ok(())
+            Either::Left(stream) => part.send_http1(cx, stream, &mut self.output),
+            Either::Right(stream) => part.send_http2(cx, stream, &mut self.output),
+        }
     }
 
     /// Tells `body` where it ends, if it has no declared length and its HTTP/2 stream has ended. Call it after each read.
