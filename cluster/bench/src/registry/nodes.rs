@@ -7,7 +7,7 @@ use cluster::{Cluster, Error, Kind, Options, Pid, Ports, internal::http};
 use nix::sys::signal::Signal;
 use prost::Message as _;
 use proto::registry::v1 as pb;
-use proto::registry::v1::registry_client::RegistryClient;
+use proto::registry::v1::{admin_client::AdminClient, registry_client::RegistryClient};
 use tokio::{task::JoinSet, time::Instant};
 use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Channel};
 
@@ -63,6 +63,14 @@ impl Node {
     pub async fn head(&self) -> Result<pb::ResponseHeader> {
         let answer = client(&self.grpc).await?.list_services(pb::ListServicesRequest::default()).await?;
         answer.into_inner().header.context("the response has no header")
+    }
+
+    /// Takes a Raft snapshot and waits until it is stored.
+    pub async fn snapshot(&self) -> Result<()> {
+        let taken = AdminClient::new(connect(&self.grpc).await?).snapshot(pb::SnapshotRequest {}).await;
+        taken
+            .map(drop)
+            .map_err(|status| anyhow::anyhow!("{} took no snapshot: {}", self.name, explain(&status)))
     }
 
     /// Returns the value of the metric `name`, which must have no labels.

@@ -163,11 +163,15 @@ async fn writes(run: &mut Run<'_>, many: &Nodes, few: &Nodes) -> Result<()> {
     Ok(())
 }
 
-/// Writes until the event history is full, then measures the memory of every node.
+/// Writes until the event history is full and takes a snapshot, then measures the memory of every node.
 async fn memory(run: &mut Run<'_>, many: &Nodes, etcd: Option<&etcd::Etcd>) -> Result<()> {
     let leader = many.leader().await?;
     let full = async || -> Result<bool> { Ok(leader.head().await?.compact_revision > 0) };
     many.write_until(run.filler(), run.instances(), full).await?;
+    // A snapshot raises the resident memory, and the writes alone cause one only in some runs.
+    for node in many.running()? {
+        node.snapshot().await?;
+    }
     let rss = many.rss_mib()?;
     let worst = rss.iter().copied().fold(0.0, f64::max);
     let shown = |rss: &[f64]| rss.iter().map(|mib| format!("{mib:.0}")).collect::<Vec<_>>().join(", ");

@@ -248,9 +248,9 @@ struct Header {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Reset {
+pub(super) struct Reset {
     #[prost(bool, tag = "2")]
-    more: bool,
+    pub more: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -29,6 +29,8 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+use crate::registry::watchers::Reset;
+
 /// The number of balancers that load the catalog at once. It bounds the data in transit.
 pub(super) const STARTING_MAX: usize = 16;
 /// The interval between acknowledgements when nothing changes.
@@ -259,12 +261,6 @@ struct WatchResponse {
     reset: Option<Reset>,
     #[prost(message, optional, tag = "3")]
     events: Option<Events>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Reset {
-    #[prost(bool, tag = "2")]
-    more: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
