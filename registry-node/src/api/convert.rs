@@ -1,13 +1,13 @@
-//! Conversions between domain types and wire messages, and the mapping of errors to status codes.
+//! Conversions between domain types and wire messages.
 
 mod backup;
+mod error;
 mod history;
+pub mod token;
 mod view;
 
-use std::time::{Duration, SystemTime};
-use std::{collections::HashMap, sync::Arc};
+use std::{sync::Arc, time::SystemTime};
 
-use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use proto::{
@@ -15,12 +15,11 @@ use proto::{
     registry::v1 as pb,
 };
 use registry_catalog::{
-    Event, EventKind, Foreign, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Spec,
-    Status, WEIGHT_DEFAULT,
+    Event, EventKind, Foreign, InstanceId, NAME_BYTES_MAX, Origin, Provenance, Record, ServiceName, Settings,
+    Spec, Status, WEIGHT_DEFAULT,
 };
 use registry_core::{
     config::Limits,
-    consensus,
     lease::Beat,
     registry::{
         Address, Answer, Backup, Caller, Consistency, Error, Header, Member, NodeStatus, RestoreMode,
@@ -28,96 +27,12 @@ use registry_core::{
     },
     watch::Update,
 };
-use tonic::Code;
-use tonic_types::{ErrorDetails, StatusExt};
 
-pub use self::history::{history, history_limit, instance_history};
+pub use self::{
+    error::{RETRY_AFTER, call_error, status, wire},
+    history::{history, history_limit, instance_history},
+};
 use super::url;
-
-/// Retry delay suggested to clients, about the duration of an election.
-pub const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// The wire representation of an error.
-#[derive(Clone, Copy, Debug)]
-pub struct Wire {
-    /// The gRPC status code.
-    pub grpc: Code,
-    /// The HTTP status code.
-    pub http: StatusCode,
-    /// The problem title, which is the same for all errors with this code.
-    pub title: &'static str,
-}
-
-/// Maps an error to its gRPC and HTTP status. UNAVAILABLE and 503 guarantee that the call had no effect.
-pub fn wire(error: &Error) -> Wire {
-    let (grpc, http, title) = match error {
-        Error::Consensus(consensus::Error::NotReady { .. }) => {
-            (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "not ready")
-        }
-        Error::Consensus(consensus::Error::NoLeader) => {
-            (Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "no leader")
-        }
-        Error::Consensus(consensus::Error::Unknown { .. }) => {
-            (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT, "outcome unknown")
-        }
-        Error::NotFound { .. } => (Code::NotFound, StatusCode::NOT_FOUND, "not registered"),
-        Error::Precondition { .. } => (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed"),
-        Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
-        Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
-        Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "revision compacted"),
-        Error::Consensus(consensus::Error::Refused { .. }) => {
-            (Code::FailedPrecondition, StatusCode::CONFLICT, "refused in the current state")
-        }
-        Error::Invalid { .. } => (Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request"),
-        Error::Consensus(consensus::Error::Overloaded { .. }) => {
-            (Code::ResourceExhausted, StatusCode::TOO_MANY_REQUESTS, "overloaded")
-        }
-        Error::Consensus(consensus::Error::DiskFull { .. }) => {
-            (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
-        }
-        Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
-        Error::UpgradeIncomplete | Error::TokensUnsupported => {
-            (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported")
-        }
-        Error::Unauthenticated { .. } => {
-            (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "not authenticated")
-        }
-        Error::PermissionDenied { .. } => {
-            (Code::PermissionDenied, StatusCode::FORBIDDEN, "permission denied")
-        }
-    };
-    Wire { grpc, http, title }
-}
-
-/// Converts an error to a gRPC status. Its `google.rpc.ErrorInfo` contains retry hints and the leader's addresses.
-pub fn status(error: &Error, leader: Option<&Member>) -> tonic::Status {
-    let mut metadata = HashMap::from([
-        ("retryable".to_owned(), error.is_retryable().to_string()),
-        ("had_no_effect".to_owned(), error.had_no_effect().to_string()),
-    ]);
-    if let Some(leader) = leader {
-        metadata.insert("leader_grpc".to_owned(), leader.grpc.clone());
-        metadata.insert("leader_rest".to_owned(), leader.rest.clone());
-    }
-    let mut details = ErrorDetails::with_error_info(error.code(), "registry.v1", metadata);
-    if error.is_retryable() {
-        details.set_retry_info(Some(RETRY_AFTER));
-    }
-    if let Error::Invalid { field, why } = error {
-        details.add_bad_request_violation(field, why);
-    }
-    tonic::Status::with_error_details(wire(error).grpc, error.to_string(), details)
-}
-
-/// Converts the error of one pipelined call. Such an error does not end the stream.
-pub fn call_error(error: &Error) -> pb::CallError {
-    pb::CallError {
-        code: error.code().to_owned(),
-        message: error.to_string(),
-        retryable: error.is_retryable(),
-        had_no_effect: error.had_no_effect(),
-    }
-}
 
 // ---- requests ----
 
@@ -287,9 +202,8 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let mut extras = Extras::default();
-    extras.settings =
-        backup.catalog.settings().iter().map(|(service, of)| super::deploys::settings(service, of)).collect();
-    extras.tokens = backup.catalog.tokens().iter().map(|token| super::tokens::stored(token)).collect();
+    extras.settings = backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect();
+    extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
     let (encoder, first) = Encoder::begin_with(&head, &extras);
     let records = backup.records().into_iter();
     let rest = stream::unfold(Some((encoder, records)), async |state| {
@@ -377,6 +291,12 @@ fn stored_instance(record: &Record) -> pb::Instance {
 /// Converts a list of records.
 pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
     records.iter().map(|record| instance(record)).collect()
+}
+
+/// Converts the settings of a service.
+pub fn settings(service: &ServiceName, settings: &Settings) -> pb::ServiceSettings {
+    let Settings { min_ready, traffic } = settings.clone();
+    pb::ServiceSettings { service: service.to_string(), min_ready, traffic }
 }
 
 /// Converts a cluster member.

@@ -21,10 +21,9 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tower::util::MapRequest;
 
 use self::client::{Client, grpc, rest};
-pub use self::convert::settings;
 use super::{
     Api,
-    convert::{header, reg_rev, service_filter},
+    convert::{header, reg_rev, service_filter, settings},
     request::within,
 };
 

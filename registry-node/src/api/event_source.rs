@@ -9,14 +9,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::{convert::RETRY_AFTER, input, reply};
+use super::{
+    convert::RETRY_AFTER,
+    input,
+    reply::{self, TemporaryError},
+};
 
 /// Request headers that an `EventSource` sends and curl does not.
 const EVENT_SOURCE_HEADERS: [&str; 3] = ["cache-control", "last-event-id", "sec-fetch-mode"];
-
-/// A response extension with the description of a retryable error.
-#[derive(Clone)]
-pub struct TemporaryError(pub String);
 
 /// The errors that a request receives as a stream without events.
 #[derive(Clone, Copy)]

@@ -4,7 +4,7 @@
 //! may be in the query or in the body, in camelCase or snake_case. A tuple reads several structs from the same fields,
 //! and `()` reads none. Handlers use it through the extractors in `request`.
 //!
-//! `json` and `query` split the text into fields, `object` matches them to a struct, `field` converts one value, and
+//! `json` and `query` split the text into fields, `object` matches them to a struct, `field` converts the values, and
 //! `names` finds the field that a misspelt name probably means.
 
 mod field;

@@ -8,11 +8,15 @@ use axum::{
 use registry_core::registry::{Error, Member};
 use serde::Serialize;
 
-use super::{Api, convert, event_source::TemporaryError, input};
+use super::{Api, convert, input};
 
 /// A problem's code, stored in the response extensions for the request metrics.
 #[derive(Clone, Copy)]
 pub struct Code(pub &'static str);
+
+/// A response extension with the description of a retryable error.
+#[derive(Clone)]
+pub struct TemporaryError(pub String);
 
 /// An error as `application/problem+json`.
 #[derive(Debug, Serialize)]

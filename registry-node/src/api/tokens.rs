@@ -14,7 +14,7 @@ use proto::registry::v1::{
     self as pb,
     auth_server::{Auth, AuthServer},
 };
-use registry_catalog::{Grant, Grants, Invalid, Token, TokenHash, check_label, check_token_name};
+use registry_catalog::{Grant, Grants, Invalid};
 use registry_core::registry::{Error, Registry};
 use tonic::{Request, Response, Status, codec::CompressionEncoding::Gzip};
 use tower::util::MapRequest;
@@ -22,7 +22,10 @@ use tower::util::MapRequest;
 use super::{
     Api,
     auth::{self, Authenticated},
-    convert::{caller, header, invalid},
+    convert::{
+        caller, header, invalid,
+        token::{info, restored},
+    },
     reply::Problem,
     request::{Connection, Input, Message, RestConnection, default_by, within},
     warnings,
@@ -65,11 +68,6 @@ pub fn operation(method: &Method, path: &str) -> Option<&'static str> {
         "WhoAmI" | "/v1/whoami" => "who_am_i",
         _ => return None,
     })
-}
-
-/// Converts a token for a backup.
-pub fn stored(token: &Token) -> pb::StoredToken {
-    pb::StoredToken { info: Some(info(token)), sha256: token.hash.to_hex() }
 }
 
 /// Unlike other calls, this one rejects every unknown field. Ignoring `expires` would create a token that never expires.
@@ -150,32 +148,6 @@ async fn who_am_i(registry: &Registry, _: pb::WhoAmIRequest, _: String) -> Resul
         name: identity.name().to_owned(),
         grants: identity.grants().iter().map(Grant::to_string).collect(),
         expires_at_ms: identity.expires_at_ms().unwrap_or(0),
-    })
-}
-
-fn info(token: &Token) -> pb::TokenInfo {
-    pb::TokenInfo {
-        name: token.name.to_string(),
-        grants: token.grants.to_strings(),
-        created_at_ms: token.created_at_ms,
-        expires_at_ms: token.expires_at_ms.unwrap_or(0),
-        created_by: token.created_by.to_string(),
-    }
-}
-
-/// Converts and validates a token from a backup.
-fn restored(token: pb::StoredToken) -> Result<Token, Invalid> {
-    let info = token.info.ok_or_else(|| Invalid::new("info", "is missing"))?;
-    let pb::TokenInfo { name, grants, created_at_ms, expires_at_ms, created_by } = info;
-    check_token_name(&name)?;
-    check_label("created_by", &created_by)?;
-    Ok(Token {
-        name: name.into(),
-        hash: TokenHash::from_hex(&token.sha256)?,
-        grants: Grants::parse(grants)?,
-        created_at_ms,
-        expires_at_ms: (expires_at_ms > 0).then_some(expires_at_ms),
-        created_by: created_by.into(),
     })
 }
 

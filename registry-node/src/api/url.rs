@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use axum::http::uri::PathAndQuery;
 use registry_core::registry::Error;
 
-use super::{convert, input::quote};
+use super::input::quote;
 
 /// The parts of a URL, which may be invalid.
 pub struct Url<'a> {
@@ -105,7 +105,8 @@ pub fn check_legacy(url: &str) -> Result<(), Error> {
 }
 
 fn reject(field: &str, url: &str, flaw: Option<&str>) -> Result<(), Error> {
-    flaw.map_or(Ok(()), |flaw| Err(convert::invalid(field, format!("is {}, but {flaw}", quote(url)))))
+    let Some(flaw) = flaw else { return Ok(()) };
+    Err(Error::Invalid { field: field.to_owned(), why: format!("is {}, but {flaw}", quote(url)) })
 }
 
 #[cfg(test)]

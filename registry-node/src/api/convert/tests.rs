@@ -1,6 +1,12 @@
-use axum::body::Body;
+use std::time::Duration;
+
+use axum::{body::Body, http::StatusCode};
 use expect_test::expect;
-use registry_core::watch::{Batch, Shared, Snapshot};
+use registry_core::{
+    consensus,
+    watch::{Batch, Shared, Snapshot},
+};
+use tonic::Code;
 use tonic_types::StatusExt;
 
 use super::*;

@@ -13,7 +13,7 @@ use registry_catalog::{
 };
 use registry_core::registry::{Answer, Drained, Error, Revised, WAIT_MAX};
 
-use crate::api::convert::{header, invalid};
+use crate::api::convert::{header, invalid, settings};
 
 /// The deadline of a barrier whose request sets none.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -170,12 +170,6 @@ pub fn drained(answer: Answer<Drained>) -> pb::BarrierResponse {
         budget: Some(pb::Budget { min_ready, ready: ready.iter().map(InstanceId::to_string).collect() }),
         ..Default::default()
     }
-}
-
-/// Converts the settings of a service.
-pub fn settings(service: &ServiceName, settings: &Settings) -> pb::ServiceSettings {
-    let Settings { min_ready, traffic } = settings.clone();
-    pb::ServiceSettings { service: service.to_string(), min_ready, traffic }
 }
 
 /// Builds the response with the settings of one service.

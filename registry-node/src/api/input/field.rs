@@ -1,4 +1,4 @@
-//! Converts one value to the type that its field needs, and explains a value that does not fit.
+//! The serde deserializers. They convert each value to the type that its field needs, and explain one that does not fit.
 
 use std::fmt;
 
@@ -211,6 +211,42 @@ impl<'de> Deserializer<'de> for Field<'_> {
     }
 }
 
+impl<'de> Deserializer<'de> for &mut Object<'_> {
+    type Error = Failure;
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Failure> {
+        let (at, context) = (self.at, self.context);
+        visitor.visit_map(Members::new(self.select(fields)?, at, context))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Failure> {
+        visitor.visit_seq(self)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
+        visitor.visit_unit()
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple_struct map enum identifier ignored_any
+    }
+}
+
+/// Each element of a tuple reads the same fields.
+impl<'de> SeqAccess<'de> for Object<'_> {
+    type Error = Failure;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Failure> {
+        seed.deserialize(self).map(Some)
+    }
+}
+
 /// Returns whether a list item or map value is null, which protobuf cannot represent, and warns if it is.
 fn skip_null(value: &Value<'_>, at: &Location<'_>, context: &Context) -> bool {
     let is_null = matches!(value, Value::Null);
@@ -221,7 +257,7 @@ fn skip_null(value: &Value<'_>, at: &Location<'_>, context: &Context) -> bool {
 }
 
 /// The keys and values of a struct or map.
-pub struct Members<'a, I> {
+struct Members<'a, I> {
     members: I,
     current: Option<&'a Entry<'a>>,
     at: &'a Location<'a>,
@@ -229,7 +265,7 @@ pub struct Members<'a, I> {
 }
 
 impl<'a, I: Iterator<Item = (&'a str, &'a Entry<'a>)>> Members<'a, I> {
-    pub fn new(members: I, at: &'a Location<'a>, context: &'a Context) -> Members<'a, I> {
+    fn new(members: I, at: &'a Location<'a>, context: &'a Context) -> Members<'a, I> {
         Members { members, current: None, at, context }
     }
 }

@@ -1,14 +1,7 @@
 //! Matches the fields of a request or a nested object to a struct, and decides what to do about the other fields.
 
-use serde::{
-    Deserializer,
-    de::{DeserializeSeed, SeqAccess, Visitor},
-    forward_to_deserialize_any,
-};
-
 use super::{
     Context, Entry, Error, Location, Source, Value,
-    field::{Failure, Members},
     names::{self, Likely},
     quote,
 };
@@ -48,13 +41,51 @@ pub struct Object<'a> {
     entries: Vec<Entry<'a>>,
     /// The field names of each struct that has been read from this object.
     structs: Vec<&'static [&'static str]>,
-    at: &'a Location<'a>,
-    context: &'a Context,
+    pub(super) at: &'a Location<'a>,
+    pub(super) context: &'a Context,
 }
 
 impl<'a> Object<'a> {
     pub(super) fn new(entries: Vec<Entry<'a>>, at: &'a Location<'a>, context: &'a Context) -> Object<'a> {
         Object { entries, structs: Vec::new(), at, context }
+    }
+
+    /// Marks the entries that match a struct's `fields` as known, and returns the entry to read for each field that is
+    /// set. Fails if a field has two conflicting values.
+    pub(super) fn select<'s>(
+        &'s mut self,
+        fields: &'static [&'static str],
+    ) -> Result<impl Iterator<Item = (&'s str, &'s Entry<'s>)>, Error> {
+        self.structs.push(fields);
+        let is_registration = self.structs.iter().any(|known| known.contains(&"url"));
+        let mut chosen: Vec<(&'static str, usize)> = Vec::with_capacity(fields.len().min(self.entries.len()));
+        for index in 0..self.entries.len() {
+            let entry = &mut self.entries[index];
+            let Some(field) = fields.iter().find(|field| names::same(field, &entry.name)) else { continue };
+            entry.known = true;
+            if matches!(entry.value, Value::Null) || (self.context.legacy && entry.value.text().is_empty()) {
+                continue;
+            }
+            // A registration may carry fields of the client's own under these names, such as `"client":{"name":"a"}`.
+            if is_registration
+                && matches!(entry.value, Value::Literal(_) | Value::List(_) | Value::Object(_))
+                && (*field == "client" || COMMENTS.contains(field))
+            {
+                let name = Location::Field(self.at, &entry.name);
+                self.context.warn(|| format!("{name}: is {}, not a string, and was ignored", entry.value));
+                continue;
+            }
+            match chosen.iter_mut().find(|(other, _)| other == field) {
+                None => chosen.push((field, index)),
+                Some((_, earlier)) => {
+                    if self.replaces(field, &self.entries[*earlier], &self.entries[index])? {
+                        *earlier = index;
+                    }
+                }
+            }
+        }
+        let entries: &'s [Entry<'s>] = &self.entries;
+        Ok(chosen.into_iter().map(move |(field, index)| (field, &entries[index])))
     }
 
     /// Warns about each field that no struct has read. Fails instead if ignoring the field could change the result.
@@ -169,70 +200,4 @@ fn spell(entry: &Entry<'_>, field: &str) -> String {
     let has_capitals = entry.name.bytes().any(|byte| byte.is_ascii_uppercase());
     let snake = entry.name.contains('_') || (entry.source == Source::Query && !has_capitals);
     quote(&names::spell(field, snake))
-}
-
-impl<'de> Deserializer<'de> for &mut Object<'_> {
-    type Error = Failure;
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Failure> {
-        self.structs.push(fields);
-        let is_registration = self.structs.iter().any(|known| known.contains(&"url"));
-        let mut chosen: Vec<(&'static str, usize)> = Vec::with_capacity(fields.len().min(self.entries.len()));
-        for index in 0..self.entries.len() {
-            let entry = &mut self.entries[index];
-            let Some(field) = fields.iter().find(|field| names::same(field, &entry.name)) else { continue };
-            entry.known = true;
-            if matches!(entry.value, Value::Null) || (self.context.legacy && entry.value.text().is_empty()) {
-                continue;
-            }
-            // A registration may carry fields of the client's own under these names, such as `"client":{"name":"a"}`.
-            if is_registration
-                && matches!(entry.value, Value::Literal(_) | Value::List(_) | Value::Object(_))
-                && (*field == "client" || COMMENTS.contains(field))
-            {
-                let name = Location::Field(self.at, &entry.name);
-                self.context.warn(|| format!("{name}: is {}, not a string, and was ignored", entry.value));
-                continue;
-            }
-            match chosen.iter_mut().find(|(other, _)| other == field) {
-                None => chosen.push((field, index)),
-                Some((_, earlier)) => {
-                    match self.replaces(field, &self.entries[*earlier], &self.entries[index]) {
-                        Ok(true) => *earlier = index,
-                        Ok(false) => {}
-                        Err(error) => return Err(error.into()),
-                    }
-                }
-            }
-        }
-        let members = chosen.into_iter().map(|(field, index)| (field, &self.entries[index]));
-        visitor.visit_map(Members::new(members, self.at, self.context))
-    }
-
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Failure> {
-        visitor.visit_seq(self)
-    }
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
-        visitor.visit_unit()
-    }
-
-    forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple_struct map enum identifier ignored_any
-    }
-}
-
-/// Each element of a tuple reads the same fields.
-impl<'de> SeqAccess<'de> for Object<'_> {
-    type Error = Failure;
-
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Failure> {
-        seed.deserialize(self).map(Some)
-    }
 }
