@@ -20,8 +20,7 @@ pub use self::{
 };
 use super::{
     metadata::Metadata,
-    settings::Traffic,
-    types::{Command, Health, Invalid, Outcome, Proposal, Refusal, Status},
+    types::{Command, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
 
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3

@@ -57,7 +57,7 @@ use retired::Retired;
 use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
-pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable, Traffic};
+pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable};
 pub use snapshot::{Chunks, RestoreError, Restoring};
 pub use tokens::{
     ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
@@ -67,8 +67,8 @@ pub use types::{
     ATTRIBUTES_MAX, Applied, CHECK_HEADERS_MAX, CHECK_NAME_BYTES_MAX, CHECK_OUTPUT_BYTES_MAX, CHECKS_MAX,
     Check, CheckKind, Command, Effect, Event, EventKind, Foreign, Health, InstanceId, Invalid,
     NAME_BYTES_MAX, Origin, Outcome, Proposal, Protocol, Provenance, Record, Refusal, ServiceName,
-    ServiceSummary, Spec, SpecLimits, Status, WEIGHT_DEFAULT, WEIGHT_MAX, check_address, check_label,
-    check_name, clip_output,
+    ServiceSummary, Spec, SpecLimits, Status, Traffic, WEIGHT_DEFAULT, WEIGHT_MAX, check_address,
+    check_label, check_name, clip_output,
 };
 
 /// The registered instances at one revision. A clone shares its records and their indexes, so it is cheap.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     hash::{chain, item_hash, tag},
-    types::{Invalid, ServiceName, check_name},
+    types::{Invalid, ServiceName, Traffic, check_name},
 };
 
 /// Maximum value of `min_ready`. A drain command lists that many instances and must fit in a log entry.
@@ -13,9 +13,6 @@ pub const MIN_READY_MAX: u32 = 3_000;
 pub const VERSIONS_MAX: usize = 32;
 /// Maximum size of all settings, counted as the length of each name plus 16 bytes. Balancers fetch them in one message.
 pub const SETTINGS_BYTES_MAX: usize = 2 << 20;
-
-/// Percentages of traffic by version.
-pub type Traffic = BTreeMap<String, u32>;
 
 /// The settings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

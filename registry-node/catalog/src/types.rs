@@ -5,7 +5,7 @@
 mod commands;
 mod foreign;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,9 @@ pub const NAME_BYTES_MAX: usize = 256;
 pub const WEIGHT_MAX: u32 = 1_000;
 /// Default weight of an instance.
 pub const WEIGHT_DEFAULT: u32 = 100;
+
+/// Percentages of traffic by version.
+pub type Traffic = BTreeMap<String, u32>;
 
 /// The configurable bounds that [`Spec::validate`] enforces.
 #[derive(Clone, Copy, Debug)]

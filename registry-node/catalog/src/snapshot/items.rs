@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     codec::{ForeignV4, OutcomeV1, RecordV1, TokenV3},
-    settings::Traffic,
+    types::Traffic,
 };
 
 #[derive(Serialize, Deserialize)]
