@@ -20,8 +20,9 @@ use std::{
 
 use super::{
     FORMAT, StoreKind, defragment,
-    disk::{Disk, Pair, Sled, Tree, invalid_data},
+    disk::{Disk, Sled, Tree, invalid_data},
     journal::{Damage, Journal},
+    pair::Pair,
     schema::{FORMAT_KEY, read_format, seal},
 };
 

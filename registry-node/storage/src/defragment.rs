@@ -15,10 +15,7 @@ use std::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tracing::{info, warn};
 
-use super::{
-    disk::{Disk, Sled, Tree, inject_io_error},
-    inspect::{RELEASE_POLL, RELEASE_WITHIN},
-};
+use super::disk::{Disk, RELEASE_POLL, RELEASE_WITHIN, Sled, Tree, inject_io_error};
 
 /// The disk space of a nearly empty database, with a margin: a few segments of 512 KiB.
 const EMPTY_BYTES: u64 = 4 << 20;

@@ -21,7 +21,11 @@ use std::{
 
 use failpoints::Bug;
 
-use super::{StoreKind, sled_log};
+use super::{StoreKind, pair::Pair, sled_log};
+
+/// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
+pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const RELEASE_POLL: Duration = Duration::from_millis(2);
 
 /// The key spaces of a store. The discriminants are part of the on-disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,9 +44,6 @@ impl Tree {
         [Self::Log, Self::Meta, Self::Snapshot].into_iter().find(|tree| *tree as u8 == number)
     }
 }
-
-/// A key and its value, as stored.
-pub type Pair = (Vec<u8>, Vec<u8>);
 
 /// The key-value interface of the database. Writes are durable only after [`Disk::sync`] has returned.
 pub trait Disk: Send + 'static {

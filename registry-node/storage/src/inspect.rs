@@ -7,7 +7,7 @@ use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use super::{
     FORMAT, Purged, Slot, Snapshot, StoreKind,
     database::Database,
     directory::{DATABASE, MANIFEST_FILE},
-    disk::{Disk, Tree, catch_panic},
+    disk::{Disk, RELEASE_POLL, RELEASE_WITHIN, Tree, catch_panic},
     frame::{self, Frame},
     journal::Damage,
     manifest::{Manifest, Record, State, Unreadable},
@@ -27,9 +27,6 @@ use super::{
 const VOTE_1_KEY: &[u8] = b"vote";
 /// The files that a running node holds a lock on.
 const LOCKED: [&str; 2] = ["lock", "sled/db"];
-/// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
-pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
-pub(super) const RELEASE_POLL: Duration = Duration::from_millis(2);
 
 /// Why a store could not be inspected.
 #[derive(Debug, thiserror::Error)]

@@ -30,7 +30,10 @@ use std::{
 use failpoints::Bug;
 use registry_envelope::{self as envelope, HEADER_BYTES, Kind};
 
-use super::disk::{Disk, Pair, Tree, inject_io_error, invalid_data};
+use super::{
+    disk::{Disk, Tree, inject_io_error, invalid_data},
+    pair::Pair,
+};
 
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ mod manifest;
 #[cfg(any(test, feature = "test-support"))]
 #[doc(hidden)]
 pub mod memory;
+mod pair;
 mod recovery;
 mod schema;
 mod sled_log;

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use crate::{Backend, Disk, Tree, disk::Pair};
+use crate::{Backend, Disk, Tree, pair::Pair};
 
 type Key = (Tree, Vec<u8>);
 type Pairs = BTreeMap<Key, Vec<u8>>;

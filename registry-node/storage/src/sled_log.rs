@@ -12,7 +12,7 @@
 
 use sled::{Batch, IVec, Result, Tree};
 
-use super::disk::Pair;
+use super::pair::Pair;
 
 /// The size of a part. A page holds up to 17 values, or 20 just after a merge.
 const PART_BYTES: usize = 6_000;
