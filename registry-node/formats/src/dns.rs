@@ -4,6 +4,7 @@
 //! a node it then supplies the [`Records`], which it can keep until the catalog changes. [`Zone::answer`] writes the
 //! response.
 
+mod answer;
 mod records;
 mod request;
 mod response;

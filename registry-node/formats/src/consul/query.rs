@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::{
-    Error, duration,
+    Error,
+    boolean::parse_bool,
+    duration,
     filter::{Filter, Subject},
     quote,
 };
@@ -110,14 +112,5 @@ impl Query {
             (Some(text), None) => Filter::parse(text, subject),
             (Some(_), Some(_)) => Err(Error("filter is given twice: join the expressions with `and`".into())),
         }
-    }
-}
-
-/// Reads the spellings of a boolean that Go accepts.
-pub(super) fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
     }
 }

@@ -10,7 +10,7 @@ use compact_str::CompactString;
 use hickory_proto::rr::RecordType;
 use registry_catalog::{Health, Protocol, Record, fold_name};
 
-use super::zone::Zone;
+use super::zone::{Zone, encode_name};
 use crate::{consul::Instance, eureka};
 
 /// Maximum number of records of one type for one name. No message can hold more.
@@ -171,15 +171,4 @@ impl Nodes {
         }
         records
     }
-}
-
-/// Encodes a name that has no trailing dot. Returns `None` if a label is empty, or a label or the name is too long.
-pub(super) fn encode_name(name: &str) -> Option<Vec<u8>> {
-    let mut encoded = Vec::with_capacity(name.len() + 2);
-    for label in name.split('.') {
-        encoded.push(u8::try_from(label.len()).ok().filter(|length| (1..=63).contains(length))?);
-        encoded.extend(label.as_bytes());
-    }
-    encoded.push(0);
-    (encoded.len() <= 255).then_some(encoded)
 }

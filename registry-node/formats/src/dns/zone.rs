@@ -1,20 +1,11 @@
-//! The names in the zone, and the response to each.
+//! The names in the zone, and what each refers to.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use compact_str::CompactString;
-use hickory_proto::{op::ResponseCode, rr::RecordType};
+use hickory_proto::op::ResponseCode;
 
-use super::{
-    records::{Data, Records, encode_name},
-    request::Request,
-    response::{Response, Writer},
-};
-
-/// The refresh, retry and expiry times of the SOA record in seconds, and the TTL of negative responses.
-const SOA_TIMES: [u32; 4] = [3600, 600, 86_400, 0];
-/// The encoded first label of the name server's name.
-const NAME_SERVER: &[u8] = b"\x02ns";
+use super::request::Request;
 
 /// The zone of one domain and one datacenter.
 #[derive(Debug)]
@@ -22,7 +13,7 @@ pub struct Zone {
     /// The labels of the domain, in lower case.
     domain: Vec<String>,
     /// The size of the encoded domain.
-    domain_bytes: usize,
+    pub(super) domain_bytes: usize,
     datacenter: String,
     /// The encoded name `addr.DATACENTER.DOMAIN`.
     address_suffix: Vec<u8>,
@@ -41,7 +32,7 @@ pub struct Selector {
 /// What a name in the zone refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// Instances of a service. The answer needs [`Records::of_service`].
+    /// Instances of a service. The answer needs [`Records::of_service`](super::Records::of_service).
     Service(Selector),
     /// A node, in lower case. The answer needs [`Nodes::records`](super::Nodes::records).
     Node(CompactString),
@@ -101,52 +92,6 @@ impl Zone {
         })
     }
 
-    /// Writes the response to `request`. `subject` must be the result of [`Zone::subject`] for it. `records` are those of
-    /// a service or node, and `revision` returns the catalog's if an SOA record needs it.
-    pub fn answer(
-        &self,
-        request: &Request,
-        (subject, records): (&Subject, &Records),
-        revision: impl Fn() -> u64,
-        rng: &mut fastrand::Rng,
-    ) -> Response {
-        let asked = match request.question() {
-            Ok(query) => query.query_type,
-            Err(code) => return request.fail(code),
-        };
-        let mut writer = Writer::new(request);
-        let domain = writer.suffix(self.domain_bytes);
-        let (own, fixed);
-        let (kind, answers) = match (subject, asked) {
-            (Subject::Service(_) | Subject::Node(_), _) => records.select(asked, rng),
-            (Subject::Address(address), _) => {
-                own = Records::of_address(*address);
-                own.select(asked, rng)
-            }
-            (Subject::Apex, RecordType::SOA | RecordType::ANY) => {
-                fixed = [Data::new(soa(domain, revision()))];
-                (RecordType::SOA, &fixed[..])
-            }
-            (Subject::Apex, RecordType::NS) => {
-                fixed = [Data::new([NAME_SERVER, &domain].concat())];
-                (asked, &fixed[..])
-            }
-            (Subject::Apex | Subject::Empty | Subject::Unknown, _) => (asked, &[][..]),
-        };
-        match answers {
-            [] => writer.authority(domain, &soa(domain, revision())),
-            _ => writer.answers(kind, answers, rng),
-        }
-        let exists = match subject {
-            // `_TAG.service` is the parent of `_NAME._TAG.service`.
-            Subject::Service(Selector { service, tag: None }) if service.starts_with('_') => true,
-            Subject::Service(_) | Subject::Node(_) => !records.is_empty(),
-            Subject::Address(_) | Subject::Apex | Subject::Empty => true,
-            Subject::Unknown => false,
-        };
-        writer.finish(if exists { ResponseCode::NoError } else { ResponseCode::NXDomain })
-    }
-
     /// Returns the encoded name that stands for `address`.
     pub(super) fn address_name(&self, address: IpAddr) -> Vec<u8> {
         let digits = match address {
@@ -185,8 +130,13 @@ fn parse_address(digits: &str) -> Option<IpAddr> {
     }
 }
 
-/// Encodes the data of the SOA record. `domain` is a compression pointer. The serial number wraps (RFC 1982).
-fn soa(domain: [u8; 2], revision: u64) -> Vec<u8> {
-    let (serial, times) = ((revision as u32).to_be_bytes(), SOA_TIMES.map(u32::to_be_bytes));
-    [NAME_SERVER, &domain, b"\x0ahostmaster", &domain, &serial, times.as_flattened()].concat()
+/// Encodes a name that has no trailing dot. Returns `None` if a label is empty, or a label or the name is too long.
+pub(super) fn encode_name(name: &str) -> Option<Vec<u8>> {
+    let mut encoded = Vec::with_capacity(name.len() + 2);
+    for label in name.split('.') {
+        encoded.push(u8::try_from(label.len()).ok().filter(|length| (1..=63).contains(length))?);
+        encoded.extend(label.as_bytes());
+    }
+    encoded.push(0);
+    (encoded.len() <= 255).then_some(encoded)
 }

@@ -17,7 +17,7 @@ use super::{
     Comparison, Expression, Test,
     schema::{Subject, Type},
 };
-use crate::consul::{query::parse_bool, quote};
+use crate::consul::{boolean::parse_bool, quote};
 
 /// Maximum nesting of brackets and `not`. It bounds the recursion.
 pub const DEPTH_MAX: usize = 16;
