@@ -137,7 +137,7 @@ impl Context {
     /// Fails with [`Error::Invalid`] if `spec` has an HTTP or TCP check that the registry may not run. `Foreign::node`
     /// must be the caller's address, and `localhost` in a check must already be replaced by that address.
     pub fn permit_checks(&self, spec: &Spec) -> Result<(), Error> {
-        checks::permit(spec, &self.settings)
+        checks::permit(spec, self.settings.run_checks, &self.settings.check_policy)
     }
 }
 

@@ -23,7 +23,6 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use self::probe::Prober;
 pub use self::{probe::PROBES_MAX, target::Policy};
-use crate::adapters::Settings;
 
 /// The shortest interval between two probes of one check. It bounds the load that one registration can cause.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -32,15 +31,15 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const START_SPACING: Duration = Duration::from_millis(1);
 
 /// Fails if `spec` has an HTTP or TCP check that this node would not run.
-pub fn permit(spec: &Spec, settings: &Settings) -> Result<(), Error> {
+pub fn permit(spec: &Spec, run_checks: bool, policy: &Policy) -> Result<(), Error> {
     for check in spec.checks().iter().filter(|check| interval(&check.kind).is_some()) {
         let invalid = |why: String| Error::Invalid { field: format!("check {:?}", check.id.as_str()), why };
-        if !settings.run_checks {
+        if !run_checks {
             let why = "is an HTTP or TCP check, which this registry does not run; use a TTL check, or start every node \
                        with --run-checks";
             return Err(invalid(why.to_owned()));
         }
-        settings.check_policy.target(spec, &check.kind).map_err(|refusal| invalid(refusal.to_string()))?;
+        policy.target(spec, &check.kind).map_err(|refusal| invalid(refusal.to_string()))?;
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use registry_core::config::{Config, Tls};
 
 use crate::{
     cli::{Args, CheckArgs},
-    run::{EX_CONFIG, EX_USAGE},
+    exit_code::{EX_CONFIG, EX_USAGE},
 };
 
 /// An invalid setting, or an unusable file that a setting names.

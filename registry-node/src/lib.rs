@@ -9,6 +9,7 @@ mod api;
 mod checks;
 mod cli;
 mod config;
+mod exit_code;
 mod offline;
 mod run;
 #[cfg(test)]

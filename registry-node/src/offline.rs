@@ -14,12 +14,10 @@ use std::{path::Path, process::ExitCode};
 use registry_core::consensus::StoreReport;
 use registry_storage::{InspectError, StoreKind, inspect_dir};
 
-use crate::cli::{InspectArgs, Output, RecoverArgs};
-
-/// Exit codes from `sysexits.h`.
-const EX_USAGE: u8 = 64;
-const EX_IOERR: u8 = 74;
-const EX_CONFIG: u8 = 78;
+use crate::{
+    cli::{InspectArgs, Output, RecoverArgs},
+    exit_code::{EX_CONFIG, EX_IOERR, EX_USAGE},
+};
 
 /// `registry-node inspect`. Exits with 0 if the store is intact, 78 if it is damaged, and 64 if there is no store or it
 /// is in use.

@@ -39,13 +39,9 @@ use crate::{
     adapters, checks,
     cli::{self, Args, Command},
     config::{self, Setup},
+    exit_code::{EX_CONFIG, EX_IOERR, EX_USAGE},
     offline,
 };
-
-/// Exit codes from `sysexits.h`. They let a supervisor decide between a restart and operator action.
-pub const EX_USAGE: u8 = 64;
-const EX_IOERR: i32 = 74;
-pub const EX_CONFIG: u8 = 78;
 
 /// Interval between checks of free disk space. A released ballast file is recreated at the next check that allows it.
 const FREE_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -132,7 +128,7 @@ fn exit_code(error: &anyhow::Error) -> u8 {
     let start = error.downcast_ref::<StartError>();
     match (error.downcast_ref::<storage::Error>(), start) {
         (Some(storage::Error::Io { .. }), _) | (_, Some(StartError::Bootstrap(BootstrapError::Io(_)))) => {
-            EX_IOERR as u8
+            EX_IOERR
         }
         // The `--join` peer may be temporarily unreachable or have no leader.
         (_, Some(StartError::Bootstrap(BootstrapError::Join { .. }))) => 1,
@@ -277,7 +273,7 @@ async fn run_watchdog(running: Arc<OnceLock<Consensus>>) {
 /// Only a restart can determine what is on disk.
 fn exit_on_storage_error(error: &io::Error) {
     error!(%error, "failed to write to the store; exiting");
-    std::process::exit(EX_IOERR);
+    std::process::exit(EX_IOERR.into());
 }
 
 async fn stop_on_signal(stop: CancellationToken) {

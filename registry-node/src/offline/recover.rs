@@ -26,8 +26,11 @@ use registry_storage::{StoreKind, hold};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use uuid::Uuid;
 
-use super::{EX_CONFIG, EX_IOERR, EX_USAGE, found};
-use crate::cli::RecoverArgs;
+use super::found;
+use crate::{
+    cli::RecoverArgs,
+    exit_code::{EX_CONFIG, EX_IOERR, EX_USAGE},
+};
 
 /// Added to the last revision on this node. The lost nodes may have issued later revisions, but not this many: it
 /// equals more than an hour at 250,000 writes per second.
