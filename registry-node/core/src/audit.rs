@@ -22,7 +22,7 @@ use registry_catalog::InstanceId;
 use serde_json::{Value, json};
 use tracing::{error, info};
 
-use crate::{metrics::Metrics, registry::Error};
+use crate::{error::Error, metrics::Metrics};
 
 /// Maximum bytes waiting for the file, which is about 30,000 lines. Denials may fill only half of it, so that a client
 /// without a token cannot keep changes out of the log.

@@ -31,6 +31,7 @@ mod peer_auth;
 mod peer_monitor;
 mod peer_port;
 mod peer_server;
+mod peer_service;
 mod peers;
 mod proposer;
 mod quarantine;
@@ -69,15 +70,15 @@ use tokio_util::task::TaskTracker;
 pub use self::{
     bootstrap::{Error as BootstrapError, identity_in},
     codec::Identity,
-    dialer::over_tcp,
+    dialer::{Dial, Wire, WireError, over_tcp},
     error::Error,
-    leader_calls::{PeerService, ServeDeploy},
     offline::{
         Content, EntryId, LastVote, LogEntry, NewCluster, Peer, SnapshotOutline, StoreReport,
         force_new_cluster,
     },
-    peer_server::{PeerServer, Renew},
-    peers::{Dial, NoConnection, Wire, WireError},
+    peer_server::{PeerServer, Renew, ServeDeploy},
+    peer_service::PeerService,
+    peers::NoConnection,
     proposer::{Outcome, Reply},
     startup::{Parts, StartError, verify},
     status::{Header, Member, NodeStatus, Role},

@@ -28,10 +28,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use self::latency::Observed;
-pub(crate) use self::message::{Call, Cause, Reply, Response};
-pub use self::nodes::NodeReport;
+pub use self::message::NodeReport;
+pub(crate) use self::message::{Call, Reply, Response};
 use crate::{
     audit::AuditLog,
+    cause::Cause,
     consensus::{self, Consensus, Error, LeaderState},
     health::CheckKeeper,
     metrics::Metrics,

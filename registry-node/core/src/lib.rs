@@ -7,9 +7,11 @@
 
 pub mod access;
 mod audit;
+mod cause;
 pub mod config;
 pub mod consensus;
 mod deploys;
+mod error;
 pub mod health;
 pub mod lease;
 pub mod metrics;

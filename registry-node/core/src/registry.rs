@@ -12,7 +12,6 @@ mod backup;
 mod blocking;
 mod checks;
 mod deploys;
-mod error;
 mod gate;
 mod handle;
 mod lookups;
@@ -37,7 +36,6 @@ pub use self::{
     admin::Statistics,
     backup::{Backup, RestoreMode, Restored},
     deploys::{Drained, Revised, WAIT_MAX},
-    error::Error,
     gate::Gate,
     handle::{Client, Registry},
     lookups::{Lookup, RecentChanges, Visibility},
@@ -59,6 +57,7 @@ use crate::{
 pub use crate::{
     consensus::{Address, Header, Member, NodeStatus, Role},
     deploys::NodeReport,
+    error::Error,
     watch::{Batch, InstanceHistory, Shared, Snapshot, Update},
 };
 

@@ -13,7 +13,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{metadata, peers::Wire, types::Types};
+use super::{dialer::Wire, metadata, types::Types};
 
 /// Sends appends to one peer, one at a time. Cancelling an append drops the stream, so that a late response cannot be
 /// matched with the next request.

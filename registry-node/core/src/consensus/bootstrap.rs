@@ -20,11 +20,11 @@ use uuid::Uuid;
 use super::{
     codec,
     codec::Identity,
-    dialer::tls_failure,
+    dialer::{Dial, tls_failure},
     error::removed_id_message,
     metadata,
     peer_server::PeerServer,
-    peers::{Dial, client_at},
+    peers::client_at,
     types::Address,
 };
 use crate::config::{Config, MEMBERS_MAX, Origin};

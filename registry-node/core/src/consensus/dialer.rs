@@ -9,11 +9,13 @@ use flux_tls::{explained, node_id, server_name};
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use tonic::transport::{Channel, Endpoint};
-use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
+use tonic::{
+    body::Body,
+    transport::{Channel, Endpoint},
+};
+use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 use tracing::warn;
 
-use super::peers::{Dial, Wire, WireError};
 use crate::{
     config::{Config, Tls, TlsMode},
     protocol_detect::is_new_warning,
@@ -26,6 +28,17 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 pings notice a connection that has silently died.
 const PING_EVERY: Duration = Duration::from_secs(4);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A gRPC transport to one node's peer port.
+pub type Wire = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, WireError>;
+
+/// Creates a transport to the node at a URL, without waiting for the connection.
+pub type Dial = Arc<dyn Fn(&str) -> Wire + Send + Sync>;
+
+/// A transport error: the request or its response was lost.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct WireError(#[source] pub BoxError);
 
 /// Returns the plain TCP dialer that servers use.
 pub fn over_tcp() -> Dial {

@@ -1,22 +1,11 @@
 //! Carries deploy calls from any node to the leader. Their content is opaque here.
 
-use std::{
-    convert::Infallible,
-    task::{Context, Poll},
-};
-
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use proto::raft::v1::{
-    self as pb,
-    deploy_response::Result as Answer,
-    leader_client::LeaderClient,
-    leader_server::{self, LeaderServer},
-    raft_server::RaftServer,
+    self as pb, deploy_response::Result as Answer, leader_client::LeaderClient, leader_server,
 };
 use tokio::time::Instant;
-use tonic::{Code, Request, Response, Status, body::Body};
-use tower::Service;
+use tonic::{Code, Request, Response, Status};
 
 use super::{
     Consensus,
@@ -27,44 +16,6 @@ use super::{
     status::Member,
     types::LeaderState,
 };
-
-/// Serves an encoded deploy call if this node is the leader, and returns the encoded reply.
-pub type ServeDeploy = Box<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync>;
-
-/// The gRPC services for calls between nodes.
-#[derive(Clone)]
-pub struct PeerService {
-    pub(super) raft: RaftServer<PeerServer>,
-    pub(super) leader: LeaderServer<PeerServer>,
-}
-
-impl PeerService {
-    pub(super) fn new(server: &PeerServer) -> Self {
-        Self {
-            raft: RaftServer::new(server.clone())
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX),
-            leader: LeaderServer::new(server.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        }
-    }
-}
-
-impl Service<http::Request<Body>> for PeerService {
-    type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match request.uri().path().starts_with("/raft.v1.Leader/") {
-            true => self.leader.call(request),
-            false => self.raft.call(request),
-        }
-    }
-}
 
 #[tonic::async_trait]
 impl leader_server::Leader for PeerServer {

@@ -32,6 +32,11 @@ pub fn malformed_message(what: &str, error: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{what}: {error}"))
 }
 
+/// Returns the status for a request that failed because Raft has stopped.
+pub fn stopped(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("consensus has stopped: {error}"))
+}
+
 /// Parses an append request, which carries entries or is a heartbeat.
 pub fn append(request: &pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Status> {
     let vote = leader_vote(request.vote.as_ref())?;

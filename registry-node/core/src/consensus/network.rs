@@ -28,10 +28,11 @@ use tonic::Status;
 use super::{
     append_stream::{AppendStream, coalesce_commits},
     codec,
+    dialer::Wire,
     disk_space::Refusals,
     error::Error,
     message::{self, to_log_id, to_vote},
-    peers::{Peers, Purpose, Wire},
+    peers::{Peers, Purpose},
     stale_stream::StaleFlag,
     state_machine::StateMachine,
     types::{Address, Payload, Snapshot, Types, Vote},

@@ -19,10 +19,10 @@ use tracing::{error, info, warn};
 
 use super::{
     Consensus, changed_or,
-    dialer::tls_failure,
+    dialer::{Wire, tls_failure},
     flag_check::SETTLE_TIME,
     membership::MEMBERSHIP_TIMEOUT,
-    peers::{Purpose, Wire},
+    peers::Purpose,
     types::{Address, LeaderState, LogId},
 };
 use crate::config::Origin;

@@ -4,11 +4,11 @@
 
 use std::{
     io,
-    net::SocketAddr,
     sync::{Arc, OnceLock, RwLock},
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
@@ -17,19 +17,16 @@ use openraft::{async_runtime::watch::WatchReceiver, raft::AppendEntriesResponse}
 use proto::raft::v1::{self as pb, raft_server};
 use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
 use registry_storage::{Slot, Store};
-use tokio::{net::TcpListener, time::Instant};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     Consensus, codec,
     codec::Identity,
-    error::removed_id_message,
-    leader_calls::{PeerService, ServeDeploy},
-    message::{self, malformed_message, missing, to_log_id, to_vote},
+    error::{Error, removed_id_message},
+    message::{self, malformed_message, missing, stopped, to_log_id, to_vote},
     metadata,
     peer_auth::Sender,
-    peer_port,
     peers::to_peer,
     snapshot_receiver::receive,
     types::{EncodedProposal, LogId, Snapshot, Vote},
@@ -37,11 +34,11 @@ use super::{
 use crate::config::{Config, Origin};
 
 /// Renews leases if this node is the leader. Returns false for each lost lease.
-pub type Renew = Box<
-    dyn Fn(Vec<(InstanceId, Option<u64>)>) -> BoxFuture<'static, Result<Vec<bool>, super::error::Error>>
-        + Send
-        + Sync,
->;
+pub type Renew =
+    Box<dyn Fn(Vec<(InstanceId, Option<u64>)>) -> BoxFuture<'static, Result<Vec<bool>, Error>> + Send + Sync>;
+
+/// Serves an encoded deploy call if this node is the leader, and returns the encoded reply.
+pub type ServeDeploy = Box<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync>;
 
 /// Timeout on the leader for a request that a follower forwarded.
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(4);
@@ -49,9 +46,6 @@ const FORWARDED_TIMEOUT: Duration = Duration::from_secs(4);
 const KNOWS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum proposals or heartbeats in one forwarded call.
 const FORWARDED_MAX: usize = 4_096;
-/// HTTP/2 keepalive settings, the same as on the client ports.
-const PING_EVERY: Duration = Duration::from_secs(4);
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The server on the peer port. Cheap to clone.
 #[derive(Clone)]
@@ -86,37 +80,8 @@ impl PeerServer {
         }))
     }
 
-    /// Serves on `listener` until `stop` is cancelled.
-    pub fn serve(
-        &self,
-        listener: TcpListener,
-        tracker: &TaskTracker,
-        stop: CancellationToken,
-    ) -> io::Result<SocketAddr> {
-        let address = listener.local_addr()?;
-        let service = self.service();
-        let server = tonic::transport::Server::builder()
-            .http2_keepalive_interval(Some(PING_EVERY))
-            .http2_keepalive_timeout(Some(PING_TIMEOUT))
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20)
-            // The sender writes each frame separately, so a full entry must fit into one.
-            .max_frame_size(128 << 10)
-            .add_service(service.raft)
-            .add_service(service.leader);
-        let incoming = peer_port::accept(listener, &self.0.config, tracker, stop.clone());
-        tracker.spawn(async move {
-            // Peer streams never end on their own, so this task may run until the process exits.
-            if let Err(error) = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned()).await {
-                tracing::error!(%error, "the peer server has failed");
-            }
-        });
-        Ok(address)
-    }
-
-    /// Returns the gRPC service.
-    pub fn service(&self) -> PeerService {
-        PeerService::new(self)
+    pub(super) fn config(&self) -> &Config {
+        &self.0.config
     }
 
     /// Starts serving the requests that need a running Raft instance.
@@ -273,10 +238,6 @@ impl Consensus {
             if deposed { Ok(()) } else { Err(refusal) }
         })
     }
-}
-
-pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("consensus has stopped: {error}"))
 }
 
 fn full(error: registry_storage::Full) -> Status {

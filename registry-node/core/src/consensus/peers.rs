@@ -13,11 +13,10 @@ use bytes::Bytes;
 use proto::raft::v1::{self as pb, raft_client::RaftClient};
 use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome};
 use tokio::time::Instant;
-use tonic::{Code, Status, body::Body};
-use tower::{BoxError, util::BoxCloneSyncService};
+use tonic::{Code, Status};
 
 use super::{
-    dialer::Dialer,
+    dialer::{Dial, Dialer, Wire},
     error::Error,
     hash_checkpoints::{CHECKPOINTS_MAX, HashCheckpoint, HashResponse},
     metadata,
@@ -27,17 +26,6 @@ use crate::config::Config;
 
 /// Maximum size of a peer message: a snapshot chunk, or an append of several log frames.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
-
-/// A gRPC transport to one node's peer port.
-pub type Wire = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, WireError>;
-
-/// Creates a transport to the node at a URL, without waiting for the connection.
-pub type Dial = Arc<dyn Fn(&str) -> Wire + Send + Sync>;
-
-/// A transport error: the request or its response was lost.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct WireError(#[source] pub BoxError);
 
 /// A call failed because the connection was refused, so the peer did not receive it.
 #[derive(Debug, thiserror::Error)]

@@ -8,8 +8,7 @@ use tonic::Status;
 
 use super::{
     Consensus,
-    message::malformed_message,
-    peer_server::stopped,
+    message::{malformed_message, stopped},
     types::{Chunks, LogId, Payload, Vote},
 };
 

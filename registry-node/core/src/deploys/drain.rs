@@ -6,8 +6,8 @@ use registry_catalog::{
 };
 use tokio::time::Instant;
 
-use super::{Cause, Inner, Response, Term};
-use crate::consensus::Error;
+use super::{Inner, Response, Term};
+use crate::{cause::Cause, consensus::Error};
 
 /// Calls `Tracker::end_proposal` when a drain's proposal ends or its call is cancelled.
 struct Proposing<'a> {

@@ -1,10 +1,10 @@
 //! The calls that a node sends to the leader or to another member. Nodes of different versions exchange them, so a
 //! change to their encoding needs a new feature level.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use registry_catalog::{
-    InstanceId, Provenance, ServiceName,
+    InstanceId, ServiceName,
     barriers::{
         Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Failure, ParticipantStatus, Receipt,
         Rotation, RotationList, Verdict,
@@ -12,8 +12,11 @@ use registry_catalog::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::NodeReport;
-use crate::{consensus, health::CheckCall};
+use crate::{
+    cause::Cause,
+    consensus::{NodeStatus, Role},
+    health::CheckCall,
+};
 
 /// A call to the leader. Each is safe to repeat unless noted. `hold` is how long the leader may wait for a positive
 /// result.
@@ -39,22 +42,6 @@ pub enum Call {
     MoveLeader { to: Option<u64> },
     /// Returns [`Response::Checked`]. Needs feature level 3.
     Check(CheckCall),
-}
-
-/// The actor of a call. The fields are those of [`Provenance`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Cause {
-    pub by: String,
-    pub why: String,
-    pub identity: String,
-}
-
-impl Cause {
-    /// Returns the provenance of an action that happens now.
-    pub fn now(&self) -> Arc<Provenance> {
-        let anonymous = Arc::unwrap_or_clone(consensus::provenance(self.by.clone(), self.why.clone()));
-        Arc::new(Provenance { identity: self.identity.as_str().into(), ..anonymous })
-    }
 }
 
 /// The leader's reply.
@@ -88,4 +75,51 @@ pub enum Response {
     Checked {
         found: bool,
     },
+}
+
+/// A member's report of its own state. The fields are those of [`NodeStatus`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "NodeStatus describes the fields")]
+pub struct NodeReport {
+    #[serde(with = "RoleEncoding")]
+    pub role: Role,
+    pub version: String,
+    pub term: u64,
+    pub revision: u64,
+    pub applied_index: u64,
+    pub instances: u64,
+    pub watchers: u64,
+    pub not_ready: Option<String>,
+    pub alarm: Option<String>,
+    pub disk_free: Option<u64>,
+    pub disk_full: Option<String>,
+    pub disk_slow: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Role")]
+enum RoleEncoding {
+    Leader,
+    Follower,
+    Learner,
+    Candidate,
+}
+
+impl From<NodeStatus> for NodeReport {
+    fn from(status: NodeStatus) -> Self {
+        Self {
+            role: status.role,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            term: status.term,
+            revision: status.revision,
+            applied_index: status.applied_index,
+            instances: status.instances as u64,
+            watchers: status.watchers as u64,
+            not_ready: status.not_ready,
+            alarm: status.alarm,
+            disk_free: status.disk_free,
+            disk_full: status.disk_full,
+            disk_slow: status.disk_slow,
+        }
+    }
 }

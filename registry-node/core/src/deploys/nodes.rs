@@ -4,63 +4,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use registry_envelope as envelope;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{Call, Coordinator, Reply, Response, decode_reply};
-use crate::consensus::{Error, Member, NodeStatus, Role};
+use super::{Call, Coordinator, NodeReport, Reply, Response, decode_reply};
+use crate::consensus::{Error, Member};
 
 /// How long a member may take to report its status. The web interface asks once a second.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(750);
 /// How long the leader may take to hand over. It exceeds the leader's own timeout.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// A member's report of its own state. The fields are those of [`NodeStatus`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "NodeStatus describes the fields")]
-pub struct NodeReport {
-    #[serde(with = "RoleEncoding")]
-    pub role: Role,
-    pub version: String,
-    pub term: u64,
-    pub revision: u64,
-    pub applied_index: u64,
-    pub instances: u64,
-    pub watchers: u64,
-    pub not_ready: Option<String>,
-    pub alarm: Option<String>,
-    pub disk_free: Option<u64>,
-    pub disk_full: Option<String>,
-    pub disk_slow: Option<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Role")]
-enum RoleEncoding {
-    Leader,
-    Follower,
-    Learner,
-    Candidate,
-}
-
-impl From<NodeStatus> for NodeReport {
-    fn from(status: NodeStatus) -> Self {
-        Self {
-            role: status.role,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            term: status.term,
-            revision: status.revision,
-            applied_index: status.applied_index,
-            instances: status.instances as u64,
-            watchers: status.watchers as u64,
-            not_ready: status.not_ready,
-            alarm: status.alarm,
-            disk_free: status.disk_free,
-            disk_full: status.disk_full,
-            disk_slow: status.disk_slow,
-        }
-    }
-}
 
 impl Coordinator {
     /// Returns each member with its report, or with the reason why there is none. A node that is not a member lists

@@ -21,14 +21,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{
-    CheckCall, Probes, Report,
+    CheckCall, Report,
     deadlines::{Deadlines, Decision, is_probe, is_tracked},
-    probes::Probed,
 };
 use crate::{
     audit::AuditLog,
+    cause::{Cause, registry_cause},
     consensus::{Consensus, Error, LeaderState},
-    deploys::Cause,
     lease::{STALL, StallDetector, TICK},
     ordered_watch,
     watch::{Changes, WatchableStore},
@@ -64,15 +63,27 @@ struct Table {
     probes_changed: bool,
 }
 
+/// The instances that have HTTP or TCP checks, while this node leads.
+#[derive(Debug, Default)]
+pub(super) struct Probed {
+    pub term: u64,
+    /// Sorted by id.
+    pub records: Vec<Arc<Record>>,
+}
+
+impl Probed {
+    /// Returns whether both have the same probes. Health and status do not matter.
+    pub fn is_same(&self, other: &Probed) -> bool {
+        let [ours, theirs] =
+            [self, other].map(|probed| probed.records.iter().map(|record| (probed.term, record.reg_rev)));
+        ours.eq(theirs)
+    }
+}
+
 /// A change of health, or a removal because of the reported check.
 struct Change {
     report: Report,
     removes: bool,
-}
-
-/// Returns the cause of a change that the registry makes itself.
-pub(super) fn registry_cause(why: &str) -> Cause {
-    Cause { by: "registry".into(), why: why.into(), identity: String::new() }
 }
 
 impl CheckKeeper {
@@ -93,9 +104,9 @@ impl CheckKeeper {
         self.0.audit.get_or_init(|| audit);
     }
 
-    /// Returns the handle for HTTP and TCP checks. Call it before [`CheckKeeper::run`].
-    pub fn probes(&self) -> Probes {
-        Probes { keeper: self.clone(), probed: self.0.probed.subscribe() }
+    /// Subscribes to the instances that have HTTP or TCP checks.
+    pub(super) fn subscribe_probed(&self) -> ordered_watch::Receiver<Probed> {
+        self.0.probed.subscribe()
     }
 
     /// Serves a call as the leader of `term`. Returns `false` if the incarnation or its check does not exist.

@@ -4,7 +4,7 @@
 use registry_catalog::{Health, InstanceId, Record, clip_output};
 use serde::{Deserialize, Serialize};
 
-use crate::deploys::Cause;
+use crate::cause::Cause;
 
 /// A call to the leader's check keeper. Each is safe to repeat.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -5,25 +5,12 @@ use std::sync::Arc;
 use registry_catalog::{Check, Health, InstanceId, Record};
 use tracing::debug;
 
-use super::{CheckKeeper, Report, deadlines::is_probe, keeper::registry_cause};
-use crate::ordered_watch;
-
-/// The instances that have HTTP or TCP checks, while this node leads.
-#[derive(Debug, Default)]
-pub(super) struct Probed {
-    pub term: u64,
-    /// Sorted by id.
-    pub records: Vec<Arc<Record>>,
-}
-
-impl Probed {
-    /// Returns whether both have the same probes. Health and status do not matter.
-    pub fn is_same(&self, other: &Probed) -> bool {
-        let [ours, theirs] =
-            [self, other].map(|probed| probed.records.iter().map(|record| (probed.term, record.reg_rev)));
-        ours.eq(theirs)
-    }
-}
+use super::{
+    Report,
+    deadlines::is_probe,
+    keeper::{CheckKeeper, Probed},
+};
+use crate::{cause::registry_cause, ordered_watch};
 
 /// Identifies a probe. Probes with equal keys have the same target and settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,11 +35,16 @@ pub struct Probe {
 /// Tells the node which checks to run, and takes their results. Cheap to clone.
 #[derive(Clone)]
 pub struct Probes {
-    pub(super) keeper: CheckKeeper,
-    pub(super) probed: ordered_watch::Receiver<Probed>,
+    keeper: CheckKeeper,
+    probed: ordered_watch::Receiver<Probed>,
 }
 
 impl Probes {
+    /// Creates the handle for the HTTP and TCP checks of `keeper`. Call it before [`CheckKeeper::run`].
+    pub(crate) fn new(keeper: &CheckKeeper) -> Self {
+        Self { keeper: keeper.clone(), probed: keeper.subscribe_probed() }
+    }
+
     /// Waits until the set of probes changes, and returns all of them. The set is empty at first, and whenever this node
     /// is not the leader. Cancel-safe.
     pub async fn changed(&mut self) -> Vec<Probe> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Answer, Core, Registry, error::Error};
+use super::{Answer, Core, Error, Registry};
 use crate::{
     access::Need,
     consensus::{Member, NodeStatus},

@@ -7,7 +7,7 @@ use registry_catalog::{Catalog, Command, Outcome, Proposal, Provenance, Record, 
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Answer, Consistency, Core, Registry, error::Error};
+use super::{Answer, Consistency, Core, Error, Registry};
 use crate::{
     access::Need,
     consensus::{self, EncodedProposal},

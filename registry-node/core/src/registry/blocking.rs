@@ -4,7 +4,7 @@ use std::panic::resume_unwind;
 
 use tokio::time::timeout;
 
-use super::{Core, error::Error};
+use super::{Core, Error};
 use crate::consensus;
 
 impl Core {

@@ -8,7 +8,7 @@ use registry_catalog::{
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Answer, Caller, Consistency, Core, Registry, deploys::unexpected, error::Error};
+use super::{Answer, Caller, Consistency, Core, Error, Registry, deploys::unexpected};
 use crate::{
     access::{Need, REGISTER},
     consensus,
@@ -26,7 +26,7 @@ impl Registry {
     /// running HTTP and TCP checks. This handle must come from [`Registry::new`].
     pub fn start_checks(&self, tracker: &TaskTracker, stop: CancellationToken) -> Probes {
         let core = self.authorize("start", Need::Admin).expect("the handle is unrestricted");
-        let probes = core.checks.probes();
+        let probes = Probes::new(&core.checks);
         tracker.spawn(scoped(stop.run_until_cancelled_owned(core.checks.clone().run())));
         probes
     }

@@ -18,12 +18,13 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Answer, Caller, Consistency, Core, Registry, error::Error};
+use super::{Answer, Caller, Consistency, Core, Error, Registry};
 use crate::{
     access::{CHANGE_STATUS, Need},
+    cause::Cause,
     config::Limits,
     consensus::{self, LeaderState, PeerServer},
-    deploys::{Call, Cause, Coordinator, HOLD_MAX, Reply, Response},
+    deploys::{Call, Coordinator, HOLD_MAX, Reply, Response},
     sim_context::scoped,
 };
 

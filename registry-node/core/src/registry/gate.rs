@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{Client, Consistency, Core, Header, NodeStatus, Registry, error::Error};
+use super::{Client, Consistency, Core, Error, Header, NodeStatus, Registry};
 use crate::{
     access::{self, Access, Credential, Need, Rejection},
     consensus,

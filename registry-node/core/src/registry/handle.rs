@@ -14,7 +14,7 @@ use std::{
 use registry_catalog::{AUTH_LEVEL, Catalog};
 use serde_json::{Value, json};
 
-use super::{Core, Header, error::Error};
+use super::{Core, Error, Header};
 use crate::{
     access::{self, Access, Credential, Identity, Need, Rejection},
     audit::Entry,

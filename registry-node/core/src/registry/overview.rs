@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::{Answer, Caller, Core, Member, Registry, deploys::unexpected, error::Error};
+use super::{Answer, Caller, Core, Error, Member, Registry, deploys::unexpected};
 use crate::{
     access::Need,
     deploys::{Call, NodeReport, Response},

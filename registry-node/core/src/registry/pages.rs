@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use registry_catalog::{Catalog, InstanceId, Record, Role, ServiceName};
 
-use super::{Answer, Consistency, Registry, error::Error};
+use super::{Answer, Consistency, Error, Registry};
 
 /// Selects a page of instances.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use registry_catalog::{
 };
 use tokio::time::Instant;
 
-use super::{Answer, Caller, Consistency, Core, Registry, deploys::unexpected, error::Error};
+use super::{Answer, Caller, Consistency, Core, Error, Registry, deploys::unexpected};
 use crate::{
     access::{self, Need},
     consensus,

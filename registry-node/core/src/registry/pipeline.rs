@@ -14,8 +14,7 @@ use tokio::{
 
 use self::window::Window;
 use super::{
-    Core, Header, Registry,
-    error::Error,
+    Core, Error, Header, Registry,
     proposals::Attempt,
     writes::{BEATS_MAX, Caller, refusal},
 };

@@ -11,7 +11,7 @@ use registry_catalog::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Caller, Core, Registry, error::Error};
+use super::{Caller, Core, Error, Registry};
 use crate::{
     access::{CHANGE_STATUS, Need, REGISTER},
     audit::Entry,

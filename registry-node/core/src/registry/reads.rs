@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use registry_catalog::{Catalog, Event, InstanceId, Record, Role, ServiceName, ServiceSummary};
 
-use super::{Answer, Consistency, Core, Registry, error::Error};
+use super::{Answer, Consistency, Core, Error, Registry};
 use crate::{access::Need, watch::InstanceHistory};
 
 impl Registry {

@@ -9,7 +9,7 @@ use registry_catalog::{
 };
 use tokio::time::Instant;
 
-use super::{Answer, Caller, Consistency, Core, Registry, error::Error};
+use super::{Answer, Caller, Consistency, Core, Error, Registry};
 use crate::{
     access::{self, Identity, Need},
     consensus,

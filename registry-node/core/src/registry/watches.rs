@@ -9,7 +9,7 @@ use futures_util::{
 use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
-use super::{Core, Registry, error::Error, quota};
+use super::{Core, Error, Registry, quota};
 use crate::{
     access::Need,
     consensus::{self, Consensus},

@@ -7,7 +7,7 @@ use registry_catalog::{
 };
 use tokio::time::Instant;
 
-use super::{Answer, Consistency, Core, Registry, error::Error};
+use super::{Answer, Consistency, Core, Error, Registry};
 use crate::{
     access::{Need, REGISTER},
     lease::Beat,
