@@ -6,6 +6,9 @@
 //! the reference's events (W1 to W11). Client requests are matched to entries by sequence number and condition (S5, S8,
 //! S9, D1), and leases by incarnation (E1 to E6).
 
+mod check_history;
+mod ledger;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
@@ -21,10 +24,8 @@ use registry_core::{
     registry::Lookup,
 };
 
-use crate::{checks::CheckHistory, deploys::Ledger, disk::SimDisk, trace::Trace};
-
-/// The shortest lease that simulated clients request.
-pub const TTL: Duration = Duration::from_millis(1_500);
+use self::{check_history::CheckHistory, ledger::Ledger};
+use crate::{disk::SimDisk, params::TTL, trace::Trace};
 
 /// The invariant checker of one run. Cheap to clone.
 #[derive(Clone)]

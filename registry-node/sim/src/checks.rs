@@ -1,7 +1,5 @@
-//! The check workload: persistent instances with TTL checks, and a reader with blocking queries. `history` checks the
-//! invariants K1 to K4.
-
-mod history;
+//! The check workload: persistent instances with TTL checks, and a reader with blocking queries.
+//! `checker::check_history` checks the invariants K1 to K4.
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
@@ -15,21 +13,16 @@ use registry_core::{
 };
 use tokio::time::{Instant, sleep};
 
-pub use self::history::CheckHistory;
 use crate::{
     actor::Actor,
-    checker::{Claim, TTL},
+    checker::Claim,
     cluster::Cluster,
+    params::{CHECK_TTL, CHECKED_SERVICE, REMOVE_AFTER, TTL},
     trace::Trace,
 };
 
 /// One in this many seeds runs the workload. They are not the seeds of the deploy workload.
 const EVERY: u64 = 5;
-/// The TTL and the removal delay of every check. An abandoned instance is gone in about the time of a lease.
-const CHECK_TTL: Duration = Duration::from_millis(700);
-const REMOVE_AFTER: Duration = Duration::from_millis(500);
-/// The name that the reader looks up. The instances write it in different cases.
-pub const SERVICE: &str = "checked";
 
 /// Starts the workload if `seed` has one. It runs until `stop` is set.
 pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>) {
@@ -86,8 +79,8 @@ async fn read(mut actor: Actor) {
     while !actor.stopped() {
         let query = async |registry: Registry| {
             let deadline = Instant::now() + WAIT;
-            registry.wait_for_change(Some(SERVICE), known, deadline, None).await?;
-            Ok((Instant::now() < deadline, registry.lookup(Some(SERVICE), Consistency::Stale).await?))
+            registry.wait_for_change(Some(CHECKED_SERVICE), known, deadline, None).await?;
+            Ok((Instant::now() < deadline, registry.lookup(Some(CHECKED_SERVICE), Consistency::Stale).await?))
         };
         let Some((early, answer)) = actor.call("look up", WAIT, query).await else { continue };
         if early && answer.value.revision == known {

@@ -13,9 +13,10 @@ use registry_core::registry::{Caller, Consistency, Error, Update};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    checker::{Checker, Claim, Filter, TTL},
+    checker::{Checker, Claim, Filter},
     cluster::{Cluster, Process},
     injected_fault::InjectedFault,
+    params::TTL,
     trace::Trace,
 };
 

@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    checker::{Checker, Observed, TTL},
-    deploys::LOST_AFTER,
+    checker::{Checker, Observed},
     disk::SimDisk,
     injected_fault::InjectedFault,
     net::Net,
+    params::{LOST_AFTER, TTL},
     trace::Trace,
 };
 

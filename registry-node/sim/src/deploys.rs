@@ -1,8 +1,7 @@
 //! The deploy workload: balancers that take part in barriers, and instances that are replaced through guarded drains.
-//! `ledger` checks the invariants P1 and P2.
+//! `checker::ledger` checks the invariants P1 and P2.
 
 mod deployer;
-mod ledger;
 mod participant;
 
 use std::{
@@ -10,14 +9,11 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::{ServiceName, SettingsChange};
+use registry_catalog::SettingsChange;
 use registry_core::registry::{Caller, Registry};
 
-pub use self::ledger::Ledger;
-use crate::{actor::Actor, cluster::Cluster, trace::Trace};
+use crate::{actor::Actor, cluster::Cluster, params::deployed_service, trace::Trace};
 
-/// The silence after which a participant is lost. It is short enough to occur within a run.
-pub const LOST_AFTER: Duration = Duration::from_millis(3_500);
 /// One in this many seeds runs the workload, which limits its share of the simulation's cost.
 const EVERY: u64 = 5;
 /// The number of instances that are replaced concurrently.
@@ -33,7 +29,7 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
         let change = SettingsChange { min_ready: Some(actor.rng.u32(1..INSTANCES)), traffic: None };
         let set = |registry: Registry| {
             let change = change.clone();
-            async move { registry.set_settings(service(), change, Caller::default()).await }
+            async move { registry.set_settings(deployed_service(), change, Caller::default()).await }
         };
         while !actor.stopped() && actor.call("set", Duration::ZERO, set).await.is_none() {}
         for number in 0..actor.rng.u64(1..=2) {
@@ -43,8 +39,4 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
             tokio::spawn(deployer::run(actor.fork(620 + u64::from(number))));
         }
     });
-}
-
-fn service() -> ServiceName {
-    ServiceName::new("deployed").expect("a valid name")
 }

@@ -12,7 +12,7 @@ use std::{
 
 use failpoints::{Bug, here};
 
-use crate::{guarded, run::RunOptions};
+use crate::{guard::guarded, world::RunOptions};
 
 /// Maximum number of characters printed for a violation.
 const LINE: usize = 160;

@@ -21,26 +21,28 @@ mod clients;
 mod cluster;
 mod deploys;
 mod disk;
+mod guard;
 #[cfg(debug_assertions)]
 mod injected_bugs;
 mod injected_fault;
 mod net;
+mod params;
 mod run;
 mod trace;
+mod world;
 
 use std::{
-    collections::HashMap,
-    panic::{AssertUnwindSafe, catch_unwind},
     process::ExitCode,
-    sync::{LazyLock, Mutex, MutexGuard},
-    thread::ThreadId,
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use guard::{guarded, keep_panics, watch_for_hangs};
 use injected_fault::InjectedFault;
-use run::{Report, RunOptions, run};
+use run::Report;
 use tikv_jemallocator::Jemalloc;
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
+use world::RunOptions;
 
 /// The same allocator as the server.
 #[global_allocator]
@@ -60,9 +62,6 @@ const FAULT_SEEDS: u64 = 100;
 const COVERAGE_SEEDS: u64 = 1_000;
 /// Number of failed seeds after which the program stops.
 const FAILURES_MAX: usize = 5;
-/// Wall-clock limit for one seed, which normally takes 50 ms. A busy loop stops simulated time, so no simulated timeout
-/// can detect it.
-const HANG_TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Options {
     injected: bool,
@@ -199,59 +198,6 @@ fn run_all(options: &Options) -> ExitCode {
         return ExitCode::FAILURE;
     }
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// Runs a seed and reports any panic as a violation.
-fn guarded(seed: u64, how: RunOptions) -> Report {
-    PANICS.with(|panics| panics.borrow_mut().clear());
-    running().insert(std::thread::current().id(), (seed, Instant::now()));
-    let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, how)));
-    running().remove(&std::thread::current().id());
-    let mut report = outcome.unwrap_or_else(|_| Report {
-        seed,
-        violations: Vec::new(),
-        hash: 0,
-        simulated: Duration::ZERO,
-        counts: checker::Counts::default(),
-        faults: run::Faults::default(),
-    });
-    PANICS.with(|panics| {
-        report.violations.extend(panics.borrow_mut().drain(..).map(|panic| format!("R4: {panic}")))
-    });
-    report
-}
-
-/// Returns the seed that each thread is running, and its start time.
-fn running() -> MutexGuard<'static, HashMap<ThreadId, (u64, Instant)>> {
-    static RUNNING: LazyLock<Mutex<HashMap<ThreadId, (u64, Instant)>>> = LazyLock::new(Mutex::default);
-    RUNNING.lock().expect("mutex poisoned")
-}
-
-/// Exits the program if a seed hangs.
-fn watch_for_hangs() {
-    loop {
-        std::thread::park_timeout(Duration::from_secs(1));
-        if let Some((seed, _)) = running().values().find(|(_, since)| since.elapsed() > HANG_TIMEOUT) {
-            eprintln!(
-                "seed {seed} has not finished after {HANG_TIMEOUT:?}; reproduce with: cargo sim --seed {seed} -v"
-            );
-            std::process::exit(1);
-        }
-    }
-}
-
-thread_local! {
-    static PANICS: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
-}
-
-/// Installs a hook that records panics, because tokio catches those of spawned tasks.
-fn keep_panics() {
-    std::panic::set_hook(Box::new(|panic| {
-        if std::env::args().any(|argument| argument == "-v") {
-            eprintln!("{panic}");
-        }
-        PANICS.with(|panics| panics.borrow_mut().push(panic.to_string()));
-    }));
 }
 
 /// Prints the nodes' log, as in `RUST_LOG=registry_node=info,openraft=debug cargo sim --seed N -v`.

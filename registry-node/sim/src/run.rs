@@ -16,18 +16,16 @@ use registry_core::consensus::LeaderState;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    checker::{Counts, TTL},
+    checker::Counts,
     checks,
     clients::Client,
-    cluster::{Cluster, ClusterParams, Process},
+    cluster::{Cluster, Process},
     deploys,
-    injected_fault::InjectedFault,
     net::{Net, NetworkConditions},
-    trace::Trace,
+    params::TTL,
+    world::{Faults, RECOVERY, RunOptions, TICK, World},
 };
 
-/// Interval between invariant checks.
-const TICK: Duration = Duration::from_millis(5);
 /// Each node of a healthy majority must serve `ROUNDS` writes and reads within this time, regardless of the other nodes
 /// (C2).
 const PROGRESS: Duration = Duration::from_secs(5);
@@ -36,15 +34,9 @@ const ROUNDS: u32 = 3;
 const RENEWALS: usize = 6;
 /// More entries than a leader allows in flight.
 const IN_FLIGHT: u64 = 16;
-/// After all faults end, requests must succeed within this time (C3).
-const RECOVERY: Duration = Duration::from_secs(10);
 /// After recovery, a dead instance must expire within its lease, plus a new leader's grace period, plus one second
 /// (E2).
 const EXPIRY: Duration = Duration::from_millis(1_500 + 500 + 600 + 1_000);
-
-/// Limits on time and messages that detect a livelock. A normal run needs a tenth of each.
-const SIMULATED_MAX: Duration = Duration::from_secs(120);
-const MESSAGES_MAX: u64 = 50_000;
 
 /// The result of a run.
 #[derive(Debug, Clone)]
@@ -55,37 +47,6 @@ pub struct Report {
     pub simulated: Duration,
     pub counts: Counts,
     pub faults: Faults,
-}
-
-/// How often each kind of fault happened.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct Faults {
-    pub power_cuts: u64,
-    pub kills: u64,
-    pub torn: u64,
-    pub flips: u64,
-    pub pauses: u64,
-    pub cuts: u64,
-    pub network_changes: u64,
-    pub transfers: u64,
-    pub snapshots: u64,
-    pub members: u64,
-    pub messages: u64,
-    pub lost: u64,
-    pub cores: u64,
-    pub leader_kills: u64,
-    pub flaky_links: u64,
-    pub firewalls: u64,
-}
-
-/// Options for one run.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct RunOptions {
-    /// Prints every trace event.
-    pub verbose: bool,
-    /// Seed of the wall clocks. It must not affect the run (E7).
-    pub clocks: u64,
-    pub fault: Option<InjectedFault>,
 }
 
 /// Runs a seed to completion.
@@ -102,37 +63,7 @@ pub fn run(seed: u64, how: RunOptions) -> Report {
     })
 }
 
-struct World {
-    rng: fastrand::Rng,
-    trace: Trace,
-    net: Net,
-    cluster: Cluster,
-    params: ClusterParams,
-    faults: Faults,
-    next_id: u64,
-    stop: Arc<AtomicBool>,
-}
-
 impl World {
-    fn new(seed: u64, RunOptions { verbose, clocks, fault }: RunOptions) -> Self {
-        let mut rng = fastrand::Rng::with_seed(seed);
-        let trace = Trace::new(verbose);
-        let net = Net::new(rng.fork(), trace.clone());
-        let tiny = rng.bool();
-        let params = ClusterParams {
-            voters: [1, 3, 3, 3, 3, 3, 5, 5][rng.usize(..8)],
-            snapshot_every: if tiny { rng.u64(5..60) } else { 10_000 },
-            log_keep: if rng.bool() { 0 } else { rng.u64(1..40) },
-            disk_micros_max: [50, 500, 5_000, 40_000][rng.usize(..4)],
-            ring: if rng.bool() { rng.usize(4..24) } else { 1 << 17 },
-            clocks,
-            fault,
-        };
-        let cluster = Cluster::new(params.clone(), rng.fork(), net.clone(), trace.clone());
-        let next_id = params.voters + 1;
-        Self { rng, trace, net, cluster, params, faults: Faults::default(), next_id, stop: Arc::default() }
-    }
-
     fn report(&self, seed: u64) -> Report {
         let (messages, lost) = self.net.counts();
         Report {
@@ -198,50 +129,6 @@ impl World {
                 _ => drop(tokio::spawn(client.follow())),
             }
         }
-    }
-
-    fn has_failed(&self) -> bool {
-        !self.cluster.checker().violations().is_empty()
-    }
-
-    /// Advances time until `until` returns true. Returns false on timeout or after a violation.
-    async fn wait(&mut self, most: Duration, mut until: impl FnMut(&mut Self) -> bool) -> bool {
-        let deadline = Instant::now() + most;
-        while !until(self) {
-            if Instant::now() >= deadline || self.has_failed() {
-                return false;
-            }
-            self.tick().await;
-        }
-        true
-    }
-
-    async fn tick(&mut self) {
-        sleep(TICK).await;
-        let observed = self.cluster.observe();
-        self.cluster.checker().look(&observed);
-        self.check_leader_leases();
-        self.cluster.note_repaired(&observed);
-        let ((messages, _), now) = (self.net.counts(), self.trace.now());
-        if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.has_failed() {
-            let what =
-                format!("R2: {messages} messages in {now:?}, at most {MESSAGES_MAX} in {SIMULATED_MAX:?}");
-            self.cluster.checker().violated(what);
-        }
-        let power_failed = self.cluster.stop_unpowered_nodes();
-        self.faults.torn += power_failed.len() as u64;
-        for id in power_failed {
-            self.restart_later(id, 500);
-        }
-    }
-
-    fn restart_later(&mut self, id: u64, most_ms: u64) {
-        let after = Duration::from_millis(self.rng.u64(1..most_ms));
-        let cluster = self.cluster.clone();
-        tokio::spawn(async move {
-            sleep(after).await;
-            cluster.start(id);
-        });
     }
 
     async fn chaos(&mut self, lasts: Duration) {
@@ -622,31 +509,6 @@ impl World {
         self.wait_until(Instant::now() + ms(300)).await;
     }
 
-    async fn wait_until(&mut self, then: Instant) {
-        self.wait(then.saturating_duration_since(Instant::now()) + TICK, |_| Instant::now() >= then).await;
-    }
-
-    /// Returns the leader that a quorum has confirmed, and its term.
-    fn leader(&self) -> Option<(Process, u64)> {
-        self.cluster
-            .processes()
-            .into_iter()
-            .find_map(|process| process.consensus.confirmed_term().map(|term| (process, term)))
-    }
-
-    fn client(&mut self, number: u64) -> Client {
-        Client::new(number, self.cluster.clone(), self.trace.clone(), self.rng.fork(), self.stop.clone())
-    }
-
-    fn end_all_faults(&mut self) {
-        self.net.heal();
-        for id in self.cluster.ids() {
-            self.cluster.disk(id).cancel_power_cut();
-            self.cluster.resume(id);
-            self.cluster.start(id);
-        }
-    }
-
     /// C3, E2, S7: after all faults end, requests succeed, the catalogs converge and dead instances expire.
     async fn check_recovery(&mut self) {
         if self.has_failed() {
@@ -738,24 +600,5 @@ impl World {
             true => checker.violated(what(self.states())),
             false => checker.count(|counts| counts.stranded += 1),
         }
-    }
-
-    fn states(&self) -> String {
-        let observed = self.cluster.observe();
-        let line = |node: &crate::checker::Observed| {
-            let s = &node.status;
-            format!(
-                "node {} {:?} term {} log {} committed {} applied {} revision {}{}",
-                node.id,
-                s.role,
-                s.term,
-                s.last_log_index,
-                s.committed_index,
-                s.applied_index,
-                s.revision,
-                s.not_ready.as_ref().map(|why| format!(" ({why})")).unwrap_or_default()
-            )
-        };
-        observed.iter().map(line).collect::<Vec<_>>().join("; ")
     }
 }

@@ -6,8 +6,10 @@ use registry_catalog::{InstanceId, Origin, Spec, barriers::Barrier};
 use registry_core::registry::{Caller, Drained, Registry};
 use tokio::time::{Instant, sleep};
 
-use super::{Actor, ledger::FORCED, service};
-use crate::checker::TTL;
+use crate::{
+    actor::Actor,
+    params::{FORCED, TTL, deployed_service},
+};
 
 /// The number of calls after which an instance gives up on a barrier.
 const ATTEMPTS: usize = 6;
@@ -20,7 +22,8 @@ pub async fn run(mut actor: Actor) {
             return;
         }
         let id = InstanceId::new(format!("deployed-{}-{seq}", actor.number)).expect("a valid id");
-        let spec = Spec { ttl_ms: TTL.as_millis() as u32, ..Spec::new(id.clone(), service(), "http://u") };
+        let spec =
+            Spec { ttl_ms: TTL.as_millis() as u32, ..Spec::new(id.clone(), deployed_service(), "http://u") };
         let caller =
             Caller { origin: Some(Origin { client: client.as_str().into(), seq }), ..Caller::default() };
         let register = async |registry: Registry| registry.register(spec, None, caller).await;

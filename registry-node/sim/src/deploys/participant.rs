@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{Actor, service};
+use crate::{actor::Actor, params::deployed_service};
 
 /// The mean interval between two requests.
 const REQUEST_EVERY_MS: u64 = 40;
@@ -44,7 +44,7 @@ struct State {
 pub async fn run(mut actor: Actor) {
     for generation in 1.. {
         let id = format!("balancer-{}-{generation}", actor.number);
-        let only = actor.rng.bool().then(service);
+        let only = actor.rng.bool().then(deployed_service);
         let joined = loop {
             let (id, only) = (id.clone(), only.clone());
             let join =
@@ -115,7 +115,8 @@ impl Balancer {
             let (resume, cluster_id) =
                 (Some(self.state().revision).filter(|at| *at > 0), node.consensus.cluster_id());
             let least = if resume.is_none() { joined } else { 0 };
-            let open = node.call(node.registry.watch(Some(service()), &cluster_id, resume, least, None));
+            let open =
+                node.call(node.registry.watch(Some(deployed_service()), &cluster_id, resume, least, None));
             let Ok(Some(Ok(mut watcher))) = timeout(Duration::from_secs(1), Box::pin(open)).await else {
                 continue;
             };

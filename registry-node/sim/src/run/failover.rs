@@ -12,8 +12,10 @@ use registry_catalog::InstanceId;
 use registry_core::consensus::LeaderState;
 use tokio::time::{Instant, sleep};
 
-use super::{RECOVERY, TICK, World};
-use crate::cluster::Process;
+use crate::{
+    cluster::Process,
+    world::{RECOVERY, TICK, World},
+};
 
 /// With fast disks, a write and a read must succeed this soon after the leader is killed (C5). An ordinary election
 /// does not begin for about 800 ms.
@@ -40,20 +42,6 @@ impl World {
             _ => self.check_firewalled_leader(&leader, term).await,
         }
         self.end_all_faults();
-    }
-
-    /// E9: no leader holds its lease after a later leader has committed an entry.
-    pub(super) fn check_leader_leases(&self) {
-        let checker = self.cluster.checker();
-        let latest = checker.latest_leader();
-        for Process { id, consensus, .. } in self.cluster.processes() {
-            if let Some(term) = consensus.leased_term().filter(|term| (*term, id) < latest) {
-                checker.violated(format!(
-                    "E9: node {id} holds the lease of term {term}, but node {} has committed in term {}",
-                    latest.1, latest.0
-                ));
-            }
-        }
     }
 
     /// C5: the cluster serves again soon after its leader is killed.

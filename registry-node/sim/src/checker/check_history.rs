@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use registry_catalog::{Catalog, Command, Event, EventKind, Health, InstanceId, Proposal, Record};
 use registry_core::registry::Lookup;
 
-use super::{CHECK_TTL, REMOVE_AFTER, SERVICE};
+use crate::params::{CHECK_TTL, CHECKED_SERVICE, REMOVE_AFTER};
 
 /// The checker sees an entry up to one of its ticks after the leader has applied it.
 const SEEN_LATE: Duration = Duration::from_millis(10);
@@ -58,7 +58,7 @@ impl CheckHistory {
         (term, term_began, seen): (u64, Duration, Duration),
     ) -> Result<(), String> {
         let (before, after) =
-            (self.service_revision(catalog.revision() - 1), catalog.service_revision(SERVICE));
+            (self.service_revision(catalog.revision() - 1), catalog.service_revision(CHECKED_SERVICE));
         self.service_revisions.push(after);
         if after < before {
             return Err(format!("K4: the revision of a service fell from {before} to {after}"));
@@ -109,7 +109,8 @@ impl CheckHistory {
     /// K4: a lookup on any node shows the service's records and revision as of the catalog's `revision`, at which the
     /// catalog has `records`.
     pub fn looked_up(&self, revision: u64, records: &[Arc<Record>], found: &Lookup) -> Result<(), String> {
-        let records = records.iter().filter(|record| record.service().as_str().eq_ignore_ascii_case(SERVICE));
+        let records =
+            records.iter().filter(|record| record.service().as_str().eq_ignore_ascii_case(CHECKED_SERVICE));
         let expected = self.service_revision(revision) + 1;
         match found.revision == expected && records.eq(&found.records) {
             true => Ok(()),

@@ -8,8 +8,7 @@ use std::{
 
 use registry_catalog::{Catalog, Command, Proposal, Record, Status};
 
-/// The reason that a deployer gives for a drain that ignores the budget.
-pub const FORCED: &str = "forced";
+use crate::params::{FORCED, deployed_service};
 
 /// The deploy history of one run. Cheap to clone.
 #[derive(Clone, Default)]
@@ -70,7 +69,7 @@ impl Ledger {
         {
             return Ok(());
         }
-        let service = super::service();
+        let service = deployed_service();
         let up =
             catalog.list(Some(&service)).iter().filter(|record| record.spec.status == Status::Up).count();
         match catalog.settings().min_ready(&service) as usize {
