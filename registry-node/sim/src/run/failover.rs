@@ -24,6 +24,10 @@ const FAILOVER: Duration = Duration::from_millis(450);
 const FAILOVER_DISK_OPERATIONS: u32 = 30;
 /// How often a flaky link fails.
 const FLAPS: usize = 3;
+/// The longest failure of all the leader's links. With a heartbeat interval before it, it is shorter than the lease.
+const OUTAGE_MS_MAX: u64 = 180;
+/// Longer than the followers wait before an ordinary election.
+const ELECTION_DUE: Duration = Duration::from_millis(1_300);
 
 impl World {
     /// Runs one of the scenarios in three of eight seeds. The cluster must not have had any faults yet.
@@ -68,9 +72,17 @@ impl World {
         }
     }
 
-    /// C6: a minority whose links to the leader keep failing and refusing connections does not cause an election.
+    /// C6: links that refuse connections cause no election, whether those of all followers fail briefly or those of a
+    /// minority keep failing.
     async fn check_flaky_links(&mut self, leader: &Process, term: u64) {
         self.faults.flaky_links += 1;
+        self.cut_off(leader, &self.followers(leader));
+        let outage = Duration::from_millis(self.rng.u64(20..=OUTAGE_MS_MAX));
+        self.wait_until(Instant::now() + outage).await;
+        self.net.mend();
+        self.wait_until(Instant::now() + ELECTION_DUE).await;
+        self.check_term(term, &format!("an outage of the leader's links for {outage:?}"));
+
         let mut minority = self.followers(leader);
         self.rng.shuffle(&mut minority);
         minority.truncate(minority.len() / 2);
@@ -81,10 +93,13 @@ impl World {
             self.net.mend();
             self.wait_until(Instant::now() + Duration::from_millis(up)).await;
         }
+        self.check_term(term, &format!("flaky links of nodes {minority:?}"));
+    }
+
+    fn check_term(&self, term: u64, fault: &str) {
         if self.cluster.observe().iter().any(|node| node.status.term != term) && !self.has_failed() {
             let states = self.states();
-            let what = format!("C6: flaky links of nodes {minority:?} ended term {term}: {states}");
-            self.cluster.checker().violated(what);
+            self.cluster.checker().violated(format!("C6: {fault} ended term {term}: {states}"));
         }
     }
 
