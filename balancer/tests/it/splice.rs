@@ -72,6 +72,14 @@ async fn slow_request(lb: &Balancer, path: &str) -> TcpStream {
     stream
 }
 
+/// Like [`slow_request`], for a balancer's first large response. Waits until that response has a pipe.
+async fn spliced_request(lb: &Balancer, path: &str) -> TcpStream {
+    let before = pipes(lb).len();
+    let stream = slow_request(lb, path).await;
+    eventually("the response is being spliced", async || pipes(lb).len() > before).await;
+    stream
+}
+
 /// Reads until the balancer closes the connection, and returns the bytes after the head.
 async fn read_body(mut stream: TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -115,18 +123,19 @@ async fn large_responses_share_one_pipe_and_keep_both_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_after_a_large_body_reach_no_client() {
     let (_registry, _backend, lb) = scripted::system("", serve).await;
-    let mut client = Client::connect(lb.http).await.unwrap();
+    let (before, mut client) = (pipes(&lb).len(), Client::connect(lb.http).await.unwrap());
     // With several lengths, some bodies end in a pipe and some in a buffer.
     for len in (1..=12).map(|step| step * 100_000) {
         let connection = fetch(&mut client, "surplus", len).await;
         assert_ne!(fetch(&mut client, "whole", 10).await, connection);
     }
+    assert!(pipes(&lb).len() > before, "no response was spliced");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_receives_all_of_a_truncated_large_body() {
     let (_registry, _backend, lb) = scripted::system("accessLog: stdout\n", serve).await;
-    assert!(read_body(slow_request(&lb, "/closes/6000000").await).await == body(6_000_000));
+    assert!(read_body(spliced_request(&lb, "/closes/6000000").await).await == body(6_000_000));
     let entry = logged(&lb, "/closes/6000000").await;
     assert_eq!((&entry["bytes_out"], &entry["reason"]), (&6_000_000.into(), &"upstream_broke".into()));
 }
@@ -134,7 +143,7 @@ async fn client_receives_all_of_a_truncated_large_body() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_timeout_blames_the_side_that_stalls() {
     let (_registry, _backend, lb) = scripted::system("accessLog: stdout\nbodyIdleTimeout: 2s\n", serve).await;
-    let _not_reading = slow_request(&lb, "/endless/1000000").await;
+    let _not_reading = spliced_request(&lb, "/endless/1000000").await;
     assert!(crate::client::get(lb.http, "/stalls/1000000").await.is_err());
     let entry = logged(&lb, "/stalls/1000000").await;
     assert_eq!((&entry["bytes_out"], &entry["reason"]), (&1_000_000.into(), &"upstream_silent".into()));
@@ -163,9 +172,7 @@ async fn stalled_clients_hold_a_bounded_number_of_pipes_whose_bytes_reach_no_oth
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_waits_for_a_spliced_response() {
     let (_registry, _backend, mut lb) = scripted::system("drainGrace: 1m\n", serve).await;
-    let before = pipes(&lb).len();
-    let stream = slow_request(&lb, "/whole/16000000").await;
-    eventually("the response is being spliced", async || pipes(&lb).len() > before).await;
+    let stream = spliced_request(&lb, "/whole/16000000").await;
     lb.signal(Signal::SIGTERM);
     eventually("the balancer is draining", async || !lb.ready().await).await;
     assert!(read_body(stream).await == body(16_000_000));
@@ -176,7 +183,7 @@ async fn shutdown_waits_for_a_spliced_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pipe_of_a_client_that_timed_out_is_not_reused() {
     let (_registry, _backend, lb) = scripted::system("accessLog: stdout\nbodyIdleTimeout: 2s\n", serve).await;
-    let _not_reading = slow_request(&lb, "/endless/1000000").await;
+    let _not_reading = spliced_request(&lb, "/endless/1000000").await;
     logged(&lb, "/endless/1000000").await;
     fetch(&mut Client::connect(lb.http).await.unwrap(), "whole", 2 * MIB).await;
 }
