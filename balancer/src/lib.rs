@@ -49,8 +49,6 @@ pub mod table;
 mod tasks;
 #[doc(hidden)]
 pub mod telemetry;
-#[cfg(test)]
-mod tidy;
 mod upstream;
 
 use flux_config::{input_file, suggest};

@@ -56,7 +56,7 @@ fn wall_clock_is_used_only_for_timestamps() {
     });
     let allowed = [
         // The timestamp in a change's provenance.
-        "core/src/consensus.rs: let at_ms = crate::sim_context::wall_ms();",
+        "core/src/consensus/writes.rs: let at_ms = crate::sim_context::wall_ms();",
         // The creation and expiry dates of tokens.
         "core/src/access.rs: crate::sim_context::wall_ms()",
         // The timestamp of an audit line.

@@ -10,6 +10,7 @@ mod blocked;
 mod deploys;
 mod docs;
 mod faults;
+mod imports;
 mod installed;
 mod lifecycle;
 mod load;

@@ -1,18 +1,39 @@
-//! Tests that enforce the direction of imports between modules.
+//! Enforces the direction of imports between the modules of the balancer and of the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 /// A module path below the crate root, such as `["http", "h1"]`.
 type Module = Vec<String>;
 
+/// The directories of the packages whose modules must not form a cycle.
+const PACKAGES: [&str; 9] = [
+    "balancer",
+    "balancer/http1",
+    "registry-node",
+    "registry-node/catalog",
+    "registry-node/core",
+    "registry-node/envelope",
+    "registry-node/formats",
+    "registry-node/sim",
+    "registry-node/storage",
+];
+
 const DATA_PATH: [&str; 4] = ["http", "net", "server", "upstream"];
 
-/// They communicate only through [`crate::table`] and [`crate::report`].
+/// They communicate only through the balancer's `table` and `report`.
 #[test]
 fn control_plane_and_data_path_do_not_import_each_other() {
-    for (from, to) in imports() {
+    let imports = imports("balancer");
+    assert!(
+        imports.iter().any(|(from, to)| from[0] == "http" && to[0] == "upstream"),
+        "the scan missed a known import"
+    );
+    for (from, to) in imports {
         let crosses = |a: &Module, b: &Module| a[0] == "control" && DATA_PATH.contains(&&*b[0]);
         assert!(!crosses(&from, &to) && !crosses(&to, &from), "{from:?} imports {to:?}");
     }
@@ -20,9 +41,19 @@ fn control_plane_and_data_path_do_not_import_each_other() {
 
 #[test]
 fn sibling_modules_form_no_import_cycle() {
+    for package in PACKAGES {
+        let modules = modules_in_cycles(package);
+        assert!(
+            modules.is_empty(),
+            "{package}: these modules are in an import cycle or depend on one: {modules:?}"
+        );
+    }
+}
+
+fn modules_in_cycles(package: &str) -> Vec<Module> {
     let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
     for (from, to) in
-        imports().into_iter().filter(|(from, _)| !from.iter().any(|name| name.ends_with("tests")))
+        imports(package).into_iter().filter(|(from, _)| !from.iter().any(|name| name.ends_with("tests")))
     {
         // Count an import as a dependency between the two sibling modules at which the paths diverge.
         if let Some(depth) = from.iter().zip(&to).position(|(a, b)| a != b) {
@@ -35,13 +66,17 @@ fn sibling_modules_form_no_import_cycle() {
     {
         edges.remove(&leaf);
     }
-    assert!(edges.is_empty(), "these modules are in an import cycle or depend on one: {:?}", edges.keys());
+    edges.into_keys().collect()
 }
 
 /// Returns every pair of a module and another module that it names with a `crate::` or `super::` path.
-fn imports() -> Vec<(Module, Module)> {
+fn imports(package: &str) -> Vec<(Module, Module)> {
     let mut sources = BTreeMap::new();
-    read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &[], &mut sources);
+    read_sources(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(package).join("src"),
+        &[],
+        &mut sources,
+    );
     let mut imports = Vec::new();
     for (from, text) in &sources {
         for path in relative_paths(text) {
@@ -60,22 +95,18 @@ fn imports() -> Vec<(Module, Module)> {
             }
         }
     }
-    assert!(
-        imports.iter().any(|(from, to)| from[0] == "http" && to[0] == "upstream"),
-        "the scan missed a known import"
-    );
     imports
 }
 
 /// Returns the paths in `text` that start with `crate` or `super`, with `{a, b}` groups expanded. Ignores comments.
 fn relative_paths(text: &str) -> Vec<Vec<&str>> {
-    let comment_or_path =
-        regex::Regex::new(r"//.*|\b(?:crate|super)(?:::\w+)*::(?:\{[^;]*\}|\w+)").expect("valid");
-    let token = regex::Regex::new(r"\w+|[{},]").expect("valid");
+    static COMMENT_OR_PATH: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"//.*|\b(?:crate|super)(?:::\w+)*::(?:\{[^;]*\}|\w+)").expect("valid"));
+    static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\w+|[{},]").expect("valid"));
     let mut paths = Vec::new();
-    for found in comment_or_path.find_iter(text).filter(|found| !found.as_str().starts_with("//")) {
+    for found in COMMENT_OR_PATH.find_iter(text).filter(|found| !found.as_str().starts_with("//")) {
         let (mut path, mut groups) = (Vec::new(), Vec::new());
-        for token in token.find_iter(found.as_str()).map(|token| token.as_str()) {
+        for token in TOKEN.find_iter(found.as_str()).map(|token| token.as_str()) {
             match token {
                 "{" => groups.push(path.len()),
                 "," | "}" => {
