@@ -1,4 +1,4 @@
-//! Measures a large catalog: memory, restart time, reads compared with etcd, and writes compared with a small catalog.
+//! Measures a large catalog: memory, snapshots, restarts, reads compared with etcd, and writes compared with a small one.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::{Status, transport::Channel};
 
 use super::{
@@ -29,7 +29,7 @@ const CALLERS: usize = 64;
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
     // Assumes 2,500 writes per second to fill the large catalog, the small one, etcd and the event history.
     Duration::from_secs(run.instances() * 4 / 2_500)
-        + run.window().mul_f64(1.15) * run.rounds() * 4
+        + run.window().mul_f64(1.15) * run.rounds() * 6
         + Duration::from_secs(20)
 }
 
@@ -59,6 +59,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     few.shutdown().await?;
     memory(run, &many, etcd.as_ref()).await?;
     drop(etcd);
+    snapshot_pause(run, &many).await?;
     restarts(run, &many).await?;
     many.shutdown().await
 }
@@ -190,6 +191,31 @@ async fn memory(run: &mut Run<'_>, many: &Nodes, etcd: Option<&etcd::Etcd>) -> R
                 .with_detail(format!("{worst:.0} MiB vs {theirs:.0} MiB; the bound is set for etcd 3.5")),
         );
     }
+    Ok(())
+}
+
+/// Measures the slowest write of one caller, in windows with and without a snapshot on the leader.
+async fn snapshot_pause(run: &mut Run<'_>, many: &Nodes) -> Result<()> {
+    let (leader, clients) = (many.leader().await?, many.clients(1).await?);
+    let (below, window) = (run.instances(), run.window());
+    let slowest_write = async || -> Result<f64> {
+        let writes = closed_loop(Unary::callers(&clients, 1), below, window).await;
+        Ok(writes.require_success("writes")?.quantile(1.0))
+    };
+    let (mut with, mut without) = (Vec::new(), Vec::new());
+    for _ in 0..run.rounds() {
+        without.push(slowest_write().await?);
+        let snapshot = async {
+            // The start of a window is a warm-up, which is not measured.
+            sleep(window / 4).await;
+            leader.snapshot().await
+        };
+        with.push(tokio::try_join!(slowest_write(), snapshot)?.0);
+    }
+    let detail = format!("{} without a snapshot, one caller", with_unit(median(&without), "ms"));
+    run.line(
+        Line::info(NAME, "slowest write while the leader takes a snapshot", with, "ms").with_detail(detail),
+    );
     Ok(())
 }
 
