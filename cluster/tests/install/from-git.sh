@@ -9,6 +9,8 @@ commit=$(git -C "$repository" rev-parse HEAD)
 source=(--git "file://$repository" --rev "$commit")
 export CARGO_TARGET_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/flux-install-target CARGO_PROFILE_DEV_DEBUG=false
 unset FLUX_COMMIT
+# Cargo assumes that a git checkout never changes, so it would reuse libraries that were built from an earlier commit.
+cargo clean --quiet --workspace --manifest-path "$repository/Cargo.toml"
 
 work=$(mktemp -d)
 trap 'cd "$work"; bin/cluster down >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
