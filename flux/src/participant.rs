@@ -257,7 +257,7 @@ impl Task {
         match self.dispatcher.call_as(&mut self.bearer, &request, limit).await {
             Ok(_) => debug!("left the roster of deploy barriers"),
             Err(error) => {
-                warn!(%error, "failed to leave the roster; barriers wait until this participant is lost")
+                warn!(%error, "failed to leave the roster; deploys wait for this participant until it times out")
             }
         }
     }

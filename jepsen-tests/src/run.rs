@@ -411,7 +411,7 @@ async fn drive(
     }
     outcomes.extend(join_all(watcher_tasks).await.into_iter().map(|tape| {
         tape.context(RuleViolation::new("R4", "a watcher panicked"))?
-            .context("a transcript could not be written")
+            .context("cannot write the events that a watcher received")
     }));
     Ok(outcomes)
 }

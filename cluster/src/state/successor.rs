@@ -6,7 +6,7 @@ use crate::{Kind, Pid, process::BALANCER_PID_FILE};
 /// Makes `process.run` the most recent process of a balancer.
 pub(super) fn follow(process: &mut Process) {
     let (Kind::Balancer { .. }, Some(run)) = (&process.spec.kind, process.run) else { return };
-    // A successor removes its pid file when it is stopped.
+    // The process that took over in an upgrade removes its pid file when it is stopped.
     let stopped = process.dismissed.filter(|pid| pid.started > run.started);
     process.run = from_pid_file(process).filter(|pid| pid.started >= run.started).or(stopped).or(Some(run));
 }

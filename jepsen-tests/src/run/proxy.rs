@@ -282,7 +282,10 @@ impl<'a> Rig<'a> {
         self.ledger.flush()?;
         decoy.leave().await?;
         let panicked = |who: &str| RuleViolation::new("R4", format!("{who} panicked"));
-        watcher_tasks.await.context(panicked("the watcher"))?.context("a transcript could not be written")?;
+        watcher_tasks
+            .await
+            .context(panicked("the watcher"))?
+            .context("cannot write the events that a watcher received")?;
         pools.await.context(panicked("the admin poller"))?.context("pools could not be written")?;
         finished.and(disturbed)
     }

@@ -55,7 +55,8 @@ impl Reloader {
                 "tlsClientCa is no longer set: set it again, or restart the node to accept clients without a certificate"
             );
         }
-        // Turning TLS on or off changes the advertised URLs, and certificates are checked against the node id.
+        // A reload replaces the certificates only if these settings are unchanged: turning TLS on or off changes the
+        // advertised URLs, and certificates are checked against the node id.
         let shape = |args: &Args| {
             let tls = &args.security;
             (args.id, tls.tls_cert.is_some(), tls.tls_ca.is_some(), tls.tls_client_ca.is_some())

@@ -458,7 +458,8 @@ fn exact(store: &TestStore, expected: &Expected, found: &Recovered) -> Result<()
     }
 }
 
-/// Checks that a quarantined store has its identity, vote and floor, and has set the damaged files aside.
+/// Checks that a quarantined store has its identity, its vote and the log index that its repair must reach, and has set the
+/// damaged files aside.
 fn quarantined(dir: &Path, expected: &Expected, found: &Recovered) -> Verdict {
     let Some(quarantine) = &found.quarantine else { return Verdict::Bad("no quarantine".into()) };
     let aside = fs::read_dir(dir).is_ok_and(|mut entries| {

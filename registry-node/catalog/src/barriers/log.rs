@@ -45,11 +45,11 @@ pub enum BarrierState {
 /// One participant's part in a barrier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Confirmation {
-    /// The barrier waits for it, for this reason.
+    /// The barrier waits for the participant, for this reason.
     Waiting(String),
-    /// It has not confirmed, for this reason, and is not waited for.
+    /// The participant has not confirmed the barrier, for this reason, and the barrier no longer waits for it.
     Lost(String),
-    /// It confirmed this long after the start of the barrier.
+    /// The participant confirmed this long after the start of the barrier.
     Confirmed(Duration),
 }
 

@@ -118,7 +118,7 @@ fn read_root_tokens(path: &Path) -> Result<Vec<TokenHash>, String> {
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
     let mut hashes = Vec::new();
     for (token, number) in lines.filter(|(line, _)| !line.is_empty()) {
-        // A comment would otherwise become a valid token.
+        // Without this check, a `#` comment in the token file would become a valid token.
         if token.starts_with(b"#") || !token.iter().all(u8::is_ascii_graphic) {
             return Err(format!(
                 "line {number} is not a token, which is printable ASCII without spaces and does not start with #; \
