@@ -40,7 +40,7 @@ pub(crate) fn uses_io_uring(pid: i32) -> bool {
 }
 
 /// Returns the children of a process, or none if it has exited.
-pub(crate) fn children(pid: i32) -> Vec<i32> {
+fn children(pid: i32) -> Vec<i32> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     text.split_whitespace().filter_map(|child| child.parse().ok()).collect()
 }

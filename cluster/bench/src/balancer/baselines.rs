@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use cluster::{Cluster, Kind, Options, Ports, ProcessSpec};
 use nix::{
-    sys::signal::{Signal, kill},
+    sys::signal::{Signal, killpg},
     unistd::Pid,
 };
 use proto::registry::v1 as pb;
@@ -29,7 +29,6 @@ use super::{
 };
 use crate::{
     external::spawn,
-    machine,
     net::{connect, free_port},
     report::Baseline,
 };
@@ -215,18 +214,15 @@ enum Process {
     Theirs(KillOnDrop),
 }
 
-/// A child process that is killed on drop.
+/// A child process from [`spawn`], which is killed on drop together with its process group.
 #[derive(Debug)]
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
-        // nginx's workers outlive a master that is killed.
-        for pid in machine::children(self.0.id() as i32) {
-            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-        }
-        // This fails only if the process has already exited.
-        drop(self.0.kill());
+        // Kill the whole group at once. nginx's workers outlive a killed master, and a master replaces killed workers.
+        // This fails only if all of them have already exited.
+        let _ = killpg(Pid::from_raw(self.0.id() as i32), Signal::SIGKILL);
         drop(self.0.wait());
     }
 }
@@ -414,5 +410,34 @@ impl Proxy {
             Process::Ours(cluster) => Ok(cluster.shutdown().await?),
             Process::Theirs(_killed) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The process is not among the program's children, like a worker that nginx starts just before it is killed.
+    #[tokio::test]
+    async fn drop_kills_every_process_of_a_baseline() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let log = dir.path().join("log");
+        let script = "echo $(sleep 90 >/dev/null & echo $!); exec sleep 90";
+        let baseline = KillOnDrop(spawn("sh", vec!["-c".into(), script.into()], &log)?);
+        let deadline = Instant::now() + READY_WITHIN;
+        let worker: i32 = loop {
+            match std::fs::read_to_string(&log)?.trim().parse() {
+                Ok(pid) => break pid,
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(error) => bail!("the script printed no process id: {error}"),
+            }
+        };
+        drop(baseline);
+        // The command line of a process that has exited is empty or missing.
+        while std::fs::read(format!("/proc/{worker}/cmdline")).is_ok_and(|line| !line.is_empty()) {
+            assert!(Instant::now() < deadline, "process {worker} is still running");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 }
