@@ -432,12 +432,9 @@ mod tests {
                 Err(error) => bail!("the script printed no process id: {error}"),
             }
         };
+        let process = cluster::Pid::of(worker).context("the process exited before the drop")?;
         drop(baseline);
-        // The command line of a process that has exited is empty or missing.
-        while std::fs::read(format!("/proc/{worker}/cmdline")).is_ok_and(|line| !line.is_empty()) {
-            assert!(Instant::now() < deadline, "process {worker} is still running");
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        assert!(process.wait_exit(READY_WITHIN).await, "process {worker} is still running");
         Ok(())
     }
 }
