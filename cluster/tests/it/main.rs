@@ -3,23 +3,42 @@
 //! The tests mostly wait, so they run in parallel. Each cluster's files stay in `tmp/<test>` under the target directory
 //! until the test runs again, so that a failure can be investigated.
 
+#![cfg_attr(
+    not(feature = "system-tests"),
+    allow(dead_code, reason = "helpers are shared with the system tests")
+)]
+
 mod backend;
-mod balancer_upgrade;
 mod bench;
-mod blocked;
-mod deploys;
 mod docs;
-mod faults;
 mod imports;
 mod installed;
-mod lifecycle;
-mod load;
-mod one_catalog;
-mod partition;
-mod promql;
 mod released_api;
-mod restarts;
-mod scrape;
-mod secure;
 mod shell;
 mod support;
+
+// Several nodes, load or faults.
+#[cfg(feature = "system-tests")]
+mod balancer_upgrade;
+#[cfg(feature = "system-tests")]
+mod blocked;
+#[cfg(feature = "system-tests")]
+mod deploys;
+#[cfg(feature = "system-tests")]
+mod faults;
+#[cfg(feature = "system-tests")]
+mod lifecycle;
+#[cfg(feature = "system-tests")]
+mod load;
+#[cfg(feature = "system-tests")]
+mod one_catalog;
+#[cfg(feature = "system-tests")]
+mod partition;
+#[cfg(feature = "system-tests")]
+mod promql;
+#[cfg(feature = "system-tests")]
+mod restarts;
+#[cfg(feature = "system-tests")]
+mod scrape;
+#[cfg(feature = "system-tests")]
+mod secure;

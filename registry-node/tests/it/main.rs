@@ -1,42 +1,68 @@
 //! Integration tests of the wire contract. They run real node processes over real sockets.
 
+#![cfg_attr(
+    not(feature = "system-tests"),
+    allow(dead_code, reason = "helpers are shared with the system tests")
+)]
+
 mod access;
 mod adapters;
 mod config_file;
-mod contract;
-mod corruption;
-mod damage;
 mod data_directory;
-mod deploys;
 mod describe;
-mod disk;
-mod divergence;
-mod failover;
 mod format1;
-mod large_lists;
-mod leases;
-mod limits;
 mod links;
-mod logs;
 mod maintenance;
 mod malformed;
-mod membership;
 mod node;
 mod offline;
-mod original;
-mod peer_tls;
-mod pipeline;
 mod pki;
-mod reads;
-mod registryctl;
 mod registryctl_security;
 mod released;
 mod requests;
 mod sdk_security;
 mod server_sent;
-mod startup;
-mod systemd;
 mod tls;
 mod tokens;
 mod watches;
 mod wire;
+
+// Several nodes, load or faults.
+#[cfg(feature = "system-tests")]
+mod contract;
+#[cfg(feature = "system-tests")]
+mod corruption;
+#[cfg(feature = "system-tests")]
+mod damage;
+#[cfg(feature = "system-tests")]
+mod deploys;
+#[cfg(feature = "system-tests")]
+mod disk;
+#[cfg(feature = "system-tests")]
+mod divergence;
+#[cfg(feature = "system-tests")]
+mod failover;
+#[cfg(feature = "system-tests")]
+mod large_lists;
+#[cfg(feature = "system-tests")]
+mod leases;
+#[cfg(feature = "system-tests")]
+mod limits;
+#[cfg(feature = "system-tests")]
+mod logs;
+#[cfg(feature = "system-tests")]
+mod membership;
+#[cfg(feature = "system-tests")]
+mod original;
+#[cfg(feature = "system-tests")]
+mod peer_tls;
+#[cfg(feature = "system-tests")]
+mod pipeline;
+#[cfg(feature = "system-tests")]
+mod reads;
+#[cfg(feature = "system-tests")]
+mod registryctl;
+#[cfg(feature = "system-tests")]
+mod startup;
+#[cfg(feature = "system-tests")]
+mod systemd;
