@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use expect_test::{Expect, expect};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::Value;
 
 #[cfg(feature = "system-tests")]
 mod network;

@@ -1,0 +1,1 @@
+//! Readers for what users write: durations, sizes, token files and files that change.

@@ -1,0 +1,1 @@
+//! The health check of registryctl run, the balancer and the registry.
