@@ -1,7 +1,7 @@
 //! The `registryctl` command line, as a library function. Requires the `cli` feature.
 //!
 //! [`run`] takes the arguments and output streams as parameters, so that programs and tests can embed it. The commands
-//! and the JSON output are described in `docs/registryctl.md`.
+//! and the JSON output are described in `docs/reference/registryctl.md`.
 
 mod balancers;
 mod barriers;

@@ -20,7 +20,7 @@
 //! nodelog      the dumps of the nodes' Raft logs
 //! ```
 //!
-//! `run` passes data to `checker` through the files. See `docs/testing.md` for usage.
+//! `run` passes data to `checker` through the files. See `docs/internals/testing.md` for usage.
 
 pub mod artifacts;
 pub mod checker;

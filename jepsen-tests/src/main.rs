@@ -1,4 +1,4 @@
-//! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/testing.md`.
+//! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/internals/testing.md`.
 
 // A run is a single, deeply nested future.
 #![recursion_limit = "256"]

@@ -71,11 +71,11 @@ fn wall_clock_is_used_only_for_timestamps() {
     assert!(readers.is_empty(), "{readers:#?}");
 }
 
-/// docs/invariants.md lists every invariant, with the paths of existing files that check it.
+/// docs/internals/invariants.md lists every invariant, with the paths of existing files that check it.
 #[test]
 fn every_invariant_lists_its_checks() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(package.join("../docs/invariants.md")).expect("readable");
+    let page = fs::read_to_string(package.join("../docs/internals/invariants.md")).expect("readable");
     let ids = [("S", 9), ("D", 5), ("E", 7), ("K", 4), ("W", 12), ("P", 2)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))

@@ -42,14 +42,14 @@ const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
 
 /// The pages of the manual that show balancer configuration.
 const PAGES: [&str; 8] = [
-    "balancer",
-    "balancer-security",
-    "configuration",
-    "connections",
-    "forwarding",
-    "load-balancing",
-    "migration",
-    "routing",
+    "reference/balancer",
+    "reference/balancer-security",
+    "reference/balancer-configuration",
+    "reference/proxy",
+    "reference/forwarding",
+    "reference/load-balancing",
+    "guides/from-original",
+    "guides/route",
 ];
 
 fn page(name: &str) -> String {
@@ -110,7 +110,7 @@ fn resolved(text: &str) -> Config {
 
 #[test]
 fn documented_keys_match_parser() {
-    let page = page("configuration") + &page("route-reference");
+    let page = page("reference/balancer-configuration") + &page("reference/routes");
     let documented = documented_keys(&page);
     let blocks: BTreeSet<&str> = documented.keys().copied().collect();
     assert_eq!(blocks, BLOCKS.iter().map(|(block, _)| *block).collect());
@@ -129,7 +129,7 @@ fn documented_defaults_match_parser() {
         let limits = config.routes.limits().clone();
         format!("{limits:?} {:?}", Config { routes: shared.clone(), ..config })
     };
-    let page = page("configuration");
+    let page = page("reference/balancer-configuration");
     let (documented, mut checked) = (documented_keys(&page), 0);
     for (block, template) in [
         (TOP_LEVEL, "?"),
@@ -152,7 +152,7 @@ fn documented_defaults_match_parser() {
 
 #[test]
 fn documented_flags_match_parser() {
-    let page = page("configuration");
+    let page = page("reference/balancer-configuration");
     let row = |cells: &[&str]| format!("{} {}", cells[0], cells[1]).replace('`', "");
     let documented: BTreeSet<String> = rows(&page, "Flag").iter().map(|(_, cells)| row(cells)).collect();
     let flag = |arg: &clap::Arg| Some(format!("--{} {}", arg.get_long()?, arg.get_env()?.to_str()?));
@@ -161,7 +161,7 @@ fn documented_flags_match_parser() {
 
 #[test]
 fn documented_strategies_match_parser() {
-    let page = page("load-balancing");
+    let page = page("reference/load-balancing");
     let documented: BTreeSet<&str> =
         rows(&page, "Strategy").iter().flat_map(|(_, cells)| code_spans(cells[0])).collect();
     assert_eq!(documented, Strategy::value_variants().iter().map(|strategy| strategy.name()).collect());

@@ -1,4 +1,4 @@
-//! `cluster-bench`: the benchmarks, usually started as `cargo cluster bench`. See `docs/benchmarks.md`.
+//! `cluster-bench`: the benchmarks, usually started as `cargo cluster bench`. See `docs/internals/benchmarks.md`.
 //!
 //! The servers under test run from this executable, so they share its build profile and allocator. A benchmark stops
 //! every process that it started, even if it fails or is interrupted.

@@ -1,4 +1,5 @@
-# The keys are described in /usr/share/doc/flux/docs/configuration.md, and the tokens in install.md beside it.
+# The keys are described in /usr/share/doc/flux/docs/reference/balancer-configuration.md,
+# and the tokens in /usr/share/doc/flux/docs/guides/install.md.
 serviceRegistryURL: https://127.0.0.1:8081
 registryCaFile: /etc/flux/ca.pem
 registryTokenFile: /etc/flux/balancer/registry.token

@@ -1,5 +1,5 @@
 # A secured cluster of one node, on loopback. The first start creates the certificate and the root token.
-# For three hosts, see /usr/share/doc/flux/docs/install.md before starting the service.
+# For three hosts, see /usr/share/doc/flux/docs/guides/install.md before starting the service.
 id: 1
 dir: /var/lib/flux-registry/data
 

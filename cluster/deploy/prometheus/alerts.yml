@@ -1,4 +1,4 @@
-# Alert rules for the jobs `registry` and `balancer`. docs/monitoring.md has the runbooks, and alerts_test.yml the tests.
+# Alert rules for the jobs `registry` and `balancer`. docs/reference/alerts.md has the runbooks, and alerts_test.yml the tests.
 groups:
   - name: flux
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
-          runbook: docs/monitoring.md#lost-quorum
+          runbook: docs/reference/alerts.md#lost-quorum
 
       - alert: RegistryNodeDown
         expr: up{job="registry"} == 0 or registry_ready{job="registry"} == 0
@@ -16,7 +16,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Registry node {{ $labels.instance }} is down or not ready.
-          runbook: docs/monitoring.md#node-down
+          runbook: docs/reference/alerts.md#node-down
 
       - alert: RegistryNodeQuarantined
         expr: registry_quarantined{job="registry"} == 1
@@ -24,7 +24,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Registry node {{ $labels.instance }} has damaged or diverged data.
-          runbook: docs/monitoring.md#quarantine
+          runbook: docs/reference/alerts.md#quarantine
 
       - alert: RegistryNodeAlarm
         expr: registry_alarm{job="registry"} == 1 unless registry_quarantined == 1
@@ -32,7 +32,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Registry node {{ $labels.instance }} needs an operator.
-          runbook: docs/monitoring.md#alarm
+          runbook: docs/reference/alerts.md#alarm
 
       - alert: RegistryDiskFull
         expr: registry_disk_full{job="registry"} == 1
@@ -40,7 +40,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The disk of registry node {{ $labels.instance }} is full.
-          runbook: docs/monitoring.md#full-disk
+          runbook: docs/reference/alerts.md#full-disk
 
       - alert: RegistryDiskLow
         expr: registry_disk_free_bytes{job="registry"} < 1024 ^ 3 unless registry_disk_full == 1
@@ -48,7 +48,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Registry node {{ $labels.instance }} has less than 1 GiB of free disk space.
-          runbook: docs/monitoring.md#full-disk
+          runbook: docs/reference/alerts.md#full-disk
 
       - alert: RegistryDiskSlow
         expr: registry_disk_slow{job="registry"} == 1
@@ -56,14 +56,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The disk of registry node {{ $labels.instance }} is too slow for the election timeout.
-          runbook: docs/monitoring.md#slow-disk
+          runbook: docs/reference/alerts.md#slow-disk
 
       - alert: RegistryMassExpiry
         expr: registry_expiry_brake{job="registry"} == 1
         labels: { severity: warning }
         annotations:
           summary: Many instances stopped sending heartbeats at once.
-          runbook: docs/monitoring.md#mass-expiry
+          runbook: docs/reference/alerts.md#mass-expiry
 
       - alert: BalancerDown
         expr: up{job="balancer"} == 0
@@ -71,7 +71,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Balancer {{ $labels.instance }} does not respond to scrapes.
-          runbook: docs/monitoring.md#balancer-down
+          runbook: docs/reference/alerts.md#balancer-down
 
       - alert: BalancerStale
         expr: balancer_pool_age_seconds{job="balancer"} > 30
@@ -79,7 +79,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Balancer {{ $labels.instance }} has lost contact with the registry.
-          runbook: docs/monitoring.md#stale-balancer
+          runbook: docs/reference/alerts.md#stale-balancer
 
       - alert: BalancerLost
         expr: max by (job) (registry_participants{job="registry", state="lost"}) > 0
@@ -87,14 +87,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Deploys no longer wait for {{ $value }} silent balancers.
-          runbook: docs/monitoring.md#lost-balancer
+          runbook: docs/reference/alerts.md#lost-balancer
 
       - alert: BalancerReloadFailed
         expr: increase(balancer_config_reloads_total{job="balancer", result="failed"}[10m]) > 0 or increase(balancer_tls_reloads_total{job="balancer", result="failed"}[10m]) > 0
         labels: { severity: warning }
         annotations:
           summary: Balancer {{ $labels.instance }} rejected a new configuration or certificate.
-          runbook: docs/monitoring.md#failed-reload
+          runbook: docs/reference/alerts.md#failed-reload
 
       - alert: ServiceHasNoHealthyInstance
         expr: min by (service) (balancer_healthy_endpoints{job="balancer"}) == 0
@@ -102,7 +102,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: At least one balancer has no healthy instance of {{ $labels.service }}.
-          runbook: docs/monitoring.md#no-healthy-instance
+          runbook: docs/reference/alerts.md#no-healthy-instance
 
       - alert: RegistryCertificateExpiring
         expr: registry_certificate_expiry_timestamp_seconds{job="registry"} - time() < 14 * 86400
@@ -110,7 +110,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A certificate of registry node {{ $labels.instance }} expires within 14 days, or has expired.
-          runbook: docs/monitoring.md#expiring-certificate
+          runbook: docs/reference/alerts.md#expiring-certificate
 
       - alert: BalancerCertificateExpiring
         expr: balancer_tls_certificate_expiry_timestamp_seconds{job="balancer"} - time() < 14 * 86400
@@ -118,4 +118,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A certificate of balancer {{ $labels.instance }} expires within 14 days, or has expired.
-          runbook: docs/monitoring.md#expiring-certificate
+          runbook: docs/reference/alerts.md#expiring-certificate

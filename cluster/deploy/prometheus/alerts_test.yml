@@ -16,7 +16,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: Registry node n1 is down or not ready.
-              runbook: docs/monitoring.md#node-down
+              runbook: docs/reference/alerts.md#node-down
       - { alertname: RegistryQuorumLost, eval_time: 4m, exp_alerts: [] }
       - alertname: RegistryQuorumLost
         eval_time: 7m
@@ -24,7 +24,7 @@ tests:
           - exp_labels: { job: registry, severity: critical }
             exp_annotations:
               summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
-              runbook: docs/monitoring.md#lost-quorum
+              runbook: docs/reference/alerts.md#lost-quorum
 
   - name: all nodes are down
     interval: 1m
@@ -39,14 +39,14 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: Registry node n1 is down or not ready.
-              runbook: docs/monitoring.md#node-down
+              runbook: docs/reference/alerts.md#node-down
       - alertname: RegistryQuorumLost
         eval_time: 7m
         exp_alerts:
           - exp_labels: { job: registry, severity: critical }
             exp_annotations:
               summary: No registry node is ready. Registrations and deploys fail, and balancers keep their last catalog.
-              runbook: docs/monitoring.md#lost-quorum
+              runbook: docs/reference/alerts.md#lost-quorum
 
   - name: a quarantine replaces the general alarm
     interval: 1m
@@ -61,14 +61,14 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: Registry node n1 needs an operator.
-              runbook: docs/monitoring.md#alarm
+              runbook: docs/reference/alerts.md#alarm
       - alertname: RegistryNodeQuarantined
         eval_time: 9m
         exp_alerts:
           - exp_labels: { job: registry, instance: n1, severity: critical }
             exp_annotations:
               summary: Registry node n1 has damaged or diverged data.
-              runbook: docs/monitoring.md#quarantine
+              runbook: docs/reference/alerts.md#quarantine
       - { alertname: RegistryNodeAlarm, eval_time: 9m, exp_alerts: [] }
 
   - name: a disk fills up
@@ -84,7 +84,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: Registry node n1 has less than 1 GiB of free disk space.
-              runbook: docs/monitoring.md#full-disk
+              runbook: docs/reference/alerts.md#full-disk
       - { alertname: RegistryDiskFull, eval_time: 28m, exp_alerts: [] }
       - alertname: RegistryDiskFull
         eval_time: 34m
@@ -92,7 +92,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: critical }
             exp_annotations:
               summary: The disk of registry node n1 is full.
-              runbook: docs/monitoring.md#full-disk
+              runbook: docs/reference/alerts.md#full-disk
       - { alertname: RegistryDiskLow, eval_time: 34m, exp_alerts: [] }
 
   - name: a disk is slow briefly, then for long
@@ -107,7 +107,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: The disk of registry node n1 is too slow for the election timeout.
-              runbook: docs/monitoring.md#slow-disk
+              runbook: docs/reference/alerts.md#slow-disk
 
   - name: many leases expire
     interval: 1m
@@ -121,7 +121,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: Many instances stopped sending heartbeats at once.
-              runbook: docs/monitoring.md#mass-expiry
+              runbook: docs/reference/alerts.md#mass-expiry
 
   - name: a balancer is down
     interval: 1m
@@ -136,7 +136,7 @@ tests:
           - exp_labels: { job: balancer, instance: b1, severity: critical }
             exp_annotations:
               summary: Balancer b1 does not respond to scrapes.
-              runbook: docs/monitoring.md#balancer-down
+              runbook: docs/reference/alerts.md#balancer-down
 
   - name: a balancer is cut off from the registry
     interval: 1m
@@ -153,7 +153,7 @@ tests:
           - exp_labels: { job: balancer, instance: b1, severity: warning }
             exp_annotations:
               summary: Balancer b1 has lost contact with the registry.
-              runbook: docs/monitoring.md#stale-balancer
+              runbook: docs/reference/alerts.md#stale-balancer
       - { alertname: BalancerLost, eval_time: 3m, exp_alerts: [] }
       - alertname: BalancerLost
         eval_time: 5m
@@ -161,7 +161,7 @@ tests:
           - exp_labels: { job: registry, severity: warning }
             exp_annotations:
               summary: Deploys no longer wait for 2 silent balancers.
-              runbook: docs/monitoring.md#lost-balancer
+              runbook: docs/reference/alerts.md#lost-balancer
 
   - name: a reload fails
     interval: 1m
@@ -177,7 +177,7 @@ tests:
           - exp_labels: { job: balancer, instance: b1, result: failed, severity: warning }
             exp_annotations:
               summary: Balancer b1 rejected a new configuration or certificate.
-              runbook: docs/monitoring.md#failed-reload
+              runbook: docs/reference/alerts.md#failed-reload
       - { alertname: BalancerReloadFailed, eval_time: 18m, exp_alerts: [] }
       - alertname: BalancerReloadFailed
         eval_time: 22m
@@ -185,7 +185,7 @@ tests:
           - exp_labels: { job: balancer, instance: b1, result: failed, severity: warning }
             exp_annotations:
               summary: Balancer b1 rejected a new configuration or certificate.
-              runbook: docs/monitoring.md#failed-reload
+              runbook: docs/reference/alerts.md#failed-reload
 
   - name: one balancer loses every instance of a service
     interval: 1m
@@ -201,7 +201,7 @@ tests:
           - exp_labels: { service: web, severity: critical }
             exp_annotations:
               summary: At least one balancer has no healthy instance of web.
-              runbook: docs/monitoring.md#no-healthy-instance
+              runbook: docs/reference/alerts.md#no-healthy-instance
 
   - name: certificates expire 14 days and 10 minutes after the start
     interval: 1m
@@ -216,7 +216,7 @@ tests:
           - exp_labels: { job: registry, instance: n1, severity: warning }
             exp_annotations:
               summary: A certificate of registry node n1 expires within 14 days, or has expired.
-              runbook: docs/monitoring.md#expiring-certificate
+              runbook: docs/reference/alerts.md#expiring-certificate
       - { alertname: BalancerCertificateExpiring, eval_time: 9m, exp_alerts: [] }
       - alertname: BalancerCertificateExpiring
         eval_time: 18m
@@ -224,4 +224,4 @@ tests:
           - exp_labels: { job: balancer, instance: b1, severity: warning }
             exp_annotations:
               summary: A certificate of balancer b1 expires within 14 days, or has expired.
-              runbook: docs/monitoring.md#expiring-certificate
+              runbook: docs/reference/alerts.md#expiring-certificate

@@ -1,4 +1,4 @@
-"""Follows docs/install.md on Debian machines that run systemd, then operates the installed services.
+"""Follows docs/guides/install.md on Debian machines that run systemd, then operates the installed services.
 
 Usage: guide.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from machines import Site, enter, eventually, first_child, run
 
-GUIDE = Path(__file__).parents[3] / "docs" / "install.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
 
 
 def steps(*places):

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the package on scratch Debian machines and follows docs/install.md, then runs the services of compose.yaml.
+# Installs the package on scratch Debian machines and follows docs/guides/install.md,
+# then runs the services of compose.yaml.
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #

@@ -13,11 +13,13 @@ promtool check config --syntax-only $deploy/container/prometheus.yml
 
 while read -r alert; do
     grep -q "alertname: $alert$" $deploy/prometheus/alerts_test.yml || { echo "no test fires $alert" && exit 1; }
-    grep -q "\`$alert\`" docs/monitoring.md || { echo "docs/monitoring.md does not explain $alert" && exit 1; }
+    grep -q "\`$alert\`" docs/reference/alerts.md ||
+        { echo "docs/reference/alerts.md does not explain $alert" && exit 1; }
 done < <(sed -n 's/.*- alert: //p' $deploy/prometheus/alerts.yml)
 while read -r anchor; do
-    grep -qix "## ${anchor//-/ }" docs/monitoring.md || { echo "docs/monitoring.md has no section $anchor" && exit 1; }
-done < <(sed -n 's/.*runbook: docs\/monitoring.md#//p' $deploy/prometheus/alerts.yml)
+    grep -qix "## ${anchor//-/ }" docs/reference/alerts.md ||
+        { echo "docs/reference/alerts.md has no section $anchor" && exit 1; }
+done < <(sed -n 's/.*runbook: docs\/reference\/alerts.md#//p' $deploy/prometheus/alerts.yml)
 
 cluster/tests/install/compose.sh -f $deploy/container/compose.yaml config --quiet
 

@@ -1,5 +1,5 @@
-//! Formats responses as tables or JSON. The JSON is a stable interface, described in `docs/registryctl.md`: fields may
-//! be added, but never removed or renamed.
+//! Formats responses as tables or JSON. The JSON is a stable interface, described in
+//! `docs/reference/registryctl.md`: fields may be added, but never removed or renamed.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! An authoritative DNS zone with Consul's names. See `docs/dns.md`.
+//! An authoritative DNS zone with Consul's names. See `docs/reference/dns.md`.
 //!
 //! The server reads a query with [`Request::parse`], and asks [`Zone::subject`] what its name refers to. For a service or
 //! a node it then supplies the [`Records`], which it can keep until the catalog changes. [`Zone::answer`] writes the

@@ -449,7 +449,8 @@ impl State {
         configs
     }
 
-    /// Checks S1 and S6 of docs/invariants.md: a committed entry is on the disks of a quorum and never changes.
+    /// Checks S1 and S6 of docs/internals/invariants.md: a committed entry is on the disks of a quorum and
+    /// never changes.
     fn commit_up_to(&mut self, index: u64) {
         while (self.log.len() as u64) <= index {
             let at = self.log.len() as u64;

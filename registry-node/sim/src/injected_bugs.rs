@@ -47,7 +47,9 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
     let bugs = Bug::ALL.iter().filter(|bug| named.is_none_or(|named| named == **bug));
     let bugs: Vec<(Bug, u64)> = bugs.filter_map(|bug| Some((*bug, effort(*bug)?))).collect();
     if bugs.is_empty() {
-        eprintln!("the simulation does not cover this bug; see docs/testing.md for the test that detects it");
+        eprintln!(
+            "the simulation does not cover this bug; see docs/internals/testing.md for the test that detects it"
+        );
         return ExitCode::from(64);
     }
     let (began, next, missed) = (Instant::now(), AtomicUsize::new(0), AtomicUsize::new(0));

@@ -1,4 +1,4 @@
-//! Consul's HTTP API, on a listener of its own. `docs/consul-api.md` lists the endpoints.
+//! Consul's HTTP API, on a listener of its own. `docs/reference/consul-api.md` lists the endpoints.
 //!
 //! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from a cache,
 //! `agent` and `external` serve registrations, and `servers` describes the registry itself. `unsupported` answers the

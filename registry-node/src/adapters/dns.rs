@@ -1,4 +1,4 @@
-//! The DNS server's sockets. `resolver` answers the queries. See `docs/dns.md`.
+//! The DNS server's sockets. `resolver` answers the queries. See `docs/reference/dns.md`.
 
 mod cache;
 mod resolver;

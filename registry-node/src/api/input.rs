@@ -83,7 +83,9 @@ fn read_with<T: DeserializeOwned>(request: Request<'_>, context: &Context) -> Re
     let mut object = Object::new(entries, &Location::Root, context);
     let message = T::deserialize(&mut object).map_err(|failure| match failure {
         Failure::Explained(error) => error,
-        _ => Error::Malformed("the fields of the request do not fit this call; see docs/api.md".to_owned()),
+        _ => Error::Malformed(
+            "the fields of the request do not fit this call; see docs/reference/api.md".to_owned(),
+        ),
     })?;
     object.check_unknown_fields()?;
     Ok(message)

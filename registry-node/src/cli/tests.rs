@@ -2,7 +2,7 @@ use expect_test::expect;
 
 use super::*;
 
-/// The defaults are documented in docs/node-configuration.md and must not change by accident.
+/// The defaults are documented in docs/reference/node-configuration.md and must not change by accident.
 #[test]
 fn default_flags_are_stable() {
     let config = Args::parse_from(["registry-node"]).check().expect("no flag is required");

@@ -83,7 +83,7 @@ fn errors_give_the_position_and_the_fix() {
 
 #[test]
 fn the_reference_lists_every_flag_with_its_key_and_default() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/node-configuration.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/node-configuration.md");
     let page = fs::read_to_string(page).expect("readable");
     let rows = page.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     let mut rows: Vec<_> = rows.filter(|row| row.len() > 4 && row[2].starts_with("`--")).collect();

@@ -4,7 +4,7 @@
 //! (`disk`), optionally with the log in a `journal` beside it (`database`). The log consists of checksummed, chained
 //! frames (`frame`), and a small file beside the database records what is durable (`manifest`). Opening a store
 //! verifies all of this (`recovery`). The store then opens unchanged, enters quarantine or fails to open, so a damaged
-//! store is never mistaken for an intact one. See `docs/storage.md`.
+//! store is never mistaken for an intact one. See `docs/internals/storage.md`.
 
 mod database;
 mod defragment;

@@ -13,7 +13,7 @@ import yaml
 from harness import HERE, LOOPBACK, free_port, request
 
 SHIPPED_PROMETHEUS_CONFIG = HERE / "../../../cluster/deploy/prometheus/prometheus.yml"
-DNS_MANUAL = HERE / "../../../docs/dns.md"
+DNS_MANUAL = HERE / "../../../docs/reference/dns.md"
 
 
 @dataclass
@@ -43,7 +43,7 @@ def documented_config(language, replacements):
     """Returns the manual's configuration for a proxy, with the test's addresses in place of the examples."""
     config = DNS_MANUAL.read_text().split(f"```{language}\n")[1].split("```")[0]
     for old, new in replacements.items():
-        assert old in config, f"the {language} block of docs/dns.md no longer contains {old}"
+        assert old in config, f"the {language} block of docs/reference/dns.md no longer contains {old}"
         config = config.replace(old, new)
     return config
 

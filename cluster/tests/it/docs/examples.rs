@@ -75,13 +75,13 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
-/// Uses the service of docs/registering.md, and the first configuration and request of docs/routing.md.
+/// Uses the service of docs/guides/register.md, and the first configuration and request of docs/guides/route.md.
 #[test]
 fn python_service_is_served_through_the_tls_route() {
     if !is_installed("python3") || !is_installed("curl") {
         return;
     }
-    let (registering, routing) = (Page::read("docs/registering.md"), Page::read("docs/routing.md"));
+    let (registering, routing) = (Page::read("docs/guides/register.md"), Page::read("docs/guides/route.md"));
     let options = Options { nodes: 1, ..only_nodes("docs_python_registry") };
     let host = options.host;
     with_cluster(options, async |cluster| {

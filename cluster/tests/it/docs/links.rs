@@ -51,7 +51,7 @@ fn pages_are_within_their_word_limits() {
 
 #[test]
 fn pages_named_in_source_files_exist() {
-    let page_name = Regex::new(r"\bdocs/[a-z0-9-]+\.md\b").expect("the pattern is valid");
+    let page_name = Regex::new(r"\bdocs/[a-z0-9/-]+\.md\b").expect("the pattern is valid");
     let mut missing = Vec::new();
     for file in files().iter().filter(|file| !is_markdown(file)) {
         // Binary files are not valid UTF-8.

@@ -84,11 +84,13 @@ pub(super) async fn path(State(consul): State<Consul>, request: Request) -> Fail
     let failure = if NAMED.contains(&endpoint.trim_end_matches('/')) {
         Failure::bad_request(format!("the name is missing: use /v1/{}/NAME", endpoint.trim_end_matches('/')))
     } else if let Some((_, feature)) = FEATURES.iter().find(|(prefix, _)| endpoint.starts_with(prefix)) {
-        let message =
-            format!("{}: this registry does not support {feature}; see docs/consul-api.md", quote(path));
+        let message = format!(
+            "{}: this registry does not support {feature}; see docs/reference/consul-api.md",
+            quote(path)
+        );
         Failure::new(StatusCode::NOT_IMPLEMENTED, message)
     } else {
-        let hint = "this port serves the part of Consul's API that docs/consul-api.md lists";
+        let hint = "this port serves the part of Consul's API that docs/reference/consul-api.md lists";
         Failure::not_found(format!("no route for {}: {hint}", quote(path)))
     };
     adapters::discard_body(&consul.limits, request);
