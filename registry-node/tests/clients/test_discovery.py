@@ -46,6 +46,8 @@ class Observer:
             except (AssertionError, OSError, HTTPException) as error:
                 view = error
             expected = self.usable | (self.draining if watcher.lists_draining else {})
+            if watcher.reads_consul and self.draining:
+                del expected[self.backends["rest"].address]
             if view != expected and not (may_fail and view is None and not watcher.caches):
                 found[watcher.name] = view
         return found

@@ -23,6 +23,8 @@ class Watcher:
     view: Callable[[], dict[str, bool] | None]
     # If false, the client cannot tell a draining instance from one that has gone.
     lists_draining: bool = False
+    # Consul's lists have the instances in maintenance, but not those with the status DRAINING.
+    reads_consul: bool = False
     # If false, the client has no list while its node cannot answer.
     caches: bool = True
     # Returns the instances that the client has just sent a successful request to.
@@ -110,6 +112,7 @@ class Watchers:
                 f"Prometheus {job}",
                 lambda: {key: usable.items() <= t["discoveredLabels"].items() for key, t in targets().items()},
                 lists_draining=True,
+                reads_consul=job == "consul_sd",
                 reach=lambda: {key for key, target in targets().items() if target["health"] == "up"},
             )
 
@@ -217,4 +220,4 @@ class Watchers:
                 views = [line.removeprefix("view ") for line in complete_lines if line.startswith("view ")]
                 return json.loads(views[-1]) if views else None
 
-            yield Watcher(name, view, lists_draining=True)
+            yield Watcher(name, view, lists_draining=True, reads_consul=self.node.consul in argv)

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use registry_catalog::{Health, Record};
+use registry_catalog::{Health, Record, Status};
 use serde::Serialize;
 
 use super::{
@@ -121,7 +121,12 @@ impl Listing {
     }
 
     fn selects(&self, instance: Instance<'_>) -> bool {
-        let is_on_node = match &self.endpoint {
+        let is_listed = match &self.endpoint {
+            // Callers choose instances from these lists, and by default Spring's ignore the checks. An instance in
+            // maintenance stays, as in Consul.
+            Endpoint::HealthService(_) | Endpoint::CatalogService(_) => {
+                instance.spec().status != Status::Draining
+            }
             Endpoint::Node(name) | Endpoint::NodeServices(name) | Endpoint::NodeChecks(name) => {
                 instance.node().eq_ignore_ascii_case(name)
             }
@@ -130,7 +135,7 @@ impl Listing {
         let has_pair = |(key, value): &(String, String)| {
             instance.node_meta().any(|pair| pair == (key.as_str(), value.as_str()))
         };
-        is_on_node
+        is_listed
             && (!self.passing || instance.health() == Health::Passing)
             && self.tags.iter().all(|tag| instance.has_tag(tag))
             && self.node_meta.iter().all(has_pair)

@@ -154,6 +154,27 @@ fn each_endpoint_lists_its_objects() {
 }
 
 #[test]
+fn a_draining_instance_is_listed_only_with_its_node_and_its_checks() {
+    let records = [
+        record(spec("stays", "web", "http://h1:80")),
+        record(Spec { status: Status::Draining, ..spec("leaves", "web", "http://h1:81") }),
+    ];
+    let read = |endpoint, query| -> Value {
+        let listing = Listing::new(endpoint, &Query::parse(query).expect("short")).expect("valid");
+        serde_json::from_slice(&listing.encode(&records, "dc1")).expect("JSON")
+    };
+    for query in ["", "passing=false", "passing"] {
+        assert_eq!(column(&read(Endpoint::HealthService("web".into()), query), "/Service/ID"), "stays");
+        assert_eq!(column(&read(Endpoint::CatalogService("web".into()), query), "/ServiceID"), "stays");
+    }
+    assert_eq!(column(&read(Endpoint::NodeServices("h1".into()), "")["Services"], "/ID"), "stays leaves");
+    assert_eq!(
+        column(&read(Endpoint::ServiceChecks("web".into()), ""), "/CheckID"),
+        "service:stays service:leaves _service_maintenance:leaves"
+    );
+}
+
+#[test]
 fn the_host_and_port_come_from_the_url() {
     for (url, host, port) in [
         ("http://10.0.0.1:8080/base:1", "10.0.0.1", 8080),
