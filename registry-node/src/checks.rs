@@ -78,7 +78,9 @@ async fn repeat(probes: Probes, prober: Arc<Prober>, probe: Probe, delay: Durati
 /// Returns the interval of a check that the registry runs, or `None` for another kind.
 fn interval(kind: &CheckKind) -> Option<Duration> {
     match kind {
-        CheckKind::Http { interval_ms, .. } | CheckKind::Tcp { interval_ms, .. } => {
+        CheckKind::Http { interval_ms, .. }
+        | CheckKind::Tcp { interval_ms, .. }
+        | CheckKind::Grpc { interval_ms, .. } => {
             Some(Duration::from_millis((*interval_ms).into()).max(INTERVAL_MIN))
         }
         CheckKind::Reported | CheckKind::Ttl { .. } => None,

@@ -20,19 +20,19 @@ pub use self::{
 };
 use super::{
     metadata::Metadata,
-    types::{Command, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
+    types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
 
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
-/// variant of level 3, and appends the foreign part of the spec to both.
-const VERSION: u16 = 4;
+/// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4.
+const VERSION: u16 = 5;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 3;
+pub const FEATURE_LEVEL: u32 = 4;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -43,10 +43,15 @@ pub const AUTH_LEVEL: u32 = 2;
 /// The feature level that adds foreign instances, their checks, and a revision for each service.
 pub const HEALTH_LEVEL: u32 = 3;
 
+/// The feature level that adds gRPC checks and HTTP checks that disable redirects, and stores a check's new output
+/// without a change of health.
+pub const LEVEL_4: u32 = 4;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
         Command::SetHealth { .. } => 4,
         _ if foreign.is_some() => 4,
         _ if !identity.is_empty() || proposal.guard.is_some() => 3,
@@ -102,6 +107,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Returns the lowest version that can encode `outcome`.
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
+        _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         _ if outcome.foreign().is_some() => 4,
         _ if !outcome.identity().is_empty() => 3,
         Outcome::TokenCreated

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use failpoints::Bug;
 
 use super::{
-    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, Outcome, Provenance,
-    Record, Refusal, Spec, Status, clip_output, hash::SpecHash,
+    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Outcome,
+    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash,
 };
 
 impl Catalog {
@@ -177,14 +177,17 @@ impl Catalog {
         output: &str,
         cause: &Arc<Provenance>,
     ) -> (Outcome, Vec<Event>) {
+        let (output, stores_output) = (clip_output(output), self.feature_level >= LEVEL_4);
         let mut changed = Record::clone(&record);
         let mut foreign = Arc::make_mut(&mut changed.spec).foreign.iter_mut();
         let found =
             foreign.find_map(|foreign| Arc::make_mut(foreign).checks.iter_mut().find(|one| one.id == check));
         match found {
             None => return refused(Refusal::NotFound),
-            Some(check) if check.health == health => return (Outcome::StatusSet(record), Vec::new()),
-            Some(check) => (check.health, check.output) = (health, clip_output(output).into()),
+            Some(check) if check.health == health && (check.output == output || !stores_output) => {
+                return (Outcome::StatusSet(record), Vec::new());
+            }
+            Some(check) => (check.health, check.output) = (health, output.into()),
         }
         if !self.stays_in_maintenance(&record) {
             changed.changed = cause.clone();

@@ -41,8 +41,8 @@ mod tests;
 use std::sync::Arc;
 
 pub use codec::{
-    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, decode_foreign, decode_outcome, decode_proposal,
-    encode_foreign, encode_outcome, encode_proposal,
+    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, decode_foreign, decode_outcome,
+    decode_proposal, encode_foreign, encode_outcome, encode_proposal,
 };
 use cow_map::CowMap;
 use failpoints::Bug;

@@ -21,9 +21,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3, 4 and 5 add the items of feature levels 1, 2 and 3.
+/// 1 covers only the revision and records. Versions 3 to 6 add the items of feature levels 1 to 4.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 5;
+const VERSION: u16 = 6;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]

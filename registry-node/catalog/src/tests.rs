@@ -1,6 +1,7 @@
 mod level_1;
 mod level_2;
 mod level_3;
+mod level_4;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -101,7 +101,7 @@ impl Policy {
                 let authority = address.parse::<Authority>().ok().filter(|it| it.port_u16().is_some());
                 (authority.ok_or(Refusal::Malformed("needs an address of the form HOST:PORT"))?, None, false)
             }
-            CheckKind::Reported | CheckKind::Ttl { .. } => {
+            CheckKind::Reported | CheckKind::Ttl { .. } | CheckKind::Grpc { .. } => {
                 return Err(Refusal::Malformed("is not an HTTP or TCP check"));
             }
         };

@@ -316,6 +316,7 @@ fn foreign(foreign: &Foreign) -> Value {
             CheckKind::Ttl { .. } => "ttl",
             CheckKind::Http { .. } => "http",
             CheckKind::Tcp { .. } => "tcp",
+            CheckKind::Grpc { .. } => "grpc",
         };
         json!({ "id": check.id, "kind": kind, "health": health(check.health), "output": check.output })
     });

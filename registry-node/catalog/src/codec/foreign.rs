@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Check, CheckKind, Foreign, Health, Metadata, Protocol};
 
-/// The newest version of a foreign part in an envelope of its own. Its payload is a [`ForeignV4`].
-const SEALED_VERSION: u16 = 1;
+/// The newest version of a foreign part in an envelope of its own. Its payload is a [`ForeignV4`]. Version 2 adds the
+/// kinds of check of feature level 4.
+const SEALED_VERSION: u16 = 2;
 
 /// Encodes a foreign part by itself, for a backup.
 pub fn encode_foreign(foreign: &Foreign) -> Vec<u8> {
-    envelope::seal(Kind::FOREIGN, SEALED_VERSION, &ForeignV4::from(foreign))
+    let version = if foreign.level_4_feature().is_some() { 2 } else { 1 };
+    envelope::seal(Kind::FOREIGN, version, &ForeignV4::from(foreign))
 }
 
 /// Decodes the output of [`encode_foreign`]. The result is not validated.
@@ -68,20 +70,51 @@ enum CheckKindV4<'a> {
     Ttl {
         ttl_ms: u32,
     },
-    Http {
-        url: &'a str,
-        method: &'a str,
-        headers: Cow<'a, [(String, String)]>,
-        tls_skip_verify: bool,
-        tls_server_name: &'a str,
-        interval_ms: u32,
-        timeout_ms: u32,
-    },
+    #[serde(borrow)]
+    Http(HttpV4<'a>),
     Tcp {
         address: &'a str,
         interval_ms: u32,
         timeout_ms: u32,
     },
+    /// Since version 5, like the variant below.
+    #[serde(borrow)]
+    HttpWithoutRedirects(HttpV4<'a>),
+    Grpc {
+        address: &'a str,
+        service: &'a str,
+        tls: bool,
+        tls_skip_verify: bool,
+        tls_server_name: &'a str,
+        interval_ms: u32,
+        timeout_ms: u32,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+struct HttpV4<'a> {
+    url: &'a str,
+    method: &'a str,
+    headers: Cow<'a, [(String, String)]>,
+    tls_skip_verify: bool,
+    tls_server_name: &'a str,
+    interval_ms: u32,
+    timeout_ms: u32,
+}
+
+impl HttpV4<'_> {
+    fn into_kind(self, disable_redirects: bool) -> CheckKind {
+        CheckKind::Http {
+            url: self.url.into(),
+            method: self.method.into(),
+            headers: self.headers.into_owned(),
+            tls_skip_verify: self.tls_skip_verify,
+            tls_server_name: self.tls_server_name.into(),
+            disable_redirects,
+            interval_ms: self.interval_ms,
+            timeout_ms: self.timeout_ms,
+        }
+    }
 }
 
 impl<'a> From<&'a Foreign> for ForeignV4<'a> {
@@ -121,12 +154,37 @@ impl<'a> From<&'a Check> for CheckV4<'a> {
                 headers,
                 tls_skip_verify,
                 tls_server_name,
+                disable_redirects,
                 interval_ms,
                 timeout_ms,
-            } => CheckKindV4::Http {
-                url,
-                method,
-                headers: Cow::Borrowed(headers),
+            } => {
+                let http = HttpV4 {
+                    url,
+                    method,
+                    headers: Cow::Borrowed(headers),
+                    tls_skip_verify: *tls_skip_verify,
+                    tls_server_name,
+                    interval_ms: *interval_ms,
+                    timeout_ms: *timeout_ms,
+                };
+                if *disable_redirects {
+                    CheckKindV4::HttpWithoutRedirects(http)
+                } else {
+                    CheckKindV4::Http(http)
+                }
+            }
+            CheckKind::Grpc {
+                address,
+                service,
+                tls,
+                tls_skip_verify,
+                tls_server_name,
+                interval_ms,
+                timeout_ms,
+            } => CheckKindV4::Grpc {
+                address,
+                service,
+                tls: *tls,
                 tls_skip_verify: *tls_skip_verify,
                 tls_server_name,
                 interval_ms: *interval_ms,
@@ -146,18 +204,20 @@ impl From<CheckV4<'_>> for Check {
         let kind = match check.kind {
             CheckKindV4::Reported => CheckKind::Reported,
             CheckKindV4::Ttl { ttl_ms } => CheckKind::Ttl { ttl_ms },
-            CheckKindV4::Http {
-                url,
-                method,
-                headers,
+            CheckKindV4::Http(http) => http.into_kind(false),
+            CheckKindV4::HttpWithoutRedirects(http) => http.into_kind(true),
+            CheckKindV4::Grpc {
+                address,
+                service,
+                tls,
                 tls_skip_verify,
                 tls_server_name,
                 interval_ms,
                 timeout_ms,
-            } => CheckKind::Http {
-                url: url.into(),
-                method: method.into(),
-                headers: headers.into_owned(),
+            } => CheckKind::Grpc {
+                address: address.into(),
+                service: service.into(),
+                tls,
                 tls_skip_verify,
                 tls_server_name: tls_server_name.into(),
                 interval_ms,

@@ -9,7 +9,7 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, Participant, Record, Settings,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, Participant, Record, Settings,
     codec::{self, RecordV1},
 };
 
@@ -59,9 +59,12 @@ impl Catalog {
         self.chunks().collect()
     }
 
-    /// Returns the lowest version from 2 that has all items of this catalog.
+    /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
-        // The service revisions need version 5 and no item needs more, which saves a pass over the items.
+        // From level 3, the level decides, which saves a pass over the items.
+        if self.feature_level >= LEVEL_4 {
+            return 6;
+        }
         if self.feature_level >= HEALTH_LEVEL {
             return 5;
         }

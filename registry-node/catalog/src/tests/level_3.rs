@@ -6,7 +6,7 @@ use expect_test::expect_file;
 
 use super::*;
 
-const TTL: CheckKind = CheckKind::Ttl { ttl_ms: 10_000 };
+pub(super) const TTL: CheckKind = CheckKind::Ttl { ttl_ms: 10_000 };
 
 fn at_level_3() -> Catalog {
     let mut catalog = Catalog::default();
@@ -14,18 +14,19 @@ fn at_level_3() -> Catalog {
     catalog
 }
 
-fn new_check(id: &str, kind: CheckKind, health: Health) -> Check {
+pub(super) fn new_check(id: &str, kind: CheckKind, health: Health) -> Check {
     let (name, notes, output) = ("name".into(), "notes".into(), "".into());
     Check { id: id.into(), name, notes, kind, health, output, remove_after_ms: None }
 }
 
-fn http(header: (&str, &str)) -> CheckKind {
+pub(super) fn http(header: (&str, &str)) -> CheckKind {
     CheckKind::Http {
         url: "https://a:80/health?key=secret".into(),
         method: "HEAD".into(),
         headers: vec![(header.0.to_owned(), header.1.to_owned())],
         tls_skip_verify: true,
         tls_server_name: "a.example".into(),
+        disable_redirects: false,
         interval_ms: 10_000,
         timeout_ms: 2_000,
     }
@@ -35,7 +36,7 @@ fn tcp() -> CheckKind {
     CheckKind::Tcp { address: "a:80".into(), interval_ms: 5_000, timeout_ms: 1_000 }
 }
 
-fn consul(service: &str, name: &str, checks: Vec<Check>) -> Spec {
+pub(super) fn consul(service: &str, name: &str, checks: Vec<Check>) -> Spec {
     let foreign = Foreign {
         protocol: Protocol::Consul,
         node: "n1".into(),
@@ -47,15 +48,15 @@ fn consul(service: &str, name: &str, checks: Vec<Check>) -> Spec {
     Spec { foreign: Some(foreign.into()), ..spec(service, name) }
 }
 
-fn foreign_mut(spec: &mut Spec) -> &mut Foreign {
+pub(super) fn foreign_mut(spec: &mut Spec) -> &mut Foreign {
     Arc::make_mut(spec.foreign.as_mut().expect("a foreign spec"))
 }
 
-fn register(spec: Spec) -> Proposal {
+pub(super) fn register(spec: Spec) -> Proposal {
     Proposal::new(Command::Register { spec: spec.into(), expected: None }, Arc::default())
 }
 
-fn set_health(name: &str, reg_rev: u64, check: &str, health: Health, output: &str) -> Proposal {
+pub(super) fn set_health(name: &str, reg_rev: u64, check: &str, health: Health, output: &str) -> Proposal {
     let (check, output) = (check.into(), output.into());
     Proposal::new(
         Command::SetHealth { term: 7, id: id(name), reg_rev, check, health, output },
@@ -67,7 +68,7 @@ fn because(why: &str, proposal: Proposal) -> Proposal {
     Proposal { cause: Provenance { why: why.into(), ..Provenance::default() }.into(), ..proposal }
 }
 
-fn restarted(catalog: &Catalog) -> Catalog {
+pub(super) fn restarted(catalog: &Catalog) -> Catalog {
     let restored = Catalog::from_chunks(catalog.to_chunks()).expect("the snapshot decodes");
     assert_eq!(&restored, catalog);
     restored

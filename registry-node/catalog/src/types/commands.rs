@@ -91,8 +91,8 @@ pub enum Command {
         /// The token's name.
         name: String,
     },
-    /// Changes the result of a check, unless it already has this health. The outcome is [`Outcome::StatusSet`], or
-    /// [`Refusal::NotFound`] for an unknown instance or check. Needs feature level 3.
+    /// Changes the result of a check. The outcome is [`Outcome::StatusSet`], or [`Refusal::NotFound`] for an unknown
+    /// instance or check. Needs feature level 3. Below level 4, it changes nothing if the check already has this health.
     SetHealth {
         /// The term of the leader that judged the health.
         term: u64,

@@ -71,7 +71,8 @@ pub struct Check {
     pub kind: CheckKind,
     /// The last result.
     pub health: Health,
-    /// The output as of the last change of `health`, at most [`CHECK_OUTPUT_BYTES_MAX`] bytes.
+    /// The last stored output, at most [`CHECK_OUTPUT_BYTES_MAX`] bytes. Below feature level 4, it changes only together
+    /// with `health`.
     pub output: CompactString,
     /// If set, the leader removes the instance after the check has been critical for this long.
     pub remove_after_ms: Option<u64>,
@@ -99,6 +100,8 @@ pub enum CheckKind {
         tls_skip_verify: bool,
         /// The name to verify the certificate against. Empty means the URL's host.
         tls_server_name: CompactString,
+        /// Whether a redirect is the result of the probe, instead of being followed. Needs feature level 4 if set.
+        disable_redirects: bool,
         /// The time between two probes.
         interval_ms: u32,
         /// The time limit of one probe.
@@ -108,6 +111,23 @@ pub enum CheckKind {
     Tcp {
         /// The host and port.
         address: CompactString,
+        /// The time between two probes.
+        interval_ms: u32,
+        /// The time limit of one probe.
+        timeout_ms: u32,
+    },
+    /// The leader calls `grpc.health.v1.Health/Check`. Needs feature level 4.
+    Grpc {
+        /// The host and port.
+        address: CompactString,
+        /// The service to ask about, at most 256 bytes. Empty means the whole server.
+        service: CompactString,
+        /// Whether the connection uses TLS.
+        tls: bool,
+        /// Whether any server certificate is accepted.
+        tls_skip_verify: bool,
+        /// The name to verify the certificate against. Empty means the host of `address`.
+        tls_server_name: CompactString,
         /// The time between two probes.
         interval_ms: u32,
         /// The time limit of one probe.
@@ -173,6 +193,15 @@ impl Record {
 }
 
 impl Foreign {
+    /// Returns a description of the first thing in this part that needs feature level 4.
+    pub fn level_4_feature(&self) -> Option<&'static str> {
+        self.checks.iter().find_map(|check| match check.kind {
+            CheckKind::Grpc { .. } => Some("gRPC checks"),
+            CheckKind::Http { disable_redirects: true, .. } => Some("HTTP checks that disable redirects"),
+            _ => None,
+        })
+    }
+
     pub(super) fn validate(&self) -> Result<(), Invalid> {
         check_name("node", &self.node)?;
         check_name("id", &self.client_id)?;
@@ -233,6 +262,14 @@ impl CheckKind {
                 check_positive("check interval", *interval_ms)?;
                 check_positive("check timeout", *timeout_ms)
             }
+            CheckKind::Grpc { address, service, tls_server_name, interval_ms, timeout_ms, .. } => {
+                check_name("check address", address)?;
+                check_visible("check address", address)?;
+                check_label("check gRPC service", service)?;
+                check_host("check TLS server name", tls_server_name)?;
+                check_positive("check interval", *interval_ms)?;
+                check_positive("check timeout", *timeout_ms)
+            }
         }
     }
 
@@ -244,6 +281,9 @@ impl CheckKind {
                 text_bytes([url, method, tls_server_name]) + headers.sum::<usize>()
             }
             CheckKind::Tcp { address, .. } => text_bytes([address]),
+            CheckKind::Grpc { address, service, tls_server_name, .. } => {
+                text_bytes([address, service, tls_server_name])
+            }
         }
     }
 }
@@ -256,6 +296,9 @@ impl fmt::Debug for CheckKind {
             CheckKind::Http { interval_ms, .. } => write!(out, "Http(every {interval_ms} ms)"),
             CheckKind::Tcp { address, interval_ms, .. } => {
                 write!(out, "Tcp({address} every {interval_ms} ms)")
+            }
+            CheckKind::Grpc { address, interval_ms, .. } => {
+                write!(out, "Grpc({address} every {interval_ms} ms)")
             }
         }
     }

@@ -118,8 +118,8 @@ impl Core {
             );
             return Err(Error::Invalid { field: "instances".into(), why });
         }
-        if records.iter().any(|(spec, _)| spec.foreign.is_some()) {
-            self.require_health().await?;
+        for (spec, _) in &records {
+            self.require_support(spec).await?;
         }
         if mode == RestoreMode::IntoEmpty {
             self.fresh(Consistency::Linearizable, 0).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use registry_catalog::{
-    Catalog, CheckKind, HEALTH_LEVEL, Health, InstanceId, Record, Role, ServiceName, Spec,
+    CheckKind, Foreign, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Record, Role, ServiceName, Spec,
 };
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -93,7 +93,7 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
         let core = self.authorize("register", Need::OneOf(REGISTER, Some(&spec.service)))?;
-        core.require_health().await?;
+        core.require_support(&spec).await?;
         let answer = self.propose_registration(spec.clone(), expected, caller.clone()).await?;
         if core.restart_timers(&answer.value).await.map_err(in_doubt)? {
             return Ok(answer);
@@ -107,17 +107,13 @@ impl Registry {
 }
 
 impl Core {
-    /// Fails unless every member of the cluster supports instances with [`Spec::foreign`].
-    pub(super) async fn require_health(&self) -> Result<(), Error> {
-        if self.has_level(HEALTH_LEVEL).await? {
-            return Ok(());
+    /// Fails unless every member of the cluster can store `spec`.
+    pub(super) async fn require_support(&self, spec: &Spec) -> Result<(), Error> {
+        match spec.foreign.as_deref().map(Foreign::level_4_feature) {
+            None => Ok(()),
+            Some(None) => self.require_level(HEALTH_LEVEL, "Consul and Eureka registrations").await,
+            Some(Some(feature)) => self.require_level(LEVEL_4, feature).await,
         }
-        let level = self.watchable.read(Catalog::feature_level);
-        let why = format!(
-            "Consul and Eureka registrations need feature level {HEALTH_LEVEL}, but the cluster is at {level}: upgrade \
-             all nodes, and start or remove those that are stopped"
-        );
-        Err(consensus::Error::Refused { why }.into())
     }
 
     /// Restarts the lease, TTLs and removal delays of an incarnation. Returns `false` if it has ended.

@@ -207,6 +207,7 @@ pub fn checks(instance: Instance<'_>) -> Vec<Check<'_>> {
                 CheckKind::Ttl { .. } => "ttl",
                 CheckKind::Http { .. } => "http",
                 CheckKind::Tcp { .. } => "tcp",
+                CheckKind::Grpc { .. } => "grpc",
             },
             ..Check::new(instance, check.id.as_str().into(), check.name.as_str().into(), check.health)
         }));

@@ -29,6 +29,7 @@ pub fn http(request: &str, headers: &[(&str, &str)]) -> CheckKind {
         headers: headers.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
         tls_skip_verify: false,
         tls_server_name: "".into(),
+        disable_redirects: false,
         interval_ms: 1_000,
         timeout_ms: 30_000,
     }

@@ -86,6 +86,7 @@ pub fn kind(fields: &Fields, agent: IpAddr, limits: &SpecLimits) -> Result<Check
                 headers: headers.collect(),
                 tls_skip_verify: fields.flag("TLSSkipVerify")?,
                 tls_server_name: fields.text("TLSServerName")?.into(),
+                disable_redirects: false,
                 interval_ms,
                 timeout_ms,
             })
