@@ -1,4 +1,4 @@
-//! Downstream TLS certificates: loading from files, selection by SNI, and reloading.
+//! Downstream TLS certificates: loading from files, selection for each client, and reloading.
 //!
 //! At startup, an unusable certificate is an error that names the file. On a reload, the previous certificates stay in
 //! use, and a valid certificate is never replaced by one that is expired or not yet valid.
@@ -20,11 +20,12 @@ use rustls::sign::CertifiedKey;
 use crate::config::listeners::{Certificate, Tls};
 
 mod chain;
+mod issuers;
 
 #[cfg(test)]
 mod tests;
 
-use chain::Chain;
+use chain::{Chain, Support};
 pub use flux_tls::Error as CertificateError;
 
 /// ALPN protocols, in order of preference.
@@ -52,8 +53,10 @@ struct Resolver(ArcSwap<Names>);
 struct Names {
     /// Never empty. The first is the default.
     chains: Vec<Chain>,
-    /// Keyed by lowercase name. The wildcard in `*.example.com` matches one label.
-    by_name: HashMap<String, Arc<CertifiedKey>>,
+    /// Indexes into `chains`, keyed by lowercase name. The wildcard in `*.example.com` matches one label.
+    by_name: HashMap<String, Vec<usize>>,
+    /// The first chain, and those that share a name with it.
+    defaults: Vec<usize>,
 }
 
 impl Certificates {
@@ -99,15 +102,16 @@ impl Certificates {
     fn install(&self, mut chains: Vec<Chain>, previous: &Names) -> Result<(), CertificateError> {
         let (now, mut result, mut retries) = (SystemTime::now(), Ok(()), Vec::new());
         let is_only = chains.len() == 1 && previous.chains.len() == 1;
+        let paths: Vec<PathBuf> = chains.iter().map(|chain| chain.path.clone()).collect();
         for new in chains.iter_mut().filter(|new| !new.is_valid(now)) {
+            // A file that is still listed has its own successor, even if it has the same names.
             let replaces = |old: &&Chain| {
-                is_only
-                    || old.path == new.path
-                    || old.info.hosts.iter().any(|name| new.info.hosts.contains(name))
+                is_only || old.path == new.path || old.shares_name(new) && !paths.contains(&old.path)
             };
-            let Some(old) = previous.chains.iter().filter(replaces).find(|old| old.is_valid(now)) else {
-                continue;
-            };
+            let predecessors = previous.chains.iter().filter(replaces).filter(|old| old.is_valid(now));
+            let algorithm = new.key.key.algorithm();
+            let distance = |old: &&Chain| (old.path != new.path, old.key.key.algorithm() != algorithm);
+            let Some(old) = predecessors.min_by_key(distance) else { continue };
             retries.push(old.info.not_after + Duration::from_secs(1));
             retries.extend(Some(new.info.not_before).filter(|&start| start > now));
             result = Err(CertificateError::new(&new.path, new.problem(now).unwrap_or_default()));
@@ -118,11 +122,9 @@ impl Certificates {
         result
     }
 
-    /// Returns a warning for each certificate in use that is expired or not yet valid.
+    /// Returns a warning for each reason why clients may reject a certificate in use.
     pub fn warnings(&self) -> Vec<String> {
-        let warning =
-            |chain: &Chain| Some(format!("{}: {}", chain.path.display(), chain.problem(SystemTime::now())?));
-        self.resolver.0.load().chains.iter().filter_map(warning).collect()
+        self.resolver.0.load().chains.iter().flat_map(|chain| chain.warnings(SystemTime::now())).collect()
     }
 
     /// Returns the file and the expiry time of each certificate in use.
@@ -153,7 +155,7 @@ fn stamp(settings: &Tls) -> FileStamps {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.load().find(hello.server_name()))
+        Some(self.0.load().find(hello.server_name(), SystemTime::now(), |chain| chain.support(&hello)))
     }
 }
 
@@ -166,24 +168,34 @@ impl Names {
     }
 
     fn new(chains: Vec<Chain>) -> Names {
-        // If two certificates cover the same name, the first valid one is used.
-        let now = SystemTime::now();
-        let (valid, invalid): (Vec<_>, Vec<_>) = chains.iter().partition(|chain| chain.is_valid(now));
-        let mut by_name = HashMap::new();
-        for chain in valid.into_iter().chain(invalid) {
-            for name in &chain.info.hosts {
-                by_name.entry(name.clone()).or_insert_with(|| chain.key.clone());
-            }
+        let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();
+        for (index, chain) in chains.iter().enumerate() {
+            chain.info.hosts.iter().for_each(|name| by_name.entry(name.clone()).or_default().push(index));
         }
-        Names { chains, by_name }
+        let defaults = (0..chains.len()).filter(|&index| chains[index].shares_name(&chains[0])).collect();
+        Names { chains, by_name, defaults }
     }
 
-    fn find(&self, name: Option<&str>) -> Arc<CertifiedKey> {
-        let exact = |name: &str| self.by_name.get(name);
-        let found = name.and_then(|name| {
-            let name = name.to_ascii_lowercase();
-            exact(&name).or_else(|| exact(&format!("*.{}", name.split_once('.')?.1)))
+    /// Selects among the certificates for `name`: one whose key the client supports, then one that is valid at `now`, then
+    /// an exact name before a wildcard, and then the first in the configuration.
+    fn find(
+        &self,
+        name: Option<&str>,
+        now: SystemTime,
+        support: impl Fn(&Chain) -> Support,
+    ) -> Arc<CertifiedKey> {
+        let name = name.unwrap_or_default().to_ascii_lowercase();
+        let wildcard = name.split_once('.').and_then(|(_, parent)| self.by_name.get(&format!("*.{parent}")));
+        let rank = |chain: &&Chain| {
+            let support = support(chain);
+            (support == Support::No, !chain.is_valid(now), support)
+        };
+        let named = self.by_name.get(&name).into_iter().chain(wildcard).flatten();
+        let found = named.map(|&index| &self.chains[index]).min_by_key(rank).or_else(|| {
+            let is_usable = |chain: &&Chain| support(chain) != Support::No;
+            let default = self.defaults.iter().map(|&index| &self.chains[index]).min_by_key(rank);
+            default.filter(is_usable).or_else(|| self.chains.iter().min_by_key(rank))
         });
-        found.unwrap_or(&self.chains[0].key).clone()
+        found.expect("there is at least one certificate").key.clone()
     }
 }

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::*;
 
+mod chains;
+
 /// Writes a certificate for `names` with its key.
 fn made(dir: &Path, file: &str, names: &[&str]) -> Certificate {
     let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
@@ -16,7 +18,7 @@ fn made(dir: &Path, file: &str, names: &[&str]) -> Certificate {
 }
 
 fn der(names: &Names, asked: Option<&str>) -> Vec<u8> {
-    names.find(asked).cert[0].to_vec()
+    names.find(asked, SystemTime::now(), |_| Support::Yes).cert[0].to_vec()
 }
 
 #[test]
@@ -105,7 +107,11 @@ fn ordinary_variations_of_the_files_are_accepted() {
         std::fs::write(&a.cert, cert).unwrap();
         std::fs::write(&a.key, key).unwrap();
         let names = Names::load(std::slice::from_ref(&a)).unwrap_or_else(|e| panic!("case {index}: {e}"));
-        assert_eq!((der(&names, None), names.find(None).cert.len()), (want.clone(), length), "case {index}");
+        assert_eq!(
+            (der(&names, None), names.chains[0].key.cert.len()),
+            (want.clone(), length),
+            "case {index}"
+        );
     }
 }
 
