@@ -7,11 +7,12 @@ mod tests;
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use flux_tls::{ClientSettings, KeyFiles};
 use http::{HeaderMap, HeaderValue, header};
 
 pub use self::token_file::TokenFile;
-use crate::transport::connector::Tls;
 use crate::{Error, ErrorKind};
 
 /// The maximum length of a token. The registry's own tokens are far shorter.
@@ -42,6 +43,10 @@ pub(crate) struct Credentials {
     token: Token,
     pub(crate) tls: Option<Tls>,
 }
+
+/// A client's CA certificates and own certificate, which follow their files. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Tls(pub(crate) Arc<flux_tls::Client>);
 
 #[derive(Debug)]
 enum Token {
@@ -74,6 +79,15 @@ impl Sources {
         };
         let tls = (needs_tls || self.has_tls_files()).then(|| Tls::load(self)).transpose()?;
         Ok(Credentials { token, tls })
+    }
+}
+
+impl Tls {
+    fn load(sources: &Sources) -> Result<Tls, Error> {
+        let identity = sources.certificate.clone().map(|(cert, key)| KeyFiles { cert, key });
+        let settings = ClientSettings { ca: sources.ca_file.clone(), identity, alpn: Vec::new() };
+        let client = flux_tls::Client::load(settings).map_err(|error| Error::invalid(error.to_string()))?;
+        Ok(Tls(Arc::new(client)))
     }
 }
 

@@ -7,6 +7,7 @@
 pub(crate) mod call;
 pub(crate) mod connector;
 pub(crate) mod grpc;
+pub(crate) mod grpc_channel;
 pub(crate) mod rest;
 pub(crate) mod rest_request;
 
@@ -219,7 +220,7 @@ impl Connections {
                 // A rejected certificate fails quickly. After a timeout, a diagnosis would only add another.
                 if started.elapsed() < PROBE_TIMEOUT
                     && let Some(tls) = &self.credentials.tls
-                    && let Some(error) = Box::pin(tls.diagnose(&node.rest)).await
+                    && let Some(error) = Box::pin(connector::diagnose(tls, &node.rest)).await
                 {
                     return Err(Failure::no_response(error));
                 }

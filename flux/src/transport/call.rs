@@ -14,7 +14,7 @@ use wire::admin_client::AdminClient;
 use wire::registry_client::RegistryClient;
 
 use super::RESPONSE_BYTES_MAX;
-use super::grpc::Channel;
+use super::grpc_channel::Channel;
 use super::rest_request::Request as RestRequest;
 use crate::metrics::Operation;
 

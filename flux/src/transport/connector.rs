@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use flux_tls::{ClientSettings, KeyFiles};
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
@@ -20,17 +19,13 @@ use tower::{BoxError, Service, ServiceExt};
 
 use super::CONNECT_TIMEOUT;
 use crate::Error;
-use crate::credentials::Sources;
+use crate::credentials::Tls;
 
 /// The timeout of a TLS handshake, after the TCP connection is open.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a diagnosis waits after the handshake. In TLS 1.3, that is when a node rejects a client certificate.
 const ALERT_WAIT: Duration = Duration::from_millis(250);
-
-/// A client's CA certificates and own certificate, which follow their files. Clones share them.
-#[derive(Clone, Debug)]
-pub(crate) struct Tls(pub(crate) Arc<flux_tls::Client>);
 
 /// The protocol to request in a TLS handshake.
 #[derive(Clone, Copy, Debug)]
@@ -54,28 +49,19 @@ pub(super) enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Tls {
-    pub(crate) fn load(sources: &Sources) -> Result<Tls, Error> {
-        let identity = sources.certificate.clone().map(|(cert, key)| KeyFiles { cert, key });
-        let settings = ClientSettings { ca: sources.ca_file.clone(), identity, alpn: Vec::new() };
-        let client = flux_tls::Client::load(settings).map_err(|error| Error::invalid(error.to_string()))?;
-        Ok(Tls(Arc::new(client)))
-    }
-
-    /// Connects to `url` to find out whether TLS is why its requests fail. The HTTP libraries often report a rejected
-    /// certificate only as a closed connection.
-    pub(super) async fn diagnose(&self, url: &str) -> Option<Error> {
-        let uri: Uri = url.parse().ok().filter(is_https)?;
-        let cause: BoxError = match Connector::new(Some(self.clone()), Alpn::Http1).connect(uri).await {
-            Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
-            Err(error) => error,
-        };
-        let error = Error::certificate(format!("TLS with {url} failed: {}", flux_tls::explain(&*cause)?));
-        Some(match self.0.failure() {
-            Some(unusable) => error.annotate(&format!("the changed TLS files are not in use: {unusable}")),
-            None => error,
-        })
-    }
+/// Connects to `url` to find out whether TLS is why its requests fail. The HTTP libraries often report a rejected
+/// certificate only as a closed connection.
+pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
+    let uri: Uri = url.parse().ok().filter(is_https)?;
+    let cause: BoxError = match Connector::new(Some(tls.clone()), Alpn::Http1).connect(uri).await {
+        Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
+        Err(error) => error,
+    };
+    let error = Error::certificate(format!("TLS with {url} failed: {}", flux_tls::explain(&*cause)?));
+    Some(match tls.0.failure() {
+        Some(unusable) => error.annotate(&format!("the changed TLS files are not in use: {unusable}")),
+        None => error,
+    })
 }
 
 impl Connector {

@@ -5,24 +5,22 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::body::Body;
 use tonic::transport::{self, Endpoint};
 use tonic::{ConnectError, Status, Streaming, TimeoutExpired};
 use tonic_types::StatusExt;
-use tower::Service;
 
 use super::call::{self, Call};
-use super::connector::{Alpn, Connector, Tls};
+use super::connector::{Alpn, Connector};
+use super::grpc_channel::Channel;
 use super::{ByteStream, Failure};
 use crate::Error;
-use crate::credentials::Bearer;
+use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
 use crate::leader_hint::Node;
 
@@ -37,28 +35,6 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Grpc {
     connector: Connector,
     channels: Mutex<HashMap<Node, transport::Channel>>,
-}
-
-/// The connection to one node, and the token that its requests carry.
-#[derive(Clone, Debug)]
-pub(crate) struct Channel {
-    connection: transport::Channel,
-    bearer: Bearer,
-}
-
-impl Service<http::Request<Body>> for Channel {
-    type Response = http::Response<Body>;
-    type Error = transport::Error;
-    type Future = transport::channel::ResponseFuture;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), transport::Error>> {
-        self.connection.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        self.bearer.add_to(request.headers_mut());
-        self.connection.call(request)
-    }
 }
 
 impl Grpc {

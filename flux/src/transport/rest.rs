@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt;
 
 use super::call::Call;
-use super::connector::{Alpn, Connector, Tls};
+use super::connector::{Alpn, Connector};
 use super::rest_request::Request;
 use super::{Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
 use crate::Error;
-use crate::credentials::Bearer;
+use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
 use crate::leader_hint::Node;
 

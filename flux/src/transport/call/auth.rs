@@ -10,7 +10,7 @@ use wire::catalog_client::CatalogClient;
 
 use super::{Call, some, timed};
 use crate::metrics::Operation;
-use crate::transport::grpc::Channel;
+use crate::transport::grpc_channel::Channel;
 use crate::transport::{RESPONSE_BYTES_MAX, rest_request::Request};
 
 /// Implements [`Call`] for a request of the `Auth` service. The items in braces override the trait's defaults.

@@ -9,7 +9,7 @@ use wire::deploys_client::DeploysClient;
 
 use super::{Call, positive, some, timed};
 use crate::metrics::Operation;
-use crate::transport::grpc::Channel;
+use crate::transport::grpc_channel::Channel;
 use crate::transport::{RESPONSE_BYTES_MAX, rest_request::Request};
 
 /// Implements [`Call`] for a request of the `Deploys` service.
