@@ -20,7 +20,6 @@ use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
 
 mod args;
-pub mod duration;
 mod error;
 mod file;
 mod forwarding;
@@ -36,6 +35,8 @@ mod security;
 mod source;
 mod summary;
 mod values;
+
+pub use flux_input::duration;
 
 pub use args::Args;
 pub use error::Error;

@@ -21,6 +21,7 @@ mod service;
 mod snapshot;
 mod tls;
 mod tokens;
+mod values;
 mod write;
 
 use std::ffi::OsString;
@@ -57,7 +58,7 @@ struct Args {
     #[arg(short, long, global = true, value_enum, ignore_case = true, default_value = "table")]
     output: Format,
     /// Timeout for each call, in seconds. Membership changes are allowed at least 35 seconds.
-    #[arg(long, global = true, default_value = "5", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, global = true, default_value = "5", value_parser = values::seconds::<3_600>)]
     timeout_s: u64,
     #[command(flatten)]
     credentials: CredentialFlags,

@@ -17,12 +17,15 @@ pub use self::adapters::AdapterArgs;
 use self::{
     security::SecurityArgs,
     sources::Sources,
-    values::{NO_MEMBER, Value, number},
+    values::{NO_MEMBER, Value, bytes, mebibytes, millis, number},
 };
 
 /// Upper bound for the Raft timers. A longer failover time is of no practical use, and the bound keeps the timeouts
 /// that are multiples of these timers from overflowing.
 const TIMER_MS_MAX: u64 = 600_000;
+
+/// Upper bound for the limits. It exceeds any practical value and fits in a usize on every platform.
+const LIMIT_MAX: u64 = 1 << 31;
 
 /// A registry node. Replicates service records with its peers and serves gRPC and REST on both client ports.
 ///
@@ -81,13 +84,13 @@ pub struct Args {
     #[arg(long, env = "REGISTRY_PEER_OVERRIDE", value_delimiter = ',', value_parser = Value(values::member))]
     pub peer_override: Vec<(u64, String)>,
     /// Raft heartbeat interval in milliseconds
-    #[arg(long, env = "REGISTRY_HEARTBEAT_MS", default_value_t = 100, value_parser = number::<u64>(10..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_HEARTBEAT_MS", default_value_t = 100, value_parser = millis::<u64>(10..=TIMER_MS_MAX))]
     pub heartbeat_ms: u64,
     /// Minimum election timeout in milliseconds
-    #[arg(long, env = "REGISTRY_ELECTION_MIN_MS", default_value_t = 300, value_parser = number::<u64>(0..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_ELECTION_MIN_MS", default_value_t = 300, value_parser = millis::<u64>(0..=TIMER_MS_MAX))]
     pub election_min_ms: u64,
     /// Maximum election timeout in milliseconds
-    #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = number::<u64>(0..=TIMER_MS_MAX))]
+    #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = millis::<u64>(0..=TIMER_MS_MAX))]
     pub election_max_ms: u64,
     /// Take a snapshot after this many log entries, or after 64 MiB of entries
     #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = number::<u64>(1..=u64::MAX))]
@@ -96,14 +99,14 @@ pub struct Args {
     #[arg(long, env = "REGISTRY_LOG_KEEP", default_value_t = 1_000, value_parser = number(0..=u64::MAX))]
     pub log_keep: u64,
     /// Minimum lease TTL in milliseconds. Must not exceed the default TTL of 30000
-    #[arg(long, env = "REGISTRY_TTL_MIN_MS", default_value_t = 3_000, value_parser = number::<u32>(100..=30_000))]
+    #[arg(long, env = "REGISTRY_TTL_MIN_MS", default_value_t = 3_000, value_parser = millis::<u32>(100..=30_000))]
     pub ttl_min_ms: u32,
     /// Reject writes while the disk of --dir has less free space than this, in MiB. 0 disables the check
-    #[arg(long, env = "REGISTRY_DISK_FREE_MIN_MIB", default_value_t = 64, value_parser = number::<u64>(0..=1 << 20))]
+    #[arg(long, env = "REGISTRY_DISK_FREE_MIN_MIB", default_value_t = 64, value_parser = mebibytes::<u64>(0..=1 << 20))]
     pub disk_free_min_mib: u64,
     /// Size in MiB of a ballast file in --dir, which is released so that the node can start on a full disk. 0 disables
     /// it
-    #[arg(long, env = "REGISTRY_BALLAST_MIB", default_value_t = 16, value_parser = number::<u64>(0..=1 << 10))]
+    #[arg(long, env = "REGISTRY_BALLAST_MIB", default_value_t = 16, value_parser = mebibytes::<u64>(0..=1 << 10))]
     pub ballast_mib: u64,
     /// Threads that serve clients and peers. Storage uses separate threads [default: half of the CPU cores, at least 1]
     #[arg(long, env = "REGISTRY_WORKER_THREADS", value_parser = number::<u16>(1..=1_024))]
@@ -136,14 +139,14 @@ pub struct LimitArgs {
     #[arg(long, env = "REGISTRY_STREAMS_PER_CONNECTION_MAX", default_value_t = 1_024, value_parser = number::<u32>(1..=u32::MAX))]
     pub streams_per_connection_max: u32,
     /// Timeout for a connection's first bytes, and for the headers of its first request, in milliseconds
-    #[arg(long, env = "REGISTRY_HEAD_TIMEOUT_MS", default_value_t = 10_000, value_parser = at_least(100))]
+    #[arg(long, env = "REGISTRY_HEAD_TIMEOUT_MS", default_value_t = 10_000, value_parser = millis::<u64>(100..=LIMIT_MAX))]
     pub head_timeout_ms: u64,
     /// Timeout for reading a request body, in milliseconds. Does not apply to streams
-    #[arg(long, env = "REGISTRY_BODY_TIMEOUT_MS", default_value_t = 10_000, value_parser = at_least(100))]
+    #[arg(long, env = "REGISTRY_BODY_TIMEOUT_MS", default_value_t = 10_000, value_parser = millis::<u64>(100..=LIMIT_MAX))]
     pub body_timeout_ms: u64,
     /// Disconnect a client that stops reading a watch for this long, in milliseconds. An idle watch sends one message
     /// per second
-    #[arg(long, env = "REGISTRY_STALL_TIMEOUT_MS", default_value_t = 60_000, value_parser = at_least(5_000))]
+    #[arg(long, env = "REGISTRY_STALL_TIMEOUT_MS", default_value_t = 60_000, value_parser = millis::<u64>(5_000..=LIMIT_MAX))]
     pub stall_timeout_ms: u64,
     /// Maximum watches and long polls on this node
     #[arg(long, env = "REGISTRY_WATCHERS_MAX", default_value_t = 20_000, value_parser = at_least(1))]
@@ -158,13 +161,13 @@ pub struct LimitArgs {
     #[arg(long, env = "REGISTRY_DEPLOY_WAITS_MAX", default_value_t = 4_096, value_parser = at_least(1))]
     pub deploy_waits_max: u64,
     /// Stop waiting for a balancer in deploy barriers after it has been silent for this long, in milliseconds
-    #[arg(long, env = "REGISTRY_PARTICIPANT_LOST_MS", default_value_t = 15_000, value_parser = clap::value_parser!(u64).range(3_000..=3_600_000))]
+    #[arg(long, env = "REGISTRY_PARTICIPANT_LOST_MS", default_value_t = 15_000, value_parser = millis::<u64>(3_000..=3_600_000))]
     pub participant_lost_ms: u64,
     /// Maximum request size in bytes
-    #[arg(long, env = "REGISTRY_MESSAGE_BYTES_MAX", default_value_t = 1 << 20, value_parser = at_least(32 << 10))]
+    #[arg(long, env = "REGISTRY_MESSAGE_BYTES_MAX", default_value_t = 1 << 20, value_parser = bytes::<u64>(32 << 10..=LIMIT_MAX))]
     pub message_bytes_max: u64,
     /// Maximum record size in bytes, counted as the length of its strings plus 8 bytes per string
-    #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = number::<u64>(1_024..=24 << 10))]
+    #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = bytes::<u64>(1_024..=24 << 10))]
     pub record_bytes_max: u64,
     /// Omit `service_registry_instance_alive`, which has one series per instance, from /metrics
     #[arg(long, env = "REGISTRY_NO_INSTANCE_METRICS", value_parser = clap::builder::BoolishValueParser::new())]
@@ -172,8 +175,7 @@ pub struct LimitArgs {
 }
 
 fn at_least(min: u64) -> impl TypedValueParser<Value = u64> {
-    // The upper bound exceeds any practical value and fits in a usize on every platform.
-    number(min..=1 << 31)
+    number(min..=LIMIT_MAX)
 }
 
 /// Returns the names of the `REGISTRY_*` variables that belong to a flag but hold a service link, and are ignored.

@@ -42,7 +42,7 @@ pub struct File {
     pub tunnel_idle_timeout: Option<GoDuration>,
     pub upstream_idle_timeout: Option<GoDuration>,
     pub stream_drain_timeout: Option<GoDuration>,
-    pub max_header_bytes: Option<usize>,
+    pub max_header_bytes: Option<yaml::ByteSize>,
     pub max_headers: Option<usize>,
     pub upgrade_timeout: Option<GoDuration>,
     pub drain_grace: Option<GoDuration>,

@@ -340,3 +340,19 @@ fn secret_from_a_flag_is_not_expanded() {
         Flags { sticky_secret: Some("a${BALANCER_TEST_UNSET}b".to_owned().into()), ..Flags::default() };
     resolve(flags, parse("c.yaml", "port: 8085").unwrap()).unwrap();
 }
+
+#[test]
+fn durations_and_sizes_are_read_as_in_the_other_programs() {
+    for size in ["32KiB", "32 k", "32768", "32_768", "0x8000"] {
+        let config = resolved(&format!("maxHeaderBytes: {size}\nupgradeTimeout: 2 min")).expect(size);
+        assert_eq!((config.limits.buffer_bytes_max, config.upgrade_timeout.as_secs()), (32_768, 120));
+    }
+    outcomes(
+        &["drainGrace: 5M", "drainGrace: 300y", "maxHeaderBytes: 64 Kbit"],
+        expect![[r#"
+            c.yaml:1:13: drainGrace: duration "5M" is ambiguous, because M can mean months; write 5m for minutes
+            c.yaml:1:13: drainGrace: duration "300y" is too long
+            c.yaml:1:17: maxHeaderBytes: "64 Kbit" is not a size; write it like 512B, 64KiB or 1MiB
+        "#]],
+    );
+}

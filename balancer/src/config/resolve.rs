@@ -120,7 +120,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             stream_drain: file.stream_drain_timeout.map(|s| s.0),
             buffer_bytes_max: within(
                 "maxHeaderBytes",
-                file.max_header_bytes.unwrap_or(defaults.buffer_bytes_max),
+                file.max_header_bytes.map_or(defaults.buffer_bytes_max, |size| size.0),
                 1024,
                 1 << 20,
             )?,

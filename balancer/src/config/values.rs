@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_input::duration;
 use serde::Deserialize;
 
 use crate::control::record::Probe;
@@ -38,14 +39,17 @@ impl<'de> Deserialize<'de> for ProtocolName {
     }
 }
 
-/// A duration in Go syntax.
+/// A duration of at most about 292 years, which is Go's limit and can be added to any instant.
 #[derive(Debug, Clone, Copy)]
 pub struct GoDuration(pub Duration);
 
 impl<'de> Deserialize<'de> for GoDuration {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        super::duration::parse(&text).map(GoDuration).map_err(serde::de::Error::custom)
+        match duration::parse(&text).map_err(serde::de::Error::custom)? {
+            span if i64::try_from(span.as_nanos()).is_ok() => Ok(GoDuration(span)),
+            _ => Err(serde::de::Error::custom(duration::Error::TooLong(text))),
+        }
     }
 }
 

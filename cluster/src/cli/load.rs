@@ -24,8 +24,16 @@ pub(super) struct Load {
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=2_000))]
     writes: u32,
     /// Duration in seconds [default: until Ctrl-C].
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_parser = seconds)]
     seconds: Option<u64>,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    match flux_input::duration::parse_in(text, Duration::from_secs(1)) {
+        Ok(seconds @ 1..=86_400) => Ok(seconds),
+        Ok(_) => Err("expected 1 to 86400 seconds".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Timeout of one request or write.

@@ -20,7 +20,7 @@ mod syntax;
 mod tree;
 
 pub use problem::{Location, Problem};
-pub use scalar::{boolean, has_variable, integer};
+pub use scalar::{ByteSize, boolean, has_variable, integer};
 pub use syntax::separator_hint;
 pub use tree::{Entry, Node, Value, parse};
 

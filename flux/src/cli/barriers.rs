@@ -5,12 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 
+use super::values::duration;
 use super::write::{self, Target};
 use super::{CliError, Session, output};
 use crate::{Barrier, BarrierOutcome, BarrierReport, Code, Status};
-
-/// The longest deadline that can be given.
-const DEADLINE_MAX: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug, Args)]
 pub(super) struct Wait {
@@ -37,15 +35,6 @@ pub(super) struct Drain {
     /// With --wait, ignore minReady.
     #[arg(long, requires = "wait")]
     force: bool,
-}
-
-/// Parses the value of a flag that takes a duration.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
-        Ok(duration) if duration <= DEADLINE_MAX => Ok(duration),
-        Ok(_) => Err("the limit is 24h".to_owned()),
-        Err(_) => Err("expected a number with a unit, such as 500ms, 30s or 5m".to_owned()),
-    }
 }
 
 pub(super) async fn wait(session: &mut Session<'_>, what: &Wait) -> Result<(), CliError> {

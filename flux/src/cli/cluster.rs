@@ -70,7 +70,7 @@ pub(super) enum Command {
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
     /// Maximum time to wait for the node to catch up, in seconds.
-    #[arg(long, default_value = "300", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, default_value = "300", value_parser = super::values::seconds::<86_400>)]
     wait_s: u64,
 }
 

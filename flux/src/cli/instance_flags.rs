@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use http::Uri;
 
-use super::barriers::duration;
+use super::values::duration;
 use super::{CliError, Session};
 use crate::{Client, Instance, Status, WEIGHT_DEFAULT};
 

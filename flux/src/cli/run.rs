@@ -16,8 +16,8 @@ use flux_runtime::systemd;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::replica::{NotReady, Replica};
-use super::barriers::duration;
 use super::instance_flags::InstanceFlags;
+use super::values::duration;
 use super::{CliError, Session};
 use crate::{DRAIN_MIN, Instance, TTL_DEFAULT};
 

@@ -7,10 +7,10 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
-use super::barriers::{self, duration};
 use super::instance_flags::Reason;
 use super::output::{line, table};
-use super::{CliError, Session};
+use super::values::duration;
+use super::{CliError, Session, barriers};
 use crate::{BarrierReport, ServiceSettings, Settings, SettingsChange, Status};
 
 #[derive(Debug, Subcommand)]

@@ -9,7 +9,7 @@ use flux_tls::issue::{self, Authority, IssueError, Overwrite, Request};
 use serde_json::json;
 
 use super::output::{line, table, time, unix_ms};
-use super::tokens::lifetime;
+use super::values::lifetime;
 use super::{CliError, Session};
 
 pub(super) const HELP: &str = "Examples:

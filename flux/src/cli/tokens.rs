@@ -10,11 +10,9 @@ use serde_json::json;
 use super::instance_flags::Reason;
 use super::output::{line, table, time, unix_ms};
 use super::secret_file::SecretFile;
+use super::values::lifetime;
 use super::{CliError, Session};
 use crate::{Code, Identity, NewToken, TokenInfo};
-
-/// The longest lifetime of a token or a certificate.
-const LIFETIME_MAX: Duration = Duration::from_hours(36_500 * 24);
 
 /// The longest name of a token. A secret is longer.
 const NAME_BYTES_MAX: usize = 64;
@@ -68,15 +66,6 @@ pub(super) struct Create {
     force: bool,
     #[command(flatten)]
     reason: Reason,
-}
-
-/// Parses the lifetime of a token or a certificate.
-pub(super) fn lifetime(text: &str) -> Result<Duration, &'static str> {
-    match humantime::parse_duration(text) {
-        Ok(lifetime) if (Duration::from_secs(1)..=LIFETIME_MAX).contains(&lifetime) => Ok(lifetime),
-        Ok(_) => Err("expected 1s to 36500d"),
-        Err(_) => Err("expected a number with a unit, such as 12h or 90d"),
-    }
 }
 
 pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {

@@ -35,7 +35,7 @@ pub(super) struct Register {
     #[arg(long)]
     keep: bool,
     /// With --keep, the time to drain before deregistering. At least 500ms.
-    #[arg(long, default_value = "500ms", value_parser = humantime::parse_duration, requires = "keep")]
+    #[arg(long, default_value = "500ms", value_parser = flux_input::duration::parse, requires = "keep")]
     drain: Duration,
 }
 

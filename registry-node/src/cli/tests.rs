@@ -165,7 +165,8 @@ fn other_spellings_give_the_same_configuration() {
 #[test]
 fn errors_name_the_flag_and_the_fix() {
     let cases = [
-        ("--heartbeat-ms", "100ms", "a whole number from 10 to 600000, without a unit"),
+        ("--heartbeat-ms", "1ms", "expected 10 to 600000 milliseconds"),
+        ("--stall-timeout-ms", "5M", "write 5m for minutes"),
         ("--id", "node-1", "expected a positive integer"),
         ("--rest", "8081", "such as 10.0.0.1:8081"),
         ("--rest", "registry-1:8081", "set --advertise NAME"),
@@ -184,5 +185,19 @@ fn errors_name_the_flag_and_the_fix() {
     for (flag, value, fix) in cases {
         let why = config_of(&[flag, value]).expect_err(value);
         assert!(why.contains(flag) && why.contains(fix), "{flag} {value:?}: {why}");
+    }
+}
+
+#[test]
+fn durations_and_sizes_may_have_a_unit() {
+    let cases = [
+        ("--election-max-ms", "1.5s", "1500"),
+        ("--stall-timeout-ms", "5min", "300000"),
+        ("--participant-lost-ms", "30 s", "30000"),
+        ("--message-bytes-max", "64KiB", "65536"),
+        ("--disk-free-min-mib", "1GiB", "1024"),
+    ];
+    for (flag, with_unit, count) in cases {
+        assert_eq!(config_of(&[flag, with_unit]), Ok(config_of(&[flag, count]).expect(count)), "{flag}");
     }
 }

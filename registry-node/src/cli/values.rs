@@ -6,6 +6,7 @@ use std::{
     net::{Ipv6Addr, SocketAddr},
     ops::RangeInclusive,
     str::FromStr,
+    time::Duration,
 };
 
 use clap::{
@@ -67,6 +68,38 @@ where
             format!("expected a whole number from {min} to {max}, without a unit")
         };
         text.parse().ok().filter(|number| range.contains(number)).ok_or_else(expected)
+    })
+}
+
+/// Returns a parser for a flag that is counted in milliseconds. It also takes a duration, such as `10s`.
+pub fn millis<T: Count>(range: RangeInclusive<T>) -> impl TypedValueParser<Value = T> {
+    quantity(range, "milliseconds", |text| flux_input::duration::parse_in(text, Duration::from_millis(1)))
+}
+
+/// Returns a parser for a flag that is counted in bytes. It also takes a size, such as `64KiB`.
+pub fn bytes<T: Count>(range: RangeInclusive<T>) -> impl TypedValueParser<Value = T> {
+    quantity(range, "bytes", flux_input::size::parse)
+}
+
+/// Returns a parser for a flag that is counted in MiB. It also takes a size, such as `1GiB`.
+pub fn mebibytes<T: Count>(range: RangeInclusive<T>) -> impl TypedValueParser<Value = T> {
+    quantity(range, "MiB", flux_input::size::parse_mib)
+}
+
+/// The integer type of a flag.
+pub trait Count: TryFrom<u64> + PartialOrd + Display + Clone + Send + Sync + 'static {}
+impl Count for u32 {}
+impl Count for u64 {}
+
+fn quantity<T: Count, E: Display + 'static>(
+    range: RangeInclusive<T>,
+    unit: &'static str,
+    parse: fn(&str) -> Result<u64, E>,
+) -> impl TypedValueParser<Value = T> {
+    Value(move |text: &str| {
+        let count = T::try_from(parse(text).map_err(|error| error.to_string())?).ok();
+        let expected = || format!("expected {} to {} {unit}", range.start(), range.end());
+        count.filter(|count| range.contains(count)).ok_or_else(expected)
     })
 }
 

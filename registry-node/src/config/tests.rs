@@ -41,7 +41,7 @@ fn errors_give_the_position_and_the_fix() {
         "id: 1\nheartbeat_ms: 50",
         "tls:\n  cert: a.pem",
         "limits:\n  connectionsMax: 5",
-        "id: 1\nheartbeatMs: 100ms",
+        "id: 1\nheartbeatMs: 1h",
         "id: 1\nid: 2",
         "dir:",
         "dir: ${HOME}/data",
@@ -63,7 +63,7 @@ fn errors_give_the_position_and_the_fix() {
         node.yaml:2:1: unknown key "heartbeat_ms", did you mean "heartbeatMs"?
         node.yaml:1:1: unknown key "tls"; keys are not nested, so write "tlsCert" without indentation
         node.yaml:1:1: unknown key "limits"; keys are not nested, so write "connectionsMax" without indentation
-        node.yaml:2:14: heartbeatMs: invalid value "100ms": expected a whole number from 10 to 600000, without a unit
+        node.yaml:2:14: heartbeatMs: invalid value "1h": expected 10 to 600000 milliseconds
         node.yaml:2:1: duplicate key "id", first used on line 1; remove one, or add the - that starts a new list entry
         node.yaml:1:1: dir: has no value; give it one, or remove it
         node.yaml:1:6: dir: variables are not expanded; remove the key and set its REGISTRY_ variable instead

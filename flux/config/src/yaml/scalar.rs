@@ -1,4 +1,22 @@
-//! Reads scalars as numbers and booleans. Each error says what is expected and how to correct the value.
+//! Reads scalars as numbers, sizes and booleans. Each error says what is expected and how to correct the value.
+
+use serde::de::{Deserialize, Deserializer, Error};
+
+/// A number of bytes: an integer, or a size with a unit, such as `64KiB`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ByteSize(pub usize);
+
+impl<'de> Deserialize<'de> for ByteSize {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let bytes = match integer(&text, 0, u64::MAX.into()) {
+            Ok(bytes) => bytes,
+            Err(why) if !text.contains(char::is_alphabetic) => return Err(Error::custom(why)),
+            Err(_) => flux_input::size::parse(&text).map_err(Error::custom)?.into(),
+        };
+        usize::try_from(bytes).map(ByteSize).map_err(Error::custom)
+    }
+}
 
 /// Parses an integer from `min` to `max`: decimal, or with the prefix `0x`, `0o` or `0b`.
 pub fn integer(text: &str, min: i128, max: i128) -> Result<i128, String> {

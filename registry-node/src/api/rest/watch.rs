@@ -165,9 +165,11 @@ fn last_event_id(headers: &HeaderMap) -> Option<(&str, u64)> {
 
 fn wait(text: Option<&str>) -> Result<Duration, Error> {
     let Some(text) = text else { return Ok(WAIT_DEFAULT) };
-    match humantime::parse_duration(text) {
+    match flux_input::duration::parse(text) {
         Ok(wait) => Ok(wait.min(WAIT_MAX)),
-        Err(_) if text == "0" => Ok(Duration::ZERO),
+        Err(ambiguous @ flux_input::duration::Error::CapitalM { .. }) => {
+            Err(convert::invalid("wait", format!("is invalid: {ambiguous}")))
+        }
         Err(_) => Err(convert::invalid(
             "wait",
             format!("is {}; it must be a duration such as 30s", input::quote(text)),
