@@ -18,13 +18,14 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
-    codec,
-    codec::Identity,
-    dialer::{Dial, tls_failure},
+    codec::{self, Identity},
     error::removed_id_message,
-    metadata,
-    peer_server::PeerServer,
-    peers::client_at,
+    peer::{
+        clients::client_at,
+        dialer::{Dial, tls_failure},
+        metadata,
+    },
+    server::PeerServer,
     types::Address,
 };
 use crate::config::{Config, MEMBERS_MAX, Origin};

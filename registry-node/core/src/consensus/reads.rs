@@ -9,7 +9,7 @@
 
 use std::{
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,11 +23,11 @@ use tokio::{
 };
 
 use super::{
-    Consensus, Inner,
     error::{Error, rejected_by_queue, stopping},
+    leadership::Leadership,
+    node::Node,
     types::LeaderState,
 };
-use crate::sim_context::scoped;
 
 /// Timeout of a read index round. A round needs one round trip, so a timeout indicates that there is no quorum.
 pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,57 +36,57 @@ const QUEUE: usize = 16 << 10;
 
 /// The state shared by a node's reads.
 pub struct Reads {
+    node: Arc<Node>,
     /// Requests that this node serves as the leader, for itself and for followers.
     here: ReadPoints,
     /// Requests for a remote leader.
     elsewhere: ReadPoints,
-    /// The number of local quorum rounds, and of requests to a remote leader.
-    rounds: [AtomicU64; 2],
+    rounds: Arc<Rounds>,
     /// Whether this process has applied a read index at least once.
     caught_up: AtomicBool,
 }
 
 impl Reads {
-    /// Returns the shared state and the request queues for [`Consensus::answer_reads`].
-    pub fn new() -> (Self, [ReadRequests; 2]) {
-        let (here, asked_here) = ReadPoints::new();
-        let (elsewhere, asked_elsewhere) = ReadPoints::new();
-        let reads = Self { here, elsewhere, rounds: Default::default(), caught_up: AtomicBool::new(false) };
-        (reads, [asked_here, asked_elsewhere])
+    /// Spawns the tasks that run read index rounds. They end with the last handle.
+    pub fn start(node: Arc<Node>, leadership: Arc<Leadership>) -> Arc<Self> {
+        let ((here, for_quorum), (elsewhere, for_leader)) = (ReadPoints::new(), ReadPoints::new());
+        let rounds = Arc::new(Rounds { node: node.clone(), leadership, counts: Default::default() });
+        let (local, remote) = (rounds.clone(), rounds.clone());
+        node.spawn(for_quorum.answer(async move || local.ask_quorum().await));
+        node.spawn(for_leader.answer(async move || remote.ask_leader().await));
+        Arc::new(Self { node, here, elsewhere, rounds, caught_up: AtomicBool::new(false) })
     }
 
     /// Returns the number of local quorum rounds, and of requests to a remote leader.
     pub fn rounds(&self) -> [u64; 2] {
-        self.rounds.each_ref().map(|rounds| rounds.load(Ordering::Relaxed))
+        self.rounds.counts.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
-}
 
-impl Consensus {
     /// Returns once this node has applied everything that was committed when the call began, proven by a quorum.
     pub async fn wait_for_read_index(&self, deadline: Instant) -> Result<(), Error> {
-        self.check_serving()?;
+        self.node.check_serving()?;
         self.read_point(deadline).await
     }
 
     /// Like `wait_for_read_index`, but also works in quarantine. For internal use.
-    pub(super) async fn read_point(&self, deadline: Instant) -> Result<(), Error> {
+    pub async fn read_point(&self, deadline: Instant) -> Result<(), Error> {
         let since = Instant::now();
         loop {
-            self.check_not_halted()?;
-            let attempt = match self.leader_state() {
+            self.node.check_not_halted()?;
+            let attempt = match self.node.leader_state() {
                 LeaderState::Here { .. } => self.read_index_here(deadline).await,
-                LeaderState::Elsewhere { .. } => self.0.reads.elsewhere.next_by(deadline).await,
+                LeaderState::Elsewhere { .. } => self.elsewhere.next_by(deadline).await,
                 LeaderState::Nowhere => Err(Error::NoLeader),
             };
             // A read index is valid for one attempt. A retry requests a new one.
             match attempt {
                 Ok(index) => {
                     self.await_applied(index, deadline).await?;
-                    self.0.reads.caught_up.store(true, Ordering::Release);
+                    self.caught_up.store(true, Ordering::Release);
                     return Ok(());
                 }
-                Err(_) if Instant::now() < deadline && !self.is_isolated_leader(since) => {
-                    self.await_change(deadline).await;
+                Err(_) if Instant::now() < deadline && !self.node.is_isolated_leader(since) => {
+                    self.node.await_change(deadline).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -96,11 +96,11 @@ impl Consensus {
     /// Returns the read index for a read that begins now, if this node is the leader and a quorum confirms it.
     /// Concurrent reads share one round.
     pub async fn read_index_here(&self, deadline: Instant) -> Result<u64, Error> {
-        self.0.reads.here.next_by(deadline).await
+        self.here.next_by(deadline).await
     }
 
     async fn await_applied(&self, index: u64, deadline: Instant) -> Result<(), Error> {
-        let mut applied = self.0.applied.clone();
+        let mut applied = self.node.applied().clone();
         let reached = applied.wait_for(|applied| applied.is_some_and(|id| id.index >= index));
         match tokio::time::timeout_at(deadline, reached).await {
             Ok(Ok(_)) => Ok(()),
@@ -110,8 +110,8 @@ impl Consensus {
 
     /// Fails unless this node is in service and has caught up at least once since it started.
     pub fn caught_up(&self) -> Result<(), Error> {
-        self.check_serving()?;
-        if !self.0.reads.caught_up.load(Ordering::Acquire) {
+        self.node.check_serving()?;
+        if !self.caught_up.load(Ordering::Acquire) {
             let why = "the node has not caught up with the cluster since it started".into();
             return Err(Error::NotReady { why });
         }
@@ -119,71 +119,56 @@ impl Consensus {
     }
 
     /// Retries until a read index has been applied. After that, this node may serve reads from its local state.
-    pub(super) async fn catch_up(self) {
-        while !self.0.reads.caught_up.load(Ordering::Acquire) && !self.stopped() {
+    pub async fn catch_up(self: Arc<Self>) {
+        while !self.caught_up.load(Ordering::Acquire) && !self.node.stopped() {
             let deadline = Instant::now() + READ_INDEX_TIMEOUT;
             // `read_point` sets `caught_up`. It can fail without yielding, so pause to avoid a busy loop.
             if self.read_point(deadline).await.is_err() {
-                self.await_change(deadline).await;
+                self.node.await_change(deadline).await;
             }
         }
     }
+}
 
-    /// Spawns the tasks that run read index rounds. They hold weak references, so they end with the last handle.
-    pub(super) fn answer_reads(&self, [here, elsewhere]: [ReadRequests; 2]) {
-        let (asker, forwarder) = (Arc::downgrade(&self.0), Arc::downgrade(&self.0));
-        let quorum = here.answer(async move || Self::upgraded(&asker)?.ask_quorum().await);
-        let leader = elsewhere.answer(async move || Self::upgraded(&forwarder)?.ask_leader().await);
-        self.0.tracker.spawn(scoped(quorum));
-        self.0.tracker.spawn(scoped(leader));
-    }
+/// Obtains read indices.
+struct Rounds {
+    node: Arc<Node>,
+    leadership: Arc<Leadership>,
+    /// The number of local quorum rounds, and of requests to a remote leader.
+    counts: [AtomicU64; 2],
+}
 
-    fn upgraded(inner: &Weak<Inner>) -> Result<Self, Error> {
-        inner.upgrade().map(Self).ok_or_else(stopping)
-    }
-
+impl Rounds {
     /// Confirms leadership with a quorum and returns the read index.
     async fn ask_quorum(&self) -> Result<u64, Error> {
-        self.0.reads.rounds[0].fetch_add(1, Ordering::Relaxed);
+        self.counts[0].fetch_add(1, Ordering::Relaxed);
         if failpoints::is(Bug::ReadWithoutQuorum) {
-            return (*self.0.applied.borrow()).map(|id| id.index).ok_or(Error::NoLeader);
+            return (*self.node.applied().borrow()).map(|id| id.index).ok_or(Error::NoLeader);
         }
         let asked = async {
-            let linearizer = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+            let linearizer = self.node.raft().get_read_linearizer(ReadPolicy::ReadIndex);
             match tokio::time::timeout(READ_INDEX_TIMEOUT, linearizer).await {
                 Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
                 _ => Err(Error::NoLeader),
             }
         };
-        self.until_leader_changes(asked).await
+        self.node.until_leader_changes(asked).await
     }
 
     /// Requests a read index from the remote leader.
     async fn ask_leader(&self) -> Result<u64, Error> {
-        let LeaderState::Elsewhere { id, address } = self.leader_state() else { return Err(Error::NoLeader) };
-        self.0.reads.rounds[1].fetch_add(1, Ordering::Relaxed);
+        let LeaderState::Elsewhere { id, address } = self.node.leader_state() else {
+            return Err(Error::NoLeader);
+        };
+        self.counts[1].fetch_add(1, Ordering::Relaxed);
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
-        let answer = self.until_leader_changes(self.0.peers.read_index(id, &address, deadline)).await;
+        let answer =
+            self.node.until_leader_changes(self.node.peers().read_index(id, &address, deadline)).await;
         if let Err(Error::NotReady { why }) = &answer {
             // The leader reported that this node was removed.
-            self.halt(why.clone()).await;
+            self.leadership.halt(why.clone()).await;
         }
         answer
-    }
-
-    /// Runs a request to the leader, and cancels it with [`Error::NoLeader`] if the leader changes. The request must be
-    /// safe to repeat.
-    pub(super) async fn until_leader_changes<T>(
-        &self,
-        asked: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let mut lead = self.0.lead.clone();
-        lead.mark_unchanged();
-        tokio::select! {
-            biased;
-            answer = asked => answer,
-            _ = lead.changed() => Err(Error::NoLeader),
-        }
     }
 }
 
@@ -193,7 +178,7 @@ type Waiting = oneshot::Sender<Result<u64, Error>>;
 struct ReadPoints(mpsc::Sender<Waiting>);
 
 /// The receiving side of a queue of read index requests.
-pub struct ReadRequests(mpsc::Receiver<Waiting>);
+struct ReadRequests(mpsc::Receiver<Waiting>);
 
 impl ReadPoints {
     /// Creates both sides of the queue.

@@ -1,42 +1,35 @@
 //! Checks the recovered state, configures and starts Raft, and spawns the background tasks of consensus.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use failpoints::Bug;
-use openraft::{Config, Raft, ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver};
+use openraft::{Config, Raft, SnapshotPolicy};
 use registry_storage::{Recovered, Store};
-use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::{
     Consensus, Inner,
     bootstrap::{self, Error as BootstrapError, identity_in},
     codec,
-    corruption_check::{Alarm, CorruptionCheck},
-    dialer::Dial,
-    disk_monitor::DiskMonitor,
-    early_election::LeaderContact,
-    feature_level,
-    forwarder::Forwarder,
-    heartbeat::DiskWait,
-    log_store::LogStore,
-    network::Network,
-    peer_auth::KnownNodes,
-    peer_monitor::Probes,
-    peer_server::PeerServer,
-    peers::Peers,
-    proposer::Proposer,
-    quarantine::Quarantine,
+    disk::{Disk, low_disk_transfer::LowDiskTransfer},
+    integrity::{
+        Integrity,
+        corruption_check::CorruptionCheck,
+        repair::{self, Repair},
+    },
+    leadership::Leadership,
+    membership::{
+        Members,
+        feature_level::{self, FeatureLevel},
+    },
+    node::{Node, Quarantine, Settings},
+    peer::{clients::Peers, dialer::Dial, network::Network},
     reads::Reads,
-    repair::{self, Repair},
-    state_machine::StateMachine,
-    types::{Address, LeaderState, Types},
+    server::PeerServer,
+    store::{log_store::LogStore, state_machine::StateMachine},
+    writes::{Writes, forwarder::Forwarder, proposer::Proposer},
 };
-use crate::{config, ordered_watch, sim_context::scoped, watch::WatchableStore};
+use crate::{config, watch::WatchableStore};
 
 /// The inputs of [`Consensus::start`].
 pub struct Parts<'a> {
@@ -105,94 +98,46 @@ impl Consensus {
         {
             raft.initialize(members).await.map_err(cannot_start)?;
         }
-        let (lead, following) = ordered_watch::channel(LeaderState::Nowhere);
-        tracker.spawn(scoped(track_leader(raft.clone(), config.id, lead)));
-        let (reads, questions) = Reads::new();
-        let consensus = Self(Arc::new(Inner {
-            proposer: Proposer::start(raft.clone(), store.space().clone(), network, tracker),
-            forwarder: Forwarder::start(peers.clone(), following.clone(), tracker),
-            raft,
-            store,
-            quarantine: Quarantine::found(recovered.quarantine.as_ref()),
-            id: config.id,
-            own: Address::of(config),
-            origin: config.origin.clone(),
-            feature_level: config.feature_level,
-            raising_level: ordered_watch::channel(is_new).0,
-            cluster_id: bootstrapped.cluster_id,
-            timers: config.timers,
-            watchable,
-            lead: following,
-            applied,
-            peers,
-            probes: Probes::default(),
-            known: KnownNodes::new(config),
-            disk_wait: DiskWait::default(),
-            reads,
-            checkpoints,
-            snapshot_disk_full,
-            alarm: Alarm::default(),
-            halted: OnceLock::new(),
-            started: Instant::now(),
-            heard_ms: AtomicU64::new(0),
-            contact: LeaderContact::default(),
-            restarted: recovered.vote.is_some(),
-            transferred_term: AtomicU64::new(0),
-            tracker: tracker.clone(),
-        }));
-        // A newer binary may have written the snapshot and log. Check this before serving any peer.
-        consensus.halt_if_outdated().await;
-        consensus.answer_reads(questions);
-        tracker.spawn(scoped(consensus.clone().catch_up()));
-        tracker.spawn(scoped(consensus.clone().raise_initial_level()));
-        tracker.spawn(scoped(repair::track_other_voters(
-            consensus.0.raft.clone(),
-            consensus.0.store.clone(),
-            config.id,
-        )));
-        tracker.spawn(scoped(consensus.clone().complete_changes()));
-        if let Some(quarantine) = recovered.quarantine {
-            tracker.spawn(scoped(Repair::new(consensus.clone(), &quarantine).leave_quarantine()));
-        }
-        tracker.spawn(scoped(CorruptionCheck::new(consensus.clone()).run()));
-        tracker.spawn(scoped(DiskMonitor::new(consensus.clone()).run()));
-        if config.tls.as_ref().is_some_and(|tls| tls.peer_mode.is_some()) {
-            tracker.spawn(scoped(consensus.clone().learn_members()));
-        }
-        server.open(consensus.clone());
-        tracker.spawn(scoped(consensus.clone().monitor_peers()));
-        tracker.spawn(scoped(consensus.clone().watch_leader()));
-        Ok(consensus)
-    }
-}
 
-/// Publishes openraft's leader changes on `lead`.
-async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_watch::Sender<LeaderState>) {
-    let mut metrics = raft.server_metrics();
-    loop {
-        let now = {
-            let metrics = metrics.borrow_watched();
-            let address = |id| metrics.membership_config.get_node(&id).cloned();
-            match metrics.current_leader {
-                Some(leader) if leader == id && metrics.state == ServerState::Leader => {
-                    LeaderState::Here { term: metrics.vote.leader_id.term }
-                }
-                Some(leader) if leader != id => address(leader)
-                    .map_or(LeaderState::Nowhere, |address| LeaderState::Elsewhere { id: leader, address }),
-                _ => LeaderState::Nowhere,
-            }
-        };
-        lead.send_if_modified(|current| {
-            let changed = *current != now;
-            if changed {
-                tracing::info!(node = id, lead = ?now, "leadership");
-                *current = now;
-            }
-            changed
-        });
-        if metrics.changed().await.is_err() {
-            return;
+        let settings = Settings::new(config, bootstrapped.cluster_id);
+        let quarantine = Quarantine::found(recovered.quarantine.as_ref());
+        let node = Node::start(
+            settings,
+            raft.clone(),
+            peers.clone(),
+            watchable,
+            applied,
+            quarantine,
+            tracker.clone(),
+        );
+        let leadership = Leadership::new(node.clone(), recovered.vote.is_some());
+        let proposer = Proposer::start(raft.clone(), store.space().clone(), network, tracker);
+        let writes =
+            Writes::new(node.clone(), proposer, Forwarder::start(peers, node.lead().clone(), tracker));
+        let level = FeatureLevel::new(node.clone(), leadership.clone(), writes.clone(), is_new);
+        // A newer binary may have written the snapshot and log. Check this before serving any peer.
+        level.halt_if_outdated().await;
+        let reads = Reads::start(node.clone(), leadership.clone());
+        let members = Members::new(node.clone(), leadership.clone(), reads.clone(), level.clone());
+        let disk = Disk::new(node.clone(), store.clone(), snapshot_disk_full);
+        let integrity = Integrity::new(node.clone(), leadership.clone(), store.clone(), checkpoints);
+
+        node.spawn(reads.clone().catch_up());
+        node.spawn(level.clone().raise_initial_level());
+        node.spawn(repair::track_other_voters(raft, store.clone(), config.id));
+        node.spawn(members.clone().complete_changes());
+        if let Some(quarantine) = recovered.quarantine {
+            node.spawn(Repair::new(node.clone(), reads.clone(), store, &quarantine).leave_quarantine());
         }
+        let low_disk = LowDiskTransfer::new(node.clone(), leadership.clone(), disk.space().clone());
+        node.spawn(CorruptionCheck::new(integrity.clone(), level, low_disk).run());
+        disk.start_monitor();
+        node.spawn(members.monitor().clone().run());
+        node.spawn(leadership.elections().clone().watch_leader());
+
+        let consensus = Self(Arc::new(Inner { node, leadership, reads, writes, members, disk, integrity }));
+        server.open(consensus.clone());
+        Ok(consensus)
     }
 }
 

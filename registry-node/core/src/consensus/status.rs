@@ -1,60 +1,14 @@
-//! The response header, node status and member list that a node reports.
+//! The response header and the status that a node reports.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use openraft::{ServerState, async_runtime::watch::WatchReceiver};
+use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{
     Consensus,
-    types::{Address, LeaderState},
+    member::{Member, Role, role},
+    types::LeaderState,
 };
-
-/// A node's Raft role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// Accepts proposals.
-    Leader,
-    /// Votes and replicates.
-    Follower,
-    /// Replicates only.
-    Learner,
-    /// Requests votes.
-    Candidate,
-}
-
-/// A cluster member and its full URLs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
-    /// Its id.
-    pub id: u64,
-    /// The display name.
-    pub name: String,
-    /// For other nodes.
-    pub peer: String,
-    /// For gRPC clients.
-    pub grpc: String,
-    /// For REST clients.
-    pub rest: String,
-    /// Its role, as seen by the responding node.
-    pub role: Role,
-}
-
-impl Member {
-    /// Creates a member from its address.
-    pub fn new(id: u64, address: Address, role: Role) -> Self {
-        let Address { name, peer, grpc, rest } = address;
-        Self { id, name, peer, grpc, rest, role }
-    }
-
-    /// Returns the member's name and URLs.
-    pub(super) fn address(&self) -> Address {
-        let Self { name, peer, grpc, rest, .. } = self.clone();
-        Address { name, peer, grpc, rest }
-    }
-}
 
 /// The header of every response.
 #[derive(Debug, Clone)]
@@ -124,63 +78,53 @@ impl Consensus {
     /// Builds the header for a response at `revision`.
     pub fn header(&self, revision: u64, compact_revision: u64) -> Header {
         let lead = self.leader_state();
-        let age = self.age(&lead);
+        let age = self.0.leadership.age(&lead);
         let leader = match lead {
             LeaderState::Here { .. } => {
                 // Report the address recorded in the membership.
-                let metrics = self.0.raft.server_metrics();
-                let own = metrics.borrow_watched().membership_config.get_node(&self.0.id).cloned();
-                own.map(|address| Member::new(self.0.id, address, Role::Leader))
+                let metrics = self.0.node.raft().server_metrics();
+                let own = metrics.borrow_watched().membership_config.get_node(&self.0.node.id()).cloned();
+                own.map(|address| Member::new(self.0.node.id(), address, Role::Leader))
             }
             LeaderState::Elsewhere { id, address } => Some(Member::new(id, address, Role::Leader)),
             LeaderState::Nowhere => None,
         };
-        let (cluster_id, node_id) = (self.cluster_id(), self.0.id);
-        let term = self.0.raft.metrics().borrow_watched().current_term;
+        let (cluster_id, node_id) = (self.cluster_id(), self.0.node.id());
+        let term = self.0.node.raft().metrics().borrow_watched().current_term;
         Header { cluster_id, node_id, term, revision, compact_revision, leader, age }
-    }
-
-    /// Returns the time since the last contact with a leader or, on the leader, with a quorum. It grows on an isolated
-    /// leader.
-    pub(super) fn age(&self, lead: &LeaderState) -> Duration {
-        let heard = Duration::from_millis(self.0.heard_ms.load(Ordering::Relaxed));
-        let since_heard = self.0.started.elapsed().saturating_sub(heard);
-        match lead {
-            LeaderState::Here { .. } => self.quorum_age().unwrap_or(since_heard),
-            _ => since_heard,
-        }
     }
 
     /// This node's state.
     pub fn status(&self) -> NodeStatus {
         let (instances, catalog_hash, revision) =
-            self.0.watchable.read(|c| (c.len(), c.hash(), c.revision()));
+            self.0.node.watchable().read(|c| (c.len(), c.hash(), c.revision()));
         let [quorum_rounds, leader_rounds] = self.0.reads.rounds();
-        let space = self.0.store.space();
+        let space = self.0.disk.space();
         // Clone to release the lock. Calls below borrow the metrics again, which would deadlock with a waiting writer.
-        let metrics = self.0.raft.metrics().borrow_watched().clone();
+        let metrics = self.0.node.raft().metrics().borrow_watched().clone();
         let lead = self.leader_state();
-        let age = self.age(&lead);
-        let not_ready = match (self.caught_up().and_then(|()| self.check_initial_level()), lead) {
-            (Err(error), _) => Some(error.to_string()),
-            (_, LeaderState::Nowhere) => Some("no leader is known".into()),
-            _ if age > 2 * self.election_max() => {
-                Some(format!("no contact with the leader for {} ms", age.as_millis()))
-            }
-            _ => None,
-        };
+        let age = self.0.leadership.age(&lead);
+        let not_ready =
+            match (self.caught_up().and_then(|()| self.0.members.level().check_initial_level()), lead) {
+                (Err(error), _) => Some(error.to_string()),
+                (_, LeaderState::Nowhere) => Some("no leader is known".into()),
+                _ if age > 2 * self.election_max() => {
+                    Some(format!("no contact with the leader for {} ms", age.as_millis()))
+                }
+                _ => None,
+            };
         NodeStatus {
-            node: Member::new(self.0.id, self.0.own.clone(), role(metrics.state)),
+            node: Member::new(self.0.node.id(), self.0.node.settings().own.clone(), role(metrics.state)),
             role: role(metrics.state),
             term: metrics.current_term,
             // Taken from the state machine, because openraft's metrics can lag behind the catalog.
-            applied_index: (*self.0.applied.borrow()).map_or(0, |id| id.index),
+            applied_index: (*self.0.node.applied().borrow()).map_or(0, |id| id.index),
             committed_index: metrics.cluster_committed.map_or(0, |id| id.index),
             last_log_index: metrics.last_log_index.unwrap_or(0),
             snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
             purged_index: metrics.purged.map_or(0, |id| id.index),
             instances,
-            watchers: self.0.watchable.watchers(),
+            watchers: self.0.node.watchable().watchers(),
             not_ready: not_ready.map(|symptom| self.explain_not_ready(symptom)),
             quarantined: self.quarantined().is_some(),
             catalog_hash,
@@ -194,34 +138,20 @@ impl Consensus {
         }
     }
 
+    /// Adds the likely cause and its remedy to `symptom`, the reason why a linearizable read fails.
+    pub fn explain_not_ready(&self, symptom: String) -> String {
+        if self.check_serving().is_err() {
+            return symptom; // it already names the cause
+        }
+        let causes =
+            [self.0.members.monitor().unreachable_members(), self.0.members.monitor().flag_mismatch()];
+        causes.into_iter().flatten().fold(symptom, |all, cause| format!("{all}; {cause}"))
+    }
+
     /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch or a flag that
     /// disagrees with the membership.
     pub fn alarm(&self) -> Option<String> {
-        let halted = self.0.halted.get().cloned().or_else(|| self.quarantined());
-        halted.or_else(|| self.0.alarm.get()).or_else(|| self.flag_mismatch())
-    }
-
-    /// The members, in order of their ids.
-    pub fn members(&self) -> Vec<Member> {
-        let metrics = self.0.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = &metrics.membership_config;
-        let voters: Vec<u64> = membership.voter_ids().collect();
-        let part = |id: u64| match metrics.current_leader {
-            Some(leader) if leader == id => Role::Leader,
-            _ if id == self.0.id => role(metrics.state),
-            _ if voters.contains(&id) => Role::Follower,
-            _ => Role::Learner,
-        };
-        membership.nodes().map(|(id, address)| Member::new(*id, address.clone(), part(*id))).collect()
-    }
-}
-
-fn role(state: ServerState) -> Role {
-    match state {
-        ServerState::Leader => Role::Leader,
-        ServerState::Candidate => Role::Candidate,
-        ServerState::Learner => Role::Learner,
-        _ => Role::Follower,
+        let halted = self.0.node.halted().map(str::to_owned).or_else(|| self.quarantined());
+        halted.or_else(|| self.0.integrity.alarm()).or_else(|| self.0.members.monitor().flag_mismatch())
     }
 }

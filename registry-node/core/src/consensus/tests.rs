@@ -14,8 +14,7 @@ use registry_storage::{NoMetrics, Store};
 
 use super::{
     codec::{self, Identity},
-    log_store::LogStore,
-    state_machine::StateMachine,
+    store::{log_store::LogStore, state_machine::StateMachine},
     types::{
         Address, Batch, EncodedProposal, Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership,
         Types, Vote,
@@ -209,6 +208,6 @@ async fn closed_leader_channel_waits_until_deadline() {
     let (sender, mut lead) = crate::ordered_watch::channel(super::LeaderState::Nowhere);
     drop(sender);
     let until = tokio::time::Instant::now() + std::time::Duration::from_millis(20);
-    super::changed_or(until, &mut lead).await;
+    super::node::changed_or(until, &mut lead).await;
     assert!(tokio::time::Instant::now() >= until);
 }

@@ -3,9 +3,11 @@
 use std::{
     fmt, io,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use bytes::Bytes;
+use openraft::RaftMetrics;
 use registry_catalog::{Catalog, Effect, Invalid, Proposal, check_address, check_label};
 use registry_storage::{SnapshotHandle, Store};
 
@@ -158,4 +160,12 @@ impl Payload {
             Self::Received(_, chunks) => Ok(Some(chunks)),
         }
     }
+}
+
+/// Returns the time since a quorum last acknowledged this leader, or `None` if none has yet.
+pub fn quorum_silence(metrics: &RaftMetrics<Types>) -> Option<Duration> {
+    if metrics.membership_config.voter_ids().eq([metrics.id]) {
+        return Some(Duration::ZERO); // it is a quorum by itself
+    }
+    metrics.last_quorum_acked.map(|at| openraft::Instant::elapsed(&at.into_inner()))
 }

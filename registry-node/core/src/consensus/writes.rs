@@ -1,5 +1,8 @@
 //! Routes a proposal to the leader, locally or through the forwarder, and retries it while it certainly had no effect.
 
+pub mod forwarder;
+pub mod proposer;
+
 use std::sync::Arc;
 
 use registry_catalog::{Effect, NAME_BYTES_MAX, Proposal, Provenance};
@@ -8,14 +11,28 @@ use tokio::{
     time::Instant,
 };
 
+use self::{
+    forwarder::Forwarder,
+    proposer::{Outcome, Proposer, Reply},
+};
 use super::{
-    Consensus,
     error::{Error, stopped},
-    proposer::{Outcome, Reply},
+    node::Node,
     types::{EncodedProposal, LeaderState},
 };
 
-impl Consensus {
+/// Sends proposals to the leader.
+pub struct Writes {
+    node: Arc<Node>,
+    proposer: Proposer,
+    forwarder: Forwarder,
+}
+
+impl Writes {
+    pub fn new(node: Arc<Node>, proposer: Proposer, forwarder: Forwarder) -> Arc<Self> {
+        Arc::new(Self { node, proposer, forwarder })
+    }
+
     /// Replicates a proposal through the leader and returns its effect. Retries until `deadline` while the proposal
     /// certainly had no effect, unless this node is an isolated leader.
     pub async fn propose(&self, encoded: EncodedProposal, deadline: Instant) -> Result<Effect, Error> {
@@ -28,8 +45,8 @@ impl Consensus {
             let late =
                 |_| Err(Error::Unknown { why: "timed out waiting for a quorum to commit the write".into() });
             match tokio::time::timeout_at(deadline, answered(outcome)).await.unwrap_or_else(late) {
-                Err(Error::NoLeader) if Instant::now() < deadline && !self.is_isolated_leader(since) => {
-                    self.await_change(deadline).await;
+                Err(Error::NoLeader) if Instant::now() < deadline && !self.node.is_isolated_leader(since) => {
+                    self.node.await_change(deadline).await;
                 }
                 done => return done,
             }
@@ -40,44 +57,40 @@ impl Consensus {
     /// Submits a proposal to the leader once, without waiting. The outcome is sent to `reply`. [`Error::NoLeader`]
     /// means that the proposal had no effect. A dropped reply means that the node stopped.
     pub fn submit(&self, encoded: EncodedProposal, deadline: Instant, reply: Reply) {
-        let inner = &self.0;
-        if let Err(error) = self.check_serving() {
+        if let Err(error) = self.node.check_serving() {
             return reply.send(Err(error));
         }
-        match *inner.lead.borrow() {
+        match *self.node.lead().borrow() {
             // Earlier proposals occupy every proposer slot until the quorum is back, so do not queue behind them.
             LeaderState::Here { .. }
-                if self.quorum_age().is_some_and(|age| age >= inner.timers.election_max) =>
+                if self.node.quorum_age().is_some_and(|age| age >= self.node.timers().election_max) =>
             {
                 reply.send(Err(Error::NoLeader));
             }
-            LeaderState::Here { .. } => inner.proposer.submit(encoded, reply),
-            LeaderState::Elsewhere { .. } => inner.forwarder.submit(encoded.bytes, deadline, reply),
+            LeaderState::Here { .. } => self.proposer.submit(encoded, reply),
+            LeaderState::Elsewhere { .. } => self.forwarder.submit(encoded.bytes, deadline, reply),
             LeaderState::Nowhere => reply.send(Err(Error::NoLeader)),
         }
     }
 
     /// Replicates a proposal if this node leads; [`Error::NoLeader`] if it does not.
     pub async fn propose_here(&self, proposal: Proposal) -> Result<Effect, Error> {
-        self.0.quarantine.check()?;
+        self.node.quarantine().check()?;
         let (reply, outcome) = oneshot::channel();
-        self.0.proposer.submit(EncodedProposal::new(proposal), Reply::One(reply));
+        self.proposer.submit(EncodedProposal::new(proposal), Reply::One(reply));
         answered(outcome).await
     }
 
     /// Replicates several proposals if this node leads. Returns one outcome for each, in order.
-    pub(super) async fn propose_all_here(
-        &self,
-        proposals: Vec<EncodedProposal>,
-    ) -> Vec<Result<Effect, Error>> {
+    pub async fn propose_all_here(&self, proposals: Vec<EncodedProposal>) -> Vec<Result<Effect, Error>> {
         // A corrupt catalog would give wrong outcomes. The forwarding node is healthy and can wait for the next leader.
-        if self.0.quarantine.is_on() {
+        if self.node.quarantine().is_on() {
             return vec![Err(Error::NoLeader); proposals.len()];
         }
         let (replies, mut outcomes) = mpsc::unbounded_channel();
         let mut results = vec![Err(stopped()); proposals.len()];
         for (number, encoded) in (0..).zip(proposals) {
-            self.0.proposer.submit(encoded, Reply::Many(number, replies.clone()));
+            self.proposer.submit(encoded, Reply::Many(number, replies.clone()));
         }
         drop(replies);
         while let Some((number, outcome)) = outcomes.recv().await {

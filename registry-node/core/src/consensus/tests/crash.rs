@@ -25,8 +25,7 @@ use tokio::task::JoinHandle;
 use super::{
     super::{
         codec,
-        log_store::LogStore,
-        state_machine::StateMachine,
+        store::{log_store::LogStore, state_machine::StateMachine},
         types::{Batch, EncodedProposal, Entry, LogId, Payload, SnapshotMeta, StoredMembership, Vote},
         verify,
     },

@@ -138,6 +138,7 @@ async fn restarted_node_delays_its_vote() {
     before.register("before").await.expect("it leads");
     let killed = Instant::now();
     let after = Node::alone(FEATURE_LEVEL, before.disk.killed()).await;
-    after.consensus.vote(VoteRequest::new(Vote::new(100, 2), None)).await.expect("Raft is running");
+    let elections = after.consensus.0.leadership.elections();
+    elections.vote(VoteRequest::new(Vote::new(100, 2), None)).await.expect("Raft is running");
     assert!(killed.elapsed() >= ELECTION_MIN);
 }

@@ -105,7 +105,7 @@ async fn halted_leader_transfers_leadership() {
     older.register("before").await.expect("a quorum");
     let others: Vec<u64> = trio.others(older.id).map(|node| node.id).collect();
     let since = Instant::now();
-    let ((), took) = tokio::join!(older.consensus.halt("it is too old".into()), async {
+    let ((), took) = tokio::join!(older.consensus.0.leadership.halt("it is too old".into()), async {
         trio.leader_among(&others).await;
         since.elapsed()
     });

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::{
-    super::{Error, Outcome, forwarder::CALLS},
+    super::{Error, Outcome, writes::forwarder::CALLS},
     trio::{Node, TEST_TIMEOUT, Trio, registration, until},
 };
 

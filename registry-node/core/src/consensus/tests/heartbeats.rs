@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     super::{
-        heartbeat::DISK_WAIT_MAX,
+        server::heartbeat::{DISK_WAIT_MAX, DiskWait},
         types::{LogId, Vote},
     },
     trio::{Node, Trio, until},
@@ -19,7 +19,7 @@ use super::{
 const FSYNC_MS: u64 = 2_000;
 
 fn vote_of(node: &Node) -> Vote {
-    node.consensus.0.raft.metrics().borrow_watched().vote
+    node.consensus.0.node.raft().metrics().borrow_watched().vote
 }
 
 /// Checks every 50 ms that `leader` is confirmed in `term` and serves linearizable reads.
@@ -95,10 +95,12 @@ async fn heartbeat_response_promises_only_what_holds() {
     follower.disk_ms.store(60_000, Ordering::Relaxed);
     leader.register("pending").await.expect("a quorum of two");
     until("the follower has accepted the entry", || last(follower) > durable).await;
+    let disk_wait = DiskWait::default();
     let heartbeat = async |vote, prev| {
         let request =
             AppendEntriesRequest { vote, prev_log_id: Some(prev), entries: Vec::new(), leader_commit: None };
-        let response = timeout(Duration::from_millis(50), follower.consensus.append(request)).await;
+        let response =
+            timeout(Duration::from_millis(50), disk_wait.append(&follower.consensus.0.node, request)).await;
         matches!(response, Ok(Ok(AppendEntriesResponse::Success)))
     };
     assert!(heartbeat(vote, durable).await);
@@ -118,11 +120,13 @@ async fn deposed_leader_is_not_acknowledged_during_a_slow_fsync() {
     let term = confirmed_term(leader).await;
     sleep(Duration::from_millis(100)).await;
     follower.disk_ms.store(FSYNC_MS, Ordering::Relaxed);
+    let disk_wait = DiskWait::default();
     let heartbeat = async |vote| {
         let request =
             AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let began = Instant::now();
-        (follower.consensus.append(request).await.expect("Raft is running"), began.elapsed())
+        let response = disk_wait.append(&follower.consensus.0.node, request).await;
+        (response.expect("Raft is running"), began.elapsed())
     };
     let (old, new) = (vote_of(leader), Vote::new_committed(term + 1, successor.id));
     let ((_, waited), (to_old, _)) = tokio::join!(biased; heartbeat(new), heartbeat(old));

@@ -23,9 +23,11 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use super::{
     super::{
         Address, PeerService, Wire, WireError, codec,
-        message::{to_log_id, to_vote},
-        network::{Link, Network},
-        peers::Peers,
+        peer::{
+            clients::Peers,
+            message::{to_log_id, to_vote},
+            network::{Link, Network},
+        },
         types::{Batch, Entry, LeaderId, LogId, Membership, StoredMembership, Types, Vote},
     },
     trio::{Node, TEST_TIMEOUT, Trio, registration, registration_at},
@@ -77,8 +79,8 @@ impl Victim {
         let victim = trio.node(id);
         victim.watchable.reached(effect.revision, Instant::now() + TEST_TIMEOUT).await.expect("replicated");
         trio.cut(id, true);
-        let vote = victim.consensus.0.raft.metrics().borrow_watched().vote;
-        let last = victim.consensus.0.applied.borrow().expect("something is applied");
+        let vote = victim.consensus.0.node.raft().metrics().borrow_watched().vote;
+        let last = victim.consensus.0.node.applied().borrow().expect("something is applied");
         assert_eq!(victim.consensus.status().last_log_index, last.index);
         Self { trio, id, leader, vote, last }
     }
@@ -97,7 +99,7 @@ impl Victim {
 
     fn held(&self) -> NodeState {
         let status = self.node().consensus.status();
-        let metrics = self.node().consensus.0.raft.metrics();
+        let metrics = self.node().consensus.0.node.raft().metrics();
         NodeState {
             vote: metrics.borrow_watched().vote.to_string(),
             log: [status.last_log_index, status.applied_index, status.snapshot_index, status.purged_index],
@@ -116,7 +118,7 @@ impl Victim {
         let asked = pb::IdentifyRequest { from: self.leader, joining: false };
         let answer = self.client().identify(asked).await.expect("it answers").into_inner();
         assert_eq!(answer.node_id, self.id);
-        assert!(!self.node().consensus.stopped(), "consensus has ended");
+        assert!(!self.node().consensus.0.node.stopped(), "consensus has ended");
     }
 
     /// Returns the append request that the leader would send next.

@@ -30,11 +30,11 @@ async fn interrupted_voter_change_is_completed() {
     let gone = trio.others(leader.id).next().expect("a follower").id;
     tokio::select! {
         outcome = leader.consensus.remove(gone) => panic!("the change finished before it was interrupted: {outcome:?}"),
-        () = until("the first step is taken", || leader.consensus.joint_config_log_id().is_some()) => {}
+        () = until("the first step is taken", || leader.consensus.0.node.joint_config_log_id().is_some()) => {}
     }
-    until("the second step is taken", || leader.consensus.joint_config_log_id().is_none()).await;
+    until("the second step is taken", || leader.consensus.0.node.joint_config_log_id().is_none()).await;
     let others: BTreeSet<u64> = trio.others(gone).map(|node| node.id).collect();
-    assert_eq!(leader.consensus.voters(), others);
+    assert_eq!(leader.consensus.0.node.voters(), others);
     assert_eq!(leader.consensus.members().iter().map(|member| member.id).collect::<BTreeSet<u64>>(), others);
 }
 
@@ -63,7 +63,7 @@ async fn full_cluster_rejects_new_members() {
 
     // A cluster that grew beyond the limit in an older version keeps its members.
     let more = ChangeMembers::AddNodes(BTreeMap::from([(last + 1, longest())]));
-    leader.0.raft.change_membership(more, false).await.expect("a quorum");
+    leader.0.node.raft().change_membership(more, false).await.expect("a quorum");
     add(last + 1).await.expect("the node is already a member");
     assert!(matches!(add(last + 2).await, Err(Error::Refused { .. })));
 }

@@ -15,8 +15,8 @@ use tonic::Code;
 use super::{
     super::{
         Error,
-        hash_checkpoints::CHECKPOINT_INTERVAL,
-        message::{to_log_id, to_vote},
+        peer::message::{to_log_id, to_vote},
+        store::hash_checkpoints::CHECKPOINT_INTERVAL,
         types::{LeaderId, LogId, Vote},
         verify,
     },
@@ -119,7 +119,7 @@ async fn leader_with_hung_disk_steps_down_before_persisting_quarantine() {
     odd.disk_ms.store(1_000 * TEST_TIMEOUT.as_millis() as u64, Ordering::Relaxed);
     // Make the leader's catalog hash differ from the majority's.
     for node in trio.nodes() {
-        node.consensus.0.checkpoints.note(CHECKPOINT_INTERVAL, u64::from(node.id == odd.id));
+        node.consensus.0.integrity.falsify_checkpoint(CHECKPOINT_INTERVAL, u64::from(node.id == odd.id));
     }
     let rest: Vec<u64> = trio.others(odd.id).map(|node| node.id).collect();
     trio.leader_among(&rest).await.register("after").await.expect("a quorum");

@@ -19,8 +19,8 @@ use tower::{service_fn, util::BoxCloneSyncService};
 use super::{
     super::{
         Address, Error, WireError,
-        message::to_vote,
-        snapshot_receiver::receive,
+        peer::message::to_vote,
+        server::snapshot_receiver::receive,
         types::{Payload, Snapshot, SnapshotMeta, Types, Vote},
     },
     SingleNode,
@@ -37,7 +37,7 @@ async fn snapshot_is_served_without_disk_access() {
     leader.consensus.snapshot().await.expect("enough disk space");
     leader.disk_ms.store(1_000, Ordering::Relaxed);
     let asked = Instant::now();
-    let snapshot = leader.consensus.0.raft.get_snapshot().await.expect("it runs");
+    let snapshot = leader.consensus.0.node.raft().get_snapshot().await.expect("it runs");
     assert_eq!((snapshot.is_some(), asked.elapsed()), (true, Duration::ZERO));
 }
 

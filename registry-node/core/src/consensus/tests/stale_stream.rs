@@ -14,9 +14,8 @@ use openraft::{
 
 use super::{
     super::{
-        network::Network,
         over_tcp,
-        peers::Peers,
+        peer::{clients::Peers, network::Network},
         types::{Address, Entry, Vote},
     },
     OnDisk, id,

@@ -54,7 +54,7 @@ async fn a_panic_within_consensus_is_a_failure() {
         let consensus = consensus.clone();
         async move { consensus.failed().await }
     });
-    let panics = consensus.0.raft.external_request(|_| panic!("on purpose"));
+    let panics = consensus.0.node.raft().external_request(|_| panic!("on purpose"));
     panics.await.expect("consensus is running");
     tokio::time::timeout(Duration::from_secs(30), failed)
         .await

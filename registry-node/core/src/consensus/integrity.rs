@@ -1,0 +1,85 @@
+//! Detects that this node's state is wrong, and takes the node out of service until its peers have repaired it.
+
+pub mod corruption_check;
+pub mod repair;
+
+use std::sync::{Arc, Mutex};
+
+use registry_storage::Store;
+use tracing::error;
+
+use super::{
+    leadership::Leadership,
+    node::Node,
+    store::hash_checkpoints::{HashCheckpoint, HashCheckpoints},
+};
+
+/// The evidence about this node's state, and the way into quarantine.
+pub struct Integrity {
+    node: Arc<Node>,
+    leadership: Arc<Leadership>,
+    store: Store,
+    /// This node's catalog hashes, for the corruption check.
+    checkpoints: HashCheckpoints,
+    alarm: Alarm,
+}
+
+impl Integrity {
+    pub fn new(
+        node: Arc<Node>,
+        leadership: Arc<Leadership>,
+        store: Store,
+        checkpoints: HashCheckpoints,
+    ) -> Arc<Self> {
+        Arc::new(Self { node, leadership, store, checkpoints, alarm: Alarm::default() })
+    }
+
+    /// Describes an unresolved hash mismatch, if there is one.
+    pub fn alarm(&self) -> Option<String> {
+        self.alarm.get()
+    }
+
+    /// Returns this node's hash checkpoints. A quarantined node has none: its catalog is known to be wrong or incomplete.
+    pub fn checkpoints(&self) -> Vec<HashCheckpoint> {
+        if self.node.quarantine().is_on() { Vec::new() } else { self.checkpoints.all() }
+    }
+
+    /// Records a hash that the catalog does not have.
+    #[cfg(test)]
+    pub fn falsify_checkpoint(&self, index: u64, hash: u64) {
+        self.checkpoints.note(index, hash);
+    }
+
+    /// Durably takes this node out of service because its state is corrupt. The node transfers leadership, grants no
+    /// votes and serves no requests. At the next start, its database is moved aside and its peers repair it.
+    pub async fn quarantine(&self, why: &str) -> std::io::Result<()> {
+        error!(why, "this node is entering quarantine: restart it, and its peers will repair it");
+        self.node.raft().runtime_config().elect(false);
+        self.node.quarantine().begin(format!("{why}; restart this node so that its peers can repair it"));
+        // Run both concurrently: a hung disk must not delay the transfer, because this leader rejects every write.
+        let (condemned, ()) =
+            tokio::join!(self.store.mark_corrupt(why), self.leadership.try_transfer_leadership());
+        condemned
+    }
+}
+
+/// Describes an unresolved hash mismatch, which needs an operator.
+#[derive(Default)]
+struct Alarm(Mutex<Option<String>>);
+
+impl Alarm {
+    fn get(&self) -> Option<String> {
+        self.0.lock().expect("the lock is not poisoned").clone()
+    }
+
+    /// Sets or clears the alarm. Logs only those two transitions, because the text changes with the log index.
+    fn set(&self, node: u64, alarm: Option<String>) {
+        let mut current = self.0.lock().expect("the lock is not poisoned");
+        match (&alarm, current.is_some()) {
+            (Some(alarm), false) => error!(node, "{alarm}"),
+            (None, true) => tracing::info!(node, "nodes agree about the catalog again"),
+            _ => {}
+        }
+        *current = alarm;
+    }
+}

@@ -1,0 +1,155 @@
+//! Feature levels, which keep a cluster of mixed versions from replicating anything that a member does not support.
+//!
+//! Each node includes its supported level in the requests and responses of the corruption check, once a second. When
+//! every member supports a higher level than the cluster's, the leader raises the cluster's level permanently. Peers
+//! then reject an older binary: it cannot join, and it halts if it is a member. A node also checks its own level,
+//! because no peer may be reachable.
+//!
+//! A new cluster does not wait for the first corruption check. Its nodes exchange their levels as soon as they have a
+//! leader, and report ready only once the level is raised or a member is known to be older.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use registry_catalog::{Catalog, Command, Proposal};
+use registry_storage::Recovered;
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::Status;
+use tracing::{info, warn};
+
+use crate::{
+    config::{Config, Origin},
+    consensus::{
+        error::Error,
+        leadership::Leadership,
+        node::{Node, RETRY, changed_or},
+        peer::clients::HashResponse,
+        types::{EncodedProposal, LeaderState},
+        writes::{Writes, provenance},
+    },
+    ordered_watch,
+};
+
+/// How long a new cluster waits for a member that does not respond. After that it reports ready at level 0.
+const INITIAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns whether this node is about to create a cluster.
+pub fn is_new_cluster(config: &Config, recovered: &Recovered) -> bool {
+    let is_empty = recovered.vote.is_none() && recovered.log.is_empty() && recovered.quarantine.is_none();
+    is_empty && matches!(config.origin, Origin::Bootstrap(_))
+}
+
+/// Raises and enforces the cluster's feature level.
+pub struct FeatureLevel {
+    node: Arc<Node>,
+    leadership: Arc<Leadership>,
+    writes: Arc<Writes>,
+    /// True while a new cluster is raising its level for the first time.
+    raising: ordered_watch::Sender<bool>,
+}
+
+impl FeatureLevel {
+    /// `is_new` is the result of [`is_new_cluster`].
+    pub fn new(node: Arc<Node>, leadership: Arc<Leadership>, writes: Arc<Writes>, is_new: bool) -> Arc<Self> {
+        Arc::new(Self { node, leadership, writes, raising: ordered_watch::channel(is_new).0 })
+    }
+
+    /// In a new cluster, waits until the level is as high as all members support. The leader raises it.
+    pub async fn raise_initial_level(self: Arc<Self>) {
+        let mut applied = self.node.applied().clone();
+        let is_new = *self.raising.borrow();
+        if is_new && applied.wait_for(Option::is_some).await.is_ok() {
+            let deadline = Instant::now() + INITIAL_TIMEOUT;
+            let raised = async {
+                let mut supported = None;
+                while self.node.watchable().read(Catalog::feature_level)
+                    < supported.unwrap_or(self.node.settings().feature_level)
+                {
+                    match supported {
+                        Some(level) => {
+                            self.raise_level(level, deadline).await;
+                            changed_or(Instant::now() + RETRY, &mut applied).await;
+                        }
+                        None => supported = self.level_of_all_members(deadline).await,
+                    }
+                }
+            };
+            let _ = timeout_at(deadline, raised).await; // the corruption check raises the level later
+        }
+        self.raising.send_replace(false);
+    }
+
+    /// Returns the level that all members support. If one does not respond, returns `None` after a short pause.
+    async fn level_of_all_members(&self, deadline: Instant) -> Option<u32> {
+        let (own, members) = (self.node.settings().feature_level, self.node.members());
+        let others = members.iter().filter(|member| member.id != self.node.id());
+        let asked =
+            others.map(|member| self.node.peers().catalog_marks(member.id, &member.peer, own, deadline));
+        let mut level = Some(own);
+        for response in join_all(asked).await {
+            level = match response {
+                HashResponse::Hashes { understands, .. } => level.min(Some(understands)),
+                _ => None,
+            };
+        }
+        if level.is_none() {
+            sleep(RETRY).await;
+        }
+        level
+    }
+
+    /// Fails while a new cluster is still raising its level.
+    pub fn check_initial_level(&self) -> Result<(), Error> {
+        match *self.raising.borrow() {
+            true => Err(Error::NotReady { why: "the new cluster is waiting for all of its members".into() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until a new cluster has raised its level as far as it can. Returns at once in any other cluster.
+    pub async fn await_initial_level(&self, deadline: Instant) -> Result<(), Error> {
+        let mut raising = self.raising.subscribe();
+        let _ = timeout_at(deadline, raising.wait_for(|raising| !raising)).await; // checked below
+        self.check_initial_level()
+    }
+
+    /// Raises the cluster's level to `understood`, the level that all members support, if that is higher and this node
+    /// is the leader. A failure is retried after the next corruption check.
+    pub async fn raise_level(&self, understood: u32, deadline: Instant) {
+        let leads = matches!(self.node.leader_state(), LeaderState::Here { .. });
+        if !leads || understood <= self.node.watchable().read(Catalog::feature_level) {
+            return;
+        }
+        let cause = provenance("registry".into(), "all members support this feature level".into());
+        let command = Command::SetFeatureLevel { level: understood };
+        match self
+            .writes
+            .propose(EncodedProposal::new(Proposal { command, cause, origin: None, guard: None }), deadline)
+            .await
+        {
+            Ok(_) => info!(feature_level = understood, "raised the cluster's feature level"),
+            Err(error) => {
+                warn!(%error, feature_level = understood, "failed to raise the cluster's feature level, will retry")
+            }
+        }
+    }
+
+    /// Halts this node if the binary does not support the cluster's level in the applied state.
+    pub async fn halt_if_outdated(&self) {
+        if let Err(refused) = self.admit(self.node.id(), self.node.settings().feature_level) {
+            self.leadership.halt(refused.message().to_owned()).await;
+        }
+    }
+
+    /// Rejects node `from` if its supported level is below the cluster's.
+    pub fn admit(&self, from: u64, understood: u32) -> Result<(), Status> {
+        let level = self.node.watchable().read(Catalog::feature_level);
+        if understood >= level {
+            return Ok(());
+        }
+        Err(Status::permission_denied(format!(
+            "the cluster has reached feature level {level}, but node {from} supports only {understood}: start it with a \
+             newer binary"
+        )))
+    }
+}

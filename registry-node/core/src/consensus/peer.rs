@@ -1,0 +1,10 @@
+//! Calls to other nodes, and the messages that nodes exchange. `server` handles the calls from other nodes.
+
+mod append_stream;
+pub mod clients;
+pub mod deploy_calls;
+pub mod dialer;
+mod disk_space;
+pub mod message;
+pub mod metadata;
+pub mod network;

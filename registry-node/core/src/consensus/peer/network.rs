@@ -1,0 +1,411 @@
+//! openraft's network layer: the clients for Raft RPCs, their timeouts, and the leader's handling of the responses.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, OnceLock},
+    task::Poll,
+    time::Duration,
+};
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft::{
+    ErrorSubject, ErrorVerb, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2, StorageError,
+    async_runtime::watch::WatchReceiver,
+    base::{BoxFuture, BoxStream},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{RPCOption, stream_append_sequential},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+};
+use proto::raft::v1::{self as pb, append_response::Result as Answer, raft_client::RaftClient};
+use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::{
+    append_stream::{AppendStream, coalesce_commits},
+    clients::{Peers, Purpose},
+    dialer::Wire,
+    disk_space::Refusals,
+    message::{self, to_log_id, to_vote},
+};
+use crate::{
+    config::{Config, Timers},
+    consensus::{
+        codec,
+        error::Error,
+        store::{stale_stream::StaleFlag, state_machine::StateMachine},
+        types::{Address, Payload, Snapshot, Types, Vote, quorum_silence},
+    },
+};
+
+/// A snapshot transfer restarts if the peer accepts no chunk for this long. The total duration is not limited.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The slowest expected disk speed, in bytes per second. A peer writes the snapshot to disk before it responds.
+const INSTALLED_PER_SECOND: u64 = 1 << 20;
+
+/// Creates openraft's clients, which share persistent channels. Cheap to clone.
+#[derive(Clone)]
+pub struct Network(Arc<Inner>);
+
+struct Inner {
+    timers: Timers,
+    peers: Peers,
+    /// The local Raft instance, which a leader updates from its peers' responses.
+    raft: OnceLock<Raft<Types, StateMachine>>,
+    /// Peers that reported a lost log, and whose matched index may therefore decrease.
+    reverting: Mutex<BTreeSet<u64>>,
+    refusals: Refusals,
+}
+
+impl Network {
+    pub fn new(config: &Config, peers: Peers) -> Self {
+        let (raft, reverting, refusals) = (OnceLock::new(), Mutex::default(), Refusals::default());
+        Self(Arc::new(Inner { timers: config.timers, peers, raft, reverting, refusals }))
+    }
+
+    /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
+    pub fn set_raft(&self, raft: Raft<Types, StateMachine>) {
+        assert!(self.0.raft.set(raft).is_ok(), "consensus is started only once");
+    }
+
+    /// Fails with [`Error::DiskFull`] while too few voters have disk space for this leader to commit.
+    pub fn check_quorum_space(&self) -> Result<(), Error> {
+        self.0.raft.get().map_or(Ok(()), |raft| self.0.refusals.check(raft))
+    }
+
+    fn link(&self, id: u64, address: &Address, purpose: Purpose) -> Link {
+        Link {
+            client: self.0.peers.client(id, &address.peer, purpose),
+            header: self.0.peers.header(id),
+            append_stream: AppendStream::new(self.0.timers.election_min),
+            network: self.clone(),
+            id,
+            purpose,
+            answered: Instant::now(),
+        }
+    }
+
+    /// Allows the log of a peer that has lost acknowledged entries to revert. Otherwise openraft treats the loss as a
+    /// protocol violation and never resends them. Must be called before openraft sees the conflict.
+    async fn allow_revert(&self, id: u64) {
+        let Some(raft) = self.0.raft.get() else { return };
+        if matches!(raft.trigger().allow_next_revert(&id, true).await, Ok(Ok(())))
+            && self.0.reverting.lock().expect("the lock is not poisoned").insert(id)
+        {
+            tracing::warn!(peer = id, "the peer has lost its log: repairing it");
+        }
+    }
+
+    /// Withdraws the permission to revert once the peer accepts entries again.
+    async fn end_revert(&self, id: u64) {
+        let ended = self.0.reverting.lock().expect("the lock is not poisoned").remove(&id);
+        if let Some(raft) = self.0.raft.get().filter(|_| ended) {
+            let _ = raft.trigger().allow_next_revert(&id, false).await; // fails only on a former leader
+        }
+    }
+
+    /// Returns a client for the current address of member `id`, which may have changed since its link was created.
+    fn current_client(&self, id: u64, purpose: Purpose) -> Option<RaftClient<Wire>> {
+        let membership = self.0.raft.get()?.server_metrics().borrow_watched().membership_config.clone();
+        Some(self.0.peers.client(id, &membership.get_node(&id)?.peer, purpose))
+    }
+
+    /// Waits until a quorum has recently acknowledged this leader, and fails after `timeout`. If no quorum has yet,
+    /// `since` counts as the last acknowledgement.
+    ///
+    /// Every append, even one that only carries the commit index, resets a follower's election timer. A leader that can
+    /// send but not receive must therefore stop sending, or it is never replaced. openraft already suppresses
+    /// heartbeats.
+    async fn wait_for_quorum(&self, since: Instant, timeout: Duration) -> Result<(), RPCError<Types>> {
+        let Some(raft) = self.0.raft.get() else { return Ok(()) };
+        let mut metrics = raft.metrics();
+        let heard = async {
+            loop {
+                let silence = quorum_silence(&metrics.borrow_watched());
+                let silence = silence.unwrap_or_else(|| since.elapsed());
+                if silence < self.0.timers.election_max || metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let silent = |_| RPCError::Network(NetworkError::from_string("no recent response from a quorum"));
+        tokio::time::timeout(timeout, heard).await.map_err(silent)
+    }
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, target: u64, address: &Address) -> Link {
+        // Called after every election. A rejection from an earlier term may be out of date.
+        self.0.refusals.forget(target);
+        self.link(target, address, Purpose::Log)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, address: &Address) -> Link {
+        self.link(target, address, Purpose::Heartbeat)
+    }
+
+    async fn new_snapshot_client(&mut self, target: u64, address: &Address) -> Link {
+        self.link(target, address, Purpose::Snapshot)
+    }
+}
+
+/// The results of a stream of appends, in order.
+type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+
+/// openraft's client of one peer for one purpose.
+pub struct Link {
+    client: RaftClient<Wire>,
+    header: Option<pb::PeerHeader>,
+    append_stream: AppendStream,
+    network: Network,
+    id: u64,
+    purpose: Purpose,
+    /// The time of the last response to an append or to `check_responses_arrive`, or of this link's creation.
+    answered: Instant,
+}
+
+impl Link {
+    /// Returns the RPC timeout. It is longer for log appends, which wait for the follower's disk.
+    fn timeout(&self, option: &RPCOption) -> Duration {
+        match self.purpose {
+            Purpose::Log => option.hard_ttl().max(2 * self.network.0.timers.election_max),
+            _ => option.hard_ttl(),
+        }
+    }
+
+    /// Succeeds if this leader has a quorum, or if the peer responds to a call that does not reset its election timer.
+    ///
+    /// Without a quorum, openraft alternates between silence and phases of heartbeats. If the leader can send but not
+    /// receive, each phase would prevent an election for as long as it lasts.
+    async fn check_responses_arrive(&mut self, timeout: Duration) -> Result<(), RPCError<Types>> {
+        let Some(raft) = self.network.0.raft.get() else { return Ok(()) };
+        let (from, silence) = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.id, quorum_silence(&metrics))
+        };
+        if silence.is_none_or(|silence| silence >= self.network.0.timers.election_max) {
+            within(timeout, self.client.identify(pb::IdentifyRequest { from, joining: false })).await?;
+            self.answered = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn vote_call(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+        pre: bool,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let request = pb::VoteRequest {
+            header: self.header.clone(),
+            vote: Some(to_vote(&request.vote)),
+            last_log: request.last_log_id.as_ref().map(to_log_id),
+            leadership_transfer: request.leadership_transfer,
+        };
+        let timeout = self.timeout(&option);
+        let answer = match pre {
+            true => within(timeout, self.client.pre_vote(request)).await?,
+            false => within(timeout, self.client.vote(request)).await?,
+        };
+        let mut answer = message::voted(&answer).map_err(malformed_response)?;
+        if pre && !answer.vote_granted {
+            // openraft treats the committed vote of a rejecting leader as newer than its own vote for that leader, and
+            // aborts the round before the other nodes respond. A leader that always responds first would prevent
+            // elections.
+            answer.vote.committed = false;
+        }
+        Ok(answer)
+    }
+}
+
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = Payload;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
+        let is_silent = self.answered.elapsed() >= self.network.0.timers.election_max;
+        if is_silent && self.purpose == Purpose::Log {
+            self.network.wait_for_quorum(self.answered, timeout).await?;
+        }
+        if !self.append_stream.is_open()
+            && let Some(client) = self.network.current_client(self.id, self.purpose)
+        {
+            self.client = client;
+        }
+        if is_silent && self.purpose == Purpose::Heartbeat {
+            self.check_responses_arrive(timeout).await?;
+        }
+        let call = pb::AppendRequest {
+            header: self.header.clone(),
+            vote: Some(to_vote(&request.vote)),
+            prev: request.prev_log_id.as_ref().map(to_log_id),
+            entries: request.entries.iter().map(codec::encode_entry).collect(),
+            leader_commit: request.leader_commit.as_ref().map(to_log_id),
+        };
+        let sent = async {
+            let answer = self.append_stream.append(&mut self.client, call).await;
+            if replicates {
+                self.network.0.refusals.note(self.id, &answer);
+            }
+            answer
+        };
+        let answer = within(timeout, sent).await?;
+        self.answered = Instant::now();
+        let appended = message::appended(&request, &answer).map_err(malformed_response)?;
+        match answer.result {
+            Some(Answer::Success(_)) if replicates => self.network.end_revert(self.id).await,
+            Some(Answer::Conflict(conflict)) if conflict.log_lost => self.network.allow_revert(self.id).await,
+            _ => {}
+        }
+        Ok(appended)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Appended<'s>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        let stale = StaleFlag::default();
+        let results = stream_append_sequential(self, coalesce_commits(stale.clone().guard(appends)), option);
+        // After a clean end, openraft would resume the stream at the same entry.
+        let failure = stream::poll_fn(move |_| {
+            let error =
+                || RPCError::Network(NetworkError::from_string("the next entry is no longer in the log"));
+            Poll::Ready(stale.is_set().then(|| Err(error())))
+        });
+        Box::pin(async move { Ok(results.await?.chain(failure.take(1)).boxed()) })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.vote_call(request, option, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.vote_call(request, option, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let total_bytes = snapshot.snapshot.bytes();
+        let meta = pb::SnapshotMeta {
+            header: self.header.clone(),
+            vote: Some(to_vote(&vote)),
+            last_log: snapshot.meta.last_log_id.as_ref().map(to_log_id),
+            membership: codec::encode_stored_membership(&snapshot.meta.last_membership).into(),
+            total_bytes,
+        };
+        let (to, chunks) = mpsc::channel(1);
+        let too_late = async {
+            send_snapshot(meta, snapshot.snapshot, to).await?;
+            let timeout = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
+            tokio::time::sleep(timeout).await;
+            Err(snapshot_error(format!("the peer did not install the snapshot within {timeout:?}")))
+        };
+        let answer = tokio::select! {
+            biased;
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            answer = self.client.install_snapshot(ReceiverStream::new(chunks)) => answer,
+            failure = too_late => return failure,
+        };
+        self.network.0.refusals.note(self.id, &answer);
+        let refused = |status: Status| Unreachable::<Types>::from_string(status.to_string());
+        let answer = answer.map_err(refused)?.into_inner();
+        message::installed(&answer).map_err(|error| snapshot_error(error.message()))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let request = pb::TransferLeaderRequest {
+            header: self.header.clone(),
+            from_leader: Some(to_vote(request.from_leader())),
+            to_node: *request.to_node_id(),
+            last_log: request.last_log_id().map(to_log_id),
+        };
+        within(self.timeout(&option), self.client.transfer_leader(request)).await?;
+        Ok(Ok(()))
+    }
+}
+
+/// Runs a Raft RPC with a timeout. openraft backs off after an error status and retries immediately after a timeout.
+async fn within<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, RPCError<Types>> {
+    match tokio::time::timeout(timeout, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(RPCError::Unreachable(Unreachable::from_string(status.to_string()))),
+        Err(_) => {
+            Err(RPCError::Network(NetworkError::from_string(format!("no response within {timeout:?}"))))
+        }
+    }
+}
+
+/// Feeds a snapshot into the request stream, at the rate at which the peer accepts chunks.
+async fn send_snapshot(
+    meta: pb::SnapshotMeta,
+    payload: Payload,
+    to: mpsc::Sender<pb::SnapshotChunk>,
+) -> Result<(), StreamingError<Types>> {
+    // Send the metadata first, so that the snapshot is not read for an unreachable peer, and rarely for one that
+    // rejects it.
+    taken(&to, pb::SnapshotChunk { meta: Some(meta), ..Default::default() }).await?;
+    // Read all chunks now. On a slow link, the next snapshot can replace this one on disk before the transfer ends.
+    let (what, done) = (ErrorSubject::Snapshot(None), ErrorVerb::Read);
+    let unreadable = |error| StorageError::<Types>::from_io_error(what, done, error);
+    let chunks = payload.chunks().await.map_err(unreadable)?;
+    for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))? {
+        taken(&to, pb::SnapshotChunk { data, ..Default::default() }).await?;
+    }
+    taken(&to, pb::SnapshotChunk { last: true, ..Default::default() }).await
+}
+
+/// Sends a chunk and waits until it is consumed or the RPC has ended. The RPC reports its own error.
+async fn taken(
+    to: &mpsc::Sender<pb::SnapshotChunk>,
+    chunk: pb::SnapshotChunk,
+) -> Result<(), StreamingError<Types>> {
+    let taken = async {
+        let _ = to.send(chunk).await;
+        let _ = to.reserve().await; // the capacity is 1, so the chunk has been consumed
+    };
+    let still = |_| snapshot_error(format!("the peer accepted no chunk for {SNAPSHOT_TIMEOUT:?}"));
+    tokio::time::timeout(SNAPSHOT_TIMEOUT, taken).await.map_err(still)
+}
+
+fn snapshot_error(why: impl std::fmt::Display) -> StreamingError<Types> {
+    StreamingError::Network(NetworkError::from_string(format!("failed to send a snapshot: {why}")))
+}
+
+/// The error for a malformed response, which must not reach Raft.
+fn malformed_response(error: Status) -> RPCError<Types> {
+    RPCError::Network(NetworkError::from_string(format!("malformed response: {}", error.message())))
+}

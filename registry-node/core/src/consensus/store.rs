@@ -1,0 +1,6 @@
+//! openraft's log and state machine on the node's store.
+
+pub mod hash_checkpoints;
+pub mod log_store;
+pub mod stale_stream;
+pub mod state_machine;
