@@ -51,9 +51,9 @@ pub struct Tls {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Certificate {
-    /// The chain, with the leaf certificate first.
+    /// File with the [certificate chain](balancer-security.md#tls-to-clients). Default: required.
     pub cert: PathBuf,
-    /// The private key: PKCS#8, PKCS#1 or SEC1.
+    /// File with an unencrypted PKCS#8, PKCS#1 or SEC1 key. Default: required.
     pub key: PathBuf,
 }
 
@@ -70,17 +70,24 @@ pub enum TrustedPeers {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ListenerFile {
+    /// IP address and port. `"[::]:443"` also accepts IPv4, unless an IPv4 listener has the same port. Addresses must
+    /// not overlap each other or `admin`. Default: required.
     address: SocketAddr,
+    /// Enables [TLS](balancer-security.md#tls-to-clients). Default: none.
     tls: Option<TlsFile>,
+    /// Requires a PROXY protocol header, version 1 or 2, on each connection. Default: `false`.
     #[serde(default)]
     proxy_protocol: bool,
+    /// List of addresses and CIDR ranges that may connect. Default: any address.
     proxy_protocol_from: Option<Vec<AddressRange>>,
 }
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct TlsFile {
+    /// List of certificates, selected by SNI. The first is the default. Default: required.
     certificates: Vec<Certificate>,
+    /// `"1.2"` or `"1.3"`. Default: `"1.2"`.
     #[serde(default)]
     min_version: Version,
 }

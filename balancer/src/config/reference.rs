@@ -1,38 +1,10 @@
-//! Checks the manual's configuration reference and YAML examples against the parser.
+//! Checks the manual's defaults, strategies and YAML examples against the parser.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::{CommandFactory, ValueEnum};
+use clap::ValueEnum;
 
 use super::*;
-
-/// Every block of keys, by its heading in the reference pages, with a file that has `?` where its keys go.
-const BLOCKS: [(&str, &str); 24] = [
-    (TOP_LEVEL, "?"),
-    ("listeners", "listeners: [{ ? }]"),
-    ("listeners.tls", "listeners: [{ tls: { ? } }]"),
-    ("listeners.tls.certificates", "listeners: [{ tls: { certificates: [{ ? }] } }]"),
-    ("tracing", "tracing: { ? }"),
-    ("upstreamTls", "upstreamTls: { ? }"),
-    ("upstreamTls.services", "upstreamTls: { services: { x: { ? } } }"),
-    ("queue", "queue: { ? }"),
-    ("outlierDetection", "outlierDetection: { ? }"),
-    ("routes", "routes: [{ ? }]"),
-    ("routes.match", "routes: [{ match: { ? } }]"),
-    ("routes.match.path", "routes: [{ match: { path: { ? } } }]"),
-    ("routes.match.headers", "routes: [{ match: { headers: { x: { ? } } } }]"),
-    ("routes.match.query", "routes: [{ match: { query: { x: { ? } } } }]"),
-    ("routes.split", "routes: [{ split: [{ ? }] }]"),
-    ("routes.mirror", "routes: [{ mirror: { ? } }]"),
-    ("routes.redirect", "routes: [{ redirect: { ? } }]"),
-    ("routes.respond", "routes: [{ respond: { ? } }]"),
-    ("routes.rewrite", "routes: [{ rewrite: { ? } }]"),
-    ("routes.requestHeaders", "routes: [{ requestHeaders: { ? } }]"),
-    ("routes.responseHeaders", "routes: [{ responseHeaders: { ? } }]"),
-    ("routes.timeouts", "routes: [{ timeouts: { ? } }]"),
-    ("routes.retry", "routes: [{ retry: { ? } }]"),
-    ("routes.rateLimit", "routes: [{ rateLimit: { ? } }]"),
-];
 
 /// The block assumed for keys whose heading does not name one.
 const TOP_LEVEL: &str = "top level";
@@ -41,15 +13,14 @@ const TOP_LEVEL: &str = "top level";
 const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
 
 /// The pages of the manual that show balancer configuration.
-const PAGES: [&str; 8] = [
-    "reference/balancer",
-    "reference/balancer-security",
-    "reference/balancer-configuration",
-    "reference/proxy",
-    "reference/forwarding",
-    "reference/load-balancing",
-    "guides/from-original",
+const PAGES: [&str; 7] = [
     "guides/route",
+    "reference/balancer",
+    "reference/balancer-configuration",
+    "reference/balancer-security",
+    "reference/load-balancing",
+    "reference/original-api",
+    "reference/proxy",
 ];
 
 fn page(name: &str) -> String {
@@ -95,29 +66,9 @@ fn documented_keys(page: &str) -> BTreeMap<&str, BTreeMap<&str, &str>> {
     blocks
 }
 
-/// Returns the keys that a block accepts, as listed in the parser's error for an unknown key.
-fn accepted_keys(template: &str) -> BTreeSet<String> {
-    let text = template.replace('?', "no-such-key: 1");
-    let error = parse("example", &text).expect_err("the key is unknown").to_string();
-    let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{template}: {error}"));
-    keys.split(", ").map(str::to_owned).collect()
-}
-
 fn resolved(text: &str) -> Config {
     let config = parse("example", text).and_then(|file| resolve(Flags::default(), file));
     config.unwrap_or_else(|e| panic!("{e} in\n{text}"))
-}
-
-#[test]
-fn documented_keys_match_parser() {
-    let page = page("reference/balancer-configuration") + &page("reference/routes");
-    let documented = documented_keys(&page);
-    let blocks: BTreeSet<&str> = documented.keys().copied().collect();
-    assert_eq!(blocks, BLOCKS.iter().map(|(block, _)| *block).collect());
-    for (block, template) in BLOCKS {
-        let keys: BTreeSet<String> = documented[block].keys().map(|key| (*key).to_owned()).collect();
-        assert_eq!(keys, accepted_keys(template), "keys of {block}");
-    }
 }
 
 #[test]
@@ -148,15 +99,6 @@ fn documented_defaults_match_parser() {
         }
     }
     assert!(checked > 30, "only {checked} defaults were checked");
-}
-
-#[test]
-fn documented_flags_match_parser() {
-    let page = page("reference/balancer-configuration");
-    let row = |cells: &[&str]| format!("{} {}", cells[0], cells[1]).replace('`', "");
-    let documented: BTreeSet<String> = rows(&page, "Flag").iter().map(|(_, cells)| row(cells)).collect();
-    let flag = |arg: &clap::Arg| Some(format!("--{} {}", arg.get_long()?, arg.get_env()?.to_str()?));
-    assert_eq!(documented, Args::command().get_arguments().filter_map(flag).collect());
 }
 
 #[test]

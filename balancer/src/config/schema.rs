@@ -17,24 +17,42 @@ use crate::picker::Strategy;
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct RouteFile {
+    /// Unique name of up to 128 bytes, used in metrics and logs. Default: host and path.
     pub name: Option<Spanned<String>>,
+    /// [Conditions](#routesmatch) that a request must meet. Default: all requests.
     #[serde(rename = "match")]
     pub rules: Option<MatchFile>,
+    /// Forwards to this service. `"*"` means all services. Default: none.
     pub service: Option<Spanned<String>>,
+    /// Restricts `service` to instances of this version. Default: any.
     pub version: Option<Spanned<String>>,
+    /// Forwards to one of [several targets](#routessplit), by weight. Default: none.
     pub split: Option<Spanned<Vec<ShareFile>>>,
+    /// Responds with a [redirect](#routesredirect). Default: none.
     pub redirect: Option<Spanned<RedirectFile>>,
+    /// Responds with [fixed content](#routesrespond). Default: none.
     pub respond: Option<Spanned<RespondFile>>,
+    /// [Copies requests](#routesmirror) to another service or version. Default: none.
     pub mirror: Option<Spanned<MirrorFile>>,
+    /// [Changes the path or host](#routesrewrite). Default: none.
     pub rewrite: Option<Spanned<RewriteFile>>,
+    /// [Changes headers](#routesrequestheaders-and-routesresponseheaders) of the request. Default: none.
     pub request_headers: Option<EditsFile>,
+    /// [Changes headers](#routesrequestheaders-and-routesresponseheaders) of the response. Default: none.
     pub response_headers: Option<EditsFile>,
+    /// Strategy for this route. Default: top-level value.
     pub strategy: Option<Spanned<Strategy>>,
+    /// Only with `consistent_hash`. Default: top-level value.
     pub hash_on: Option<Spanned<HashKey>>,
+    /// Only with `consistent_hash` or `sticky_sessions`. Default: top-level value.
     pub hash_balance_factor: Option<Spanned<u32>>,
+    /// [Timeouts](#routestimeouts) for this route. Default: top-level values.
     pub timeouts: Option<Spanned<TimeoutsFile>>,
+    /// [Retry policy](#routesretry). Default: all safe retries.
     pub retry: Option<Spanned<RetryFile>>,
+    /// [Rate limit](#routesratelimit). Default: none.
     pub rate_limit: Option<Spanned<RateLimitFile>>,
+    /// Protocols that clients may upgrade to. `[]` allows none. `h2c` is never allowed. Default: `websocket`.
     pub upgrades: Option<Spanned<Vec<String>>>,
 }
 
@@ -42,10 +60,15 @@ pub struct RouteFile {
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct MatchFile {
+    /// A name without a port. `"*.example.com"` matches all names below `example.com`.
     pub host: Option<Spanned<Vec<String>>>,
+    /// A prefix, or a [path matcher](#routesmatchpath).
     pub path: Option<Spanned<Vec<PathFile>>>,
+    /// An HTTP method. `GET` does not include `HEAD`.
     pub method: Option<Spanned<Vec<String>>>,
+    /// Maps names to exact values or matchers. Each named header needs one matching line.
     pub headers: Option<Spanned<BTreeMap<String, ValueFile>>>,
+    /// Maps names to exact values or matchers. The first parameter of each name is decoded and compared.
     pub query: Option<Spanned<BTreeMap<String, ValueFile>>>,
 }
 
@@ -69,8 +92,11 @@ pub enum ValueFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ShareFile {
+    /// Target service. Default: required.
     pub service: Spanned<String>,
+    /// Target version. Each pair of service and version may appear once. Default: any.
     pub version: Option<Spanned<String>>,
+    /// Relative share, 0 to 1,000,000. Default: `1`.
     pub weight: Option<Spanned<u32>>,
 }
 
@@ -78,8 +104,11 @@ pub struct ShareFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorFile {
+    /// Service that receives the copies. Default: required.
     pub service: Spanned<String>,
+    /// Its version. The mirror must not overlap the route's targets. Default: any.
     pub version: Option<Spanned<String>>,
+    /// Percentage of requests to copy. Fractions are allowed. Default: `100`.
     pub percent: Option<Spanned<f64>>,
 }
 
@@ -87,11 +116,17 @@ pub struct MirrorFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct RedirectFile {
+    /// A full URL. If it has no path, the request's path is kept. Default: none.
     pub to: Option<Spanned<String>>,
+    /// `http` or `https`. Changing the scheme drops the request's port. Default: unchanged.
     pub scheme: Option<Spanned<String>>,
+    /// Host, with an optional port. Default: unchanged.
     pub host: Option<Spanned<String>>,
+    /// Replaces the whole path. Default: unchanged.
     pub path: Option<Spanned<String>>,
+    /// Replaces the matched prefix. Default: unchanged.
     pub prefix: Option<Spanned<String>>,
+    /// 301, 302, 303, 307 or 308. Default: `302`.
     pub status: Option<Spanned<u16>>,
 }
 
@@ -99,8 +134,11 @@ pub struct RedirectFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct RespondFile {
+    /// 200 to 599. Default: required.
     pub status: Spanned<u16>,
+    /// Response body. Default: empty.
     pub body: Option<String>,
+    /// Its media type. Default: `text/plain; charset=utf-8`.
     pub content_type: Option<Spanned<String>>,
 }
 
@@ -108,9 +146,14 @@ pub struct RespondFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct RewriteFile {
+    /// `true` removes the matched prefix.
     pub strip_prefix: Option<bool>,
+    /// Replaces the matched prefix. Cannot be combined with `stripPrefix`.
     pub replace_prefix: Option<Spanned<String>>,
+    /// When [redirects](proxy.md#prefixes-and-redirects) are translated back: `auto` (the default), `always` or
+    /// `never`.
     pub location: Option<crate::route::rewrite::LocationMode>,
+    /// The `Host` header to send to the endpoint.
     pub host: Option<Spanned<String>>,
 }
 
@@ -118,8 +161,11 @@ pub struct RewriteFile {
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct EditsFile {
+    /// Maps names to values that replace existing headers.
     pub set: Option<Spanned<BTreeMap<String, String>>>,
+    /// Maps names to values that are appended.
     pub add: Option<Spanned<BTreeMap<String, String>>>,
+    /// A name or a list of names.
     pub remove: Option<Spanned<Vec<String>>>,
 }
 
@@ -127,8 +173,12 @@ pub struct EditsFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct TimeoutsFile {
+    /// Overrides `responseTimeout`. Default: top-level value.
     pub response: Option<Spanned<GoDuration>>,
+    /// Overrides `bodyIdleTimeout`. Default: top-level value.
     pub body_idle: Option<Spanned<GoDuration>>,
+    /// Limit for the whole request, including queueing and retries. The client gets 504, or a truncated response. It
+    /// counts as an endpoint failure only if the endpoint had at least half of this time. Default: none.
     pub total: Option<Spanned<GoDuration>>,
 }
 
@@ -136,7 +186,9 @@ pub struct TimeoutsFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct RetryFile {
+    /// Total attempts, 1 to 10. 1 disables retries. Default: `4`.
     pub attempts: Option<Spanned<u8>>,
+    /// Any of `connect`, `stale` and `broke`. See [retries](load-balancing.md#retries). Default: all.
     pub on: Option<Vec<RetryOn>>,
 }
 
@@ -153,10 +205,16 @@ pub enum RetryOn {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct RateLimitFile {
+    /// Requests allowed per period. The allowance refills evenly. Default: required.
     pub requests: Spanned<u32>,
+    /// The period, up to 24 hours. Default: `1s`.
     pub per: Option<Spanned<GoDuration>>,
+    /// Requests allowed at once after an idle time. Default: same as `requests`.
     pub burst: Option<Spanned<u32>>,
+    /// `client` counts per IP address (per /64 for IPv6), `route` counts all requests together, and `header` counts per
+    /// header value. Default: `client`.
     pub by: Option<Spanned<ByFile>>,
+    /// Header to count by. Requests without it are counted by address. Default: none.
     pub header: Option<Spanned<String>>,
 }
 
@@ -173,8 +231,11 @@ pub enum ByFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PathKeys {
+    /// Only this path.
     exact: Option<String>,
+    /// This path and all paths below it.
     prefix: Option<String>,
+    /// Must match the whole [normalised path](routes.md#path-normalisation).
     regex: Option<String>,
 }
 
@@ -212,8 +273,11 @@ impl<'de> Deserialize<'de> for PathFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ValueKeys {
+    /// This value.
     exact: Option<String>,
+    /// Must match the whole value.
     regex: Option<String>,
+    /// `true` matches any value.
     present: Option<bool>,
 }
 

@@ -2,7 +2,7 @@
 #
 #   docker compose -f cluster/deploy/container/compose.yaml up --build
 #
-# Ports are published on loopback only. docs/guides/install.md lists them.
+# Ports are published on loopback only. docs/reference/package.md lists them.
 name: flux
 
 x-flux: &flux

@@ -1,6 +1,7 @@
-//! Checks the documentation: links, page lengths and examples.
+//! Checks the documentation: links, page lengths, examples and generated tables.
 
 mod examples;
+mod generated;
 mod links;
 mod markdown;
 mod walk;

@@ -1,4 +1,5 @@
-//! The legacy REST and gRPC API, for unmodified clients of the original registry. See `docs/guides/from-original.md`.
+//! The legacy REST and gRPC API, for unmodified clients of the original registry.
+//! See `docs/reference/original-api.md`.
 //!
 //! Legacy clients use one URL, time out after 5 s and check only the status. A node therefore forwards calls to the
 //! leader, waits through an election, and never returns 200 with a list that may be stale. A heartbeat for a lost lease

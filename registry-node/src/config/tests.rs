@@ -80,22 +80,3 @@ fn errors_give_the_position_and_the_fix() {
         node.yaml:1:1: unknown key "rootToken", did you mean "rootTokenFile"?
         node.yaml:2:1: a key must be followed by a colon and a space; write "rootToken: VALUE""#]].assert_eq(&errors.join("\n"));
 }
-
-#[test]
-fn the_reference_lists_every_flag_with_its_key_and_default() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/node-configuration.md");
-    let page = fs::read_to_string(page).expect("readable");
-    let rows = page.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
-    let mut rows: Vec<_> = rows.filter(|row| row.len() > 4 && row[2].starts_with("`--")).collect();
-    for arg in file::settings() {
-        let flag = file::flag(&arg);
-        let row = rows.swap_remove(rows.iter().position(|row| row[2] == format!("`--{flag}`")).expect(flag));
-        assert_eq!(row[1], format!("`{}`", file::key(flag)));
-        let variable = format!("REGISTRY_{}", flag.to_uppercase().replace('-', "_"));
-        assert_eq!(arg.get_env(), Some(variable.as_ref()));
-        if let [default] = arg.get_default_values() {
-            assert_eq!(row[3].trim_matches('`'), default.to_string_lossy(), "{flag}");
-        }
-    }
-    assert!(rows.is_empty(), "{rows:?}");
-}

@@ -1,49 +1,50 @@
 //! The reason codes for failed requests, shared by the access log, metrics and traces.
 
-/// The reason that a request failed or was rejected.
+/// The reason that a request failed or was rejected. The variants' doc comments become a table of the manual.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The request is invalid or ambiguous HTTP.
+    /// The request is invalid or [ambiguous](proxy.md#http1-validation). Status: 400, 417, 431, 505.
     Malformed,
-    /// The method is not supported.
+    /// The method is CONNECT. Status: 405.
     Method,
-    /// No route matches the request.
+    /// No route matches. Status: 404.
     NoRoute,
-    /// The path is ambiguous.
+    /// The path is [unsafe or ambiguous](routes.md#path-normalisation). Status: 400.
     Path,
-    /// The route's rate limit was exceeded.
+    /// The route's rate limit was exceeded. Status: 429.
     RateLimit,
-    /// No endpoint is available.
+    /// The route has no usable instance. Status: 503.
     NoEndpoint,
-    /// Queue overflow: all endpoints are at their request limit, and the queue is full.
+    /// All endpoints are at their request limit, and the queue is full or absent. Status: 503.
     Full,
-    /// Queue timeout: no endpoint had a free slot in time.
+    /// The queue timeout (503) or the route's total timeout (504) expired in the queue. Status: 503, 504.
     Waited,
-    /// The connection failed before its first request.
+    /// The TLS handshake or the PROXY header failed. Status: null.
     Handshake,
-    /// The connection to the endpoint could not be established.
+    /// The connection to the endpoint or its TLS handshake failed. Status: 502.
     Connect,
-    /// The upstream connection closed before the request was sent, or the endpoint refused it unprocessed.
+    /// The connection closed before anything was sent, or the endpoint reported that it did not process the request.
+    /// Status: 502.
     Unsent,
-    /// A reused upstream connection closed after the request was at least partly sent.
+    /// A pooled connection closed after the request was sent. Status: 502.
     Stale,
-    /// The endpoint closed the connection before responding, or sent invalid HTTP.
+    /// The endpoint closed the connection without responding, or sent invalid HTTP. Status: 502.
     Broke,
-    /// The endpoint did not respond in time.
+    /// The endpoint did not respond in time. Status: 504.
     Timeout,
-    /// The endpoint was found to be down while the request was waiting for its response.
+    /// Only a reason for a retry: the endpoint went down while the request was waiting.
     EndpointDown,
-    /// The balancer ended a stream because its endpoint is draining.
+    /// `streamDrainTimeout` ended the stream. Status: 503, or as sent.
     Drained,
-    /// The client closed the connection (nginx's 499).
+    /// The client disconnected. Status: 499, or as sent.
     ClientLeft,
-    /// The request body was idle for too long.
+    /// The request body stalled. Status: 408, or as sent.
     ClientSilent,
-    /// The endpoint aborted its response.
+    /// The endpoint closed the connection during its response. Status: as sent.
     UpstreamBroke,
-    /// The response body was idle for too long.
+    /// The response body stalled. Status: as sent.
     UpstreamSilent,
-    /// No data moved in either direction for too long.
+    /// No data moved for too long. Status: as sent.
     Idle,
 }
 

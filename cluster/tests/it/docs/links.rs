@@ -1,4 +1,4 @@
-//! Checks links, the README's table of pages, and the length of each page.
+//! Checks links, the table of contents, and the length of the README and the guides.
 
 use std::{fs, path::Path};
 
@@ -7,7 +7,8 @@ use regex::Regex;
 use super::markdown::{Page, files, is_markdown, pages, root};
 
 const README_WORDS_MAX: usize = 1_000;
-const PAGE_WORDS_MAX: usize = 3_000;
+const GUIDE_WORDS_MAX: usize = 3_000;
+const ALL_GUIDES_WORDS_MAX: usize = 15_000;
 
 #[test]
 fn relative_links_resolve() {
@@ -31,22 +32,27 @@ fn resolves(page: &Page, link: &str) -> bool {
 }
 
 #[test]
-fn readme_table_lists_every_page() {
-    let readme = Page::read("README.md");
-    for page in pages().iter().filter(|page| page.path.starts_with("docs")) {
-        let link = format!("]({})", page.path.display());
-        let listed = readme.text.lines().any(|line| line.starts_with('|') && line.contains(&link));
-        assert!(listed, "{} is missing from the README's table of pages", page.path.display());
+fn summary_lists_every_page() {
+    let summary = Page::read("docs/SUMMARY.md");
+    for page in pages().iter().filter(|page| page.path != summary.path) {
+        let Ok(name) = page.path.strip_prefix("docs") else { continue };
+        let listed = summary.links().into_iter().any(|link| Path::new(link) == name);
+        assert!(listed, "{} is missing from docs/SUMMARY.md", page.path.display());
     }
 }
 
 #[test]
-fn pages_are_within_their_word_limits() {
-    for page in pages() {
-        let limit = if page.path == Path::new("README.md") { README_WORDS_MAX } else { PAGE_WORDS_MAX };
+fn readme_and_guides_are_within_their_word_limits() {
+    let words = |page: &Page, limit: usize| {
         let words = page.text.split_whitespace().count();
         assert!(words <= limit, "{} has {words} words, and the limit is {limit}", page.path.display());
-    }
+        words
+    };
+    words(&Page::read("README.md"), README_WORDS_MAX);
+    let guides = pages().into_iter().filter(|page| page.path.starts_with("docs/guides"));
+    let total: usize = guides.map(|page| words(&page, GUIDE_WORDS_MAX)).sum();
+    assert!(total > 0, "found no guides");
+    assert!(total <= ALL_GUIDES_WORDS_MAX, "the guides have {total} words: move details to the reference");
 }
 
 #[test]
