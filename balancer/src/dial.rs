@@ -68,7 +68,14 @@ pub async fn connect(endpoint: &Endpoint, port: u16) -> io::Result<TcpStream> {
 /// Tries each allowed address, starting with the last one that accepted a connection.
 async fn connect_by_name(endpoint: &Endpoint, host: &Host, port: u16) -> io::Result<TcpStream> {
     let unresolved = |why| io::Error::other(format!("cannot resolve {}: {why}", host.name));
-    let addresses = host.resolution().await.map_err(unresolved)?;
+    let addresses = match endpoint.fallback_address {
+        None => host.resolution().await.map_err(unresolved)?,
+        // A lookup that fails can take longer than the caller waits.
+        Some(ip) => match tokio::time::timeout(ATTEMPT_DELAY, host.resolution()).await {
+            Ok(Ok(addresses)) => addresses,
+            _ => [SocketAddr::new(ip, 0)].into(),
+        },
+    };
     let first = endpoint.preferred_address.load(Ordering::Relaxed);
     let check = |index: usize| endpoint.networks.check(addresses[index].ip());
     let order = (0..addresses.len()).map(|n| (first + n) % addresses.len());

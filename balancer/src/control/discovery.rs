@@ -20,6 +20,9 @@ pub const HEALTH_CHECK_PORT: &str = "health-check-port";
 /// The metadata key for the scheme of a probe on a separate port.
 pub const HEALTH_CHECK_SCHEME: &str = "health-check-scheme";
 
+/// The metadata key for the IP address to use if the host name of the URL does not resolve.
+const FALLBACK_ADDRESS: &str = "fallback-address";
+
 /// The metadata key for the upstream protocol: `http1`, `h2c` or `grpc`. Other values are ignored, because applications
 /// may use this key for their own purposes.
 const PROTOCOL: &str = "protocol";
@@ -58,6 +61,7 @@ fn record(instance: &flux::Instance) -> Record {
         id: instance.id.clone(),
         service: instance.service.clone(),
         url: instance.url.clone(),
+        fallback_address: metadata(FALLBACK_ADDRESS).and_then(|address| address.trim().parse().ok()),
         health_path: instance.health_path.clone(),
         weight: instance.weight.max(1),
         zone: instance.zone.clone(),

@@ -223,7 +223,9 @@ impl EndpointState {
     /// Whether `record` and `protocol` describe the same endpoint, so that its health state remains valid.
     pub fn is_same_endpoint(&self, record: &Record, protocol: Protocol) -> bool {
         let known = &self.record;
-        known.url == record.url && known.service == record.service && self.endpoint.protocol == protocol
+        (&known.url, known.fallback_address) == (&record.url, record.fallback_address)
+            && known.service == record.service
+            && self.endpoint.protocol == protocol
     }
 
     /// Applies a new record for the same endpoint.

@@ -1,6 +1,7 @@
 //! The parts of the catalog that the balancer uses. Records are saved to disk, so fields may only be added.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::pool::Protocol;
@@ -20,6 +21,9 @@ pub struct Record {
     pub service: String,
     /// The base URL.
     pub url: String,
+    /// The address to use if the host name of the URL does not resolve.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback_address: Option<IpAddr>,
     /// The probe path, or empty for the default.
     pub health_path: String,
     /// The relative share of traffic, at least 1.

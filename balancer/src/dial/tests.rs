@@ -46,3 +46,18 @@ async fn connection_waits_for_the_first_lookup() {
     let (connected, ()) = tokio::join!(connect(&endpoint, 80), fails);
     assert_eq!(connected.unwrap_err().to_string(), "cannot resolve app.test: no such name");
 }
+
+#[tokio::test]
+async fn the_fallback_address_is_used_only_while_the_name_has_none() {
+    let fallback = TcpListener::bind("127.0.5.4:0").await.unwrap();
+    let port = fallback.local_addr().unwrap().port();
+    let named = TcpListener::bind(("127.0.5.5", port)).await.unwrap();
+    let host = Arc::new(Host::new("app.test"));
+    let endpoint = endpoint(&host).with_fallback_address(Some([127, 0, 5, 4].into()));
+    let reached = async || connect(&endpoint, port).await.unwrap().peer_addr().unwrap();
+    assert_eq!(reached().await, fallback.local_addr().unwrap(), "during the first lookup");
+    host.set(Err("no such name".into()));
+    assert_eq!(reached().await, fallback.local_addr().unwrap());
+    host.set(Ok([SocketAddr::from(([127, 0, 5, 5], 0))].into()));
+    assert_eq!(reached().await, named.local_addr().unwrap());
+}

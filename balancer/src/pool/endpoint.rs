@@ -3,6 +3,7 @@
 //! Workers count requests in flight. When a request ends, its slot is offered to the pending queue.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
@@ -39,6 +40,8 @@ pub struct Endpoint {
     pub id_hash: u64,
     /// The host name and its addresses, or `None` if the URL has an IP address.
     pub host: Option<Arc<Host>>,
+    /// The address to use while `host` has none.
+    pub fallback_address: Option<IpAddr>,
     /// The addresses to which connections may be made.
     pub networks: AllowedNetworks,
     /// Present for a usable `https` URL.
@@ -81,6 +84,7 @@ impl Endpoint {
             authority,
             id_hash: mix(hash(id.as_bytes())),
             host: None,
+            fallback_address: None,
             networks: AllowedNetworks::default(),
             tls: None,
             preferred_address: AtomicUsize::new(0),
@@ -104,6 +108,11 @@ impl Endpoint {
     /// Sets the source of the addresses of a URL with a host name.
     pub fn with_host(self, host: Option<Arc<Host>>) -> Endpoint {
         Endpoint { host, ..self }
+    }
+
+    /// Sets the address to use while the host name has none.
+    pub fn with_fallback_address(self, fallback_address: Option<IpAddr>) -> Endpoint {
+        Endpoint { fallback_address, ..self }
     }
 
     /// Sets the addresses to which connections may be made.

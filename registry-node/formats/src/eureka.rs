@@ -1,22 +1,23 @@
 //! Eureka's REST API: its paths, credentials, registrations and documents, in JSON and XML.
 //!
 //! An application is a service with its name in upper case. An instance's own status is a check that only the instance
-//! reports, and a status override is [`Status::Maintenance`](registry_catalog::Status).
+//! reports, and an override that takes it out of service is [`Status::Maintenance`](registry_catalog::Status).
 
 mod document;
 mod instance;
 mod registration;
 mod request;
+pub mod status;
 #[cfg(test)]
 mod tests;
 mod writer;
 mod xml_reader;
 
-use registry_catalog::{InstanceId, Invalid, NAME_BYTES_MAX};
+use registry_catalog::{Foreign, InstanceId, Invalid, NAME_BYTES_MAX, Protocol, Spec};
 
 pub use self::{
     document::{application, applications, delta, instance, virtual_host},
-    instance::{aliases, client_id, dirty_timestamp},
+    instance::{aliases, client_id, dirty_timestamp, fallback_address},
     registration::{BODY_BYTES_MAX, merge_metadata, read_registration},
     request::{Call, PathError, Target, basic_token},
     writer::Format,
@@ -25,6 +26,8 @@ pub use self::{
 /// The keys of [`Foreign::attributes`](registry_catalog::Foreign). They are stored, so they must not change.
 pub(crate) mod key {
     pub const STATUS: &str = "status";
+    /// The status override, unless it is `OUT_OF_SERVICE`, which maintenance implies.
+    pub const OVERRIDE: &str = "overriddenStatus";
     pub const IP_ADDRESS: &str = "ipAddr";
     pub const PORT: &str = "port";
     pub const PORT_ENABLED: &str = "port.enabled";
@@ -108,4 +111,12 @@ pub fn instance_id(app: &str, id: &str) -> Result<InstanceId, Invalid> {
         return Err(Invalid::new("instanceId", why));
     }
     InstanceId::new(full).map_err(|invalid| Invalid::new("instanceId", invalid.why))
+}
+
+fn eureka(spec: &Spec) -> Option<&Foreign> {
+    spec.foreign.as_deref().filter(|foreign| foreign.protocol == Protocol::Eureka)
+}
+
+fn attribute<'a>(spec: &'a Spec, name: &str) -> Option<&'a str> {
+    eureka(spec)?.attributes.get(name)
 }

@@ -6,3 +6,4 @@ pub mod consul;
 pub mod dns;
 pub mod eureka;
 pub mod prometheus;
+mod spelling;

@@ -29,6 +29,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        fallback_address: None,
         ttl_ms: None,
     };
     let mut state = State::new(Policy::default());

@@ -225,6 +225,7 @@ impl State {
         };
         let endpoint = Endpoint::new(self.next_key, &record.id, &record.service, address)
             .with_host(host)
+            .with_fallback_address(record.fallback_address)
             .with_networks(self.networks.clone())
             .with_tls(tls)
             .with_protocol(self.protocol(record))

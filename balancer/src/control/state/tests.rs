@@ -59,6 +59,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        fallback_address: None,
         ttl_ms: None,
     }
 }

@@ -23,6 +23,7 @@ fn record() -> Record {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        fallback_address: None,
         ttl_ms: None,
     }
 }

@@ -6,7 +6,8 @@ use registry_catalog::{Event, EventKind, Record};
 
 use super::{
     Format, InstanceStatus,
-    instance::{status, virtual_hosts, write},
+    instance::{virtual_hosts, write},
+    status,
     writer::Writer,
 };
 
@@ -92,7 +93,7 @@ fn changed(event: &Event) -> Entry<'_> {
 fn hash(records: &[Arc<Record>]) -> String {
     let mut counts = BTreeMap::<InstanceStatus, usize>::new();
     for record in records {
-        *counts.entry(status(&record.spec)).or_default() += 1;
+        *counts.entry(status::shown(&record.spec)).or_default() += 1;
     }
     counts
         .into_iter()

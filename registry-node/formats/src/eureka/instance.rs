@@ -1,8 +1,12 @@
 //! Presents a record of any protocol as a Eureka instance.
 
-use registry_catalog::{Foreign, Health, Protocol, Record, Spec, Status};
+use std::net::IpAddr;
 
-use super::{Format, InstanceStatus, RENEWAL_INTERVAL_DEFAULT, key, writer::Writer};
+use registry_catalog::{Record, Spec};
+
+use super::{
+    Format, InstanceStatus, RENEWAL_INTERVAL_DEFAULT, attribute, eureka, key, status, writer::Writer,
+};
 
 const DEFAULT_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
@@ -18,14 +22,10 @@ pub fn dirty_timestamp(spec: &Spec) -> Option<u64> {
     attribute(spec, key::DIRTY_TIMESTAMP)?.parse().ok()
 }
 
-/// Returns the status that clients see. As in Eureka, an instance that is down or starting is shown so despite an override.
-pub fn status(spec: &Spec) -> InstanceStatus {
-    let reported = attribute(spec, key::STATUS).and_then(|text| InstanceStatus::parse("status", text).ok());
-    let healthy = spec.health() != Health::Critical;
-    match reported.unwrap_or(if healthy { InstanceStatus::Up } else { InstanceStatus::Down }) {
-        InstanceStatus::Up if spec.status != Status::Up => InstanceStatus::OutOfService,
-        own => own,
-    }
+/// Returns the instance's `ipAddr` if its URL has a host name. The name of a container often resolves nowhere else.
+pub fn fallback_address(spec: &Spec) -> Option<IpAddr> {
+    Address::parse(&spec.url).filter(|address| address.host.parse::<IpAddr>().is_err())?;
+    attribute(spec, key::IP_ADDRESS)?.parse().ok()
 }
 
 /// Returns the comma-separated virtual host names by which clients find the instance.
@@ -48,13 +48,8 @@ pub fn write(out: &mut Writer, record: &Record, action: &str) {
     let (spec, changed_ms) = (&*record.spec, record.changed.at_ms);
     let number = |name| attribute(spec, name).and_then(|text| text.parse::<u64>().ok());
     let address = Address::parse(&spec.url);
-    let host = address.as_ref().map_or(spec.host.as_str(), |address| address.host);
-    let status = status(spec);
-    let overridden = if spec.status == Status::Maintenance {
-        InstanceStatus::OutOfService
-    } else {
-        InstanceStatus::Unknown
-    };
+    let host = address.as_ref().filter(|_| eureka(spec).is_none()).map_or(spec.host.as_str(), |url| url.host);
+    let (status, overridden) = (status::shown(spec), status::overridden(spec));
 
     out.text("instanceId", client_id(spec));
     out.text("hostName", host);
@@ -138,14 +133,6 @@ fn write_links(out: &mut Writer, spec: &Spec, address: Option<Address<'_>>) {
     }
     out.text(key::VIP, virtual_hosts(spec, false));
     out.text(key::SECURE_VIP, virtual_hosts(spec, true));
-}
-
-fn eureka(spec: &Spec) -> Option<&Foreign> {
-    spec.foreign.as_deref().filter(|foreign| foreign.protocol == Protocol::Eureka)
-}
-
-fn attribute<'a>(spec: &'a Spec, name: &str) -> Option<&'a str> {
-    eureka(spec)?.attributes.get(name)
 }
 
 /// An HTTP URL without its credentials and fragment.

@@ -1,21 +1,36 @@
 //! Reads a registration into a [`Spec`].
 //!
-//! Clients send numbers and booleans both as such and as strings. Unknown fields are ignored, as in Eureka.
+//! Clients send numbers and booleans both as such and as strings. Unknown fields are ignored, as in Eureka, unless
+//! they are a near miss of a field that decides whether the instance can be reached.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use registry_catalog::{
-    Check, CheckKind, Foreign, Health, Invalid, Protocol, ServiceName, Spec, SpecLimits, Status,
-};
+use registry_catalog::{Foreign, Invalid, Protocol, ServiceName, Spec, SpecLimits, Status};
 use serde_json::{Map, Value};
 
-use super::{InstanceStatus, instance::Address, instance_id, key, xml_reader};
+use super::{InstanceStatus, instance::Address, instance_id, key, status, xml_reader};
+use crate::{consul::quote, spelling::resembles};
 
 /// Maximum size of a registration: four times the size of a record, to allow for markup and indentation.
 pub const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// Eureka's default lease, in seconds.
 const DURATION_DEFAULT: u32 = 90;
+
+/// The number of heartbeat intervals in Eureka's default lease.
+const HEARTBEATS_PER_LEASE: u64 = 3;
+
+/// The fields that must not be misspelt.
+const ESSENTIAL: [&str; 8] = [
+    "app",
+    "hostName",
+    key::IP_ADDRESS,
+    "dataCenterInfo",
+    key::PORT,
+    key::SECURE_PORT,
+    key::STATUS,
+    key::VIP,
+];
 
 type Pairs = BTreeMap<String, String>;
 
@@ -27,7 +42,9 @@ pub fn read_registration(app: &str, body: &[u8], limits: &SpecLimits) -> Result<
         return Err(Invalid::new("body", why));
     };
     let instance = Fields(Some(fields));
-    if !instance.required("app")?.eq_ignore_ascii_case(app) {
+    instance.refuse_near_misses()?;
+    let given_app = instance.required("app")?;
+    if !given_app.eq_ignore_ascii_case(app) {
         return Err(Invalid::new("app", "differs from the application in the path"));
     }
     let service = app.to_ascii_lowercase();
@@ -37,7 +54,6 @@ pub fn read_registration(app: &str, body: &[u8], limits: &SpecLimits) -> Result<
     let overridden = instance.status("overriddenStatus")?.or(instance.status("overriddenstatus")?);
 
     let mut attributes = Pairs::new();
-    attributes.insert(key::STATUS.into(), status.as_str().into());
     attributes.insert(key::IP_ADDRESS.into(), ip_address.clone());
     for name in key::TEXTS {
         attributes.extend(instance.text(name)?.map(|text| (name.into(), text)));
@@ -57,7 +73,10 @@ pub fn read_registration(app: &str, body: &[u8], limits: &SpecLimits) -> Result<
     let mut metadata = instance.object("metadata")?.pairs()?;
     if let Some(port) = secure.or(plain) {
         let address = Address { secure: secure.is_some(), host: &host, port, path: "" };
-        (spec.port, spec.url) = (port, address.url().into());
+        // Kratos sends the application in place of a host name.
+        let is_placeholder = host == given_app && !address.secure && ip_address.parse::<IpAddr>().is_ok();
+        let reachable = Address { host: if is_placeholder { &ip_address } else { &host }, ..address };
+        (spec.port, spec.url) = (port, reachable.url().into());
         spec.health_path = health_path(&address, &ip_address, &attributes, &mut metadata).into();
     }
     if overridden.is_some_and(InstanceStatus::is_override) {
@@ -66,12 +85,13 @@ pub fn read_registration(app: &str, body: &[u8], limits: &SpecLimits) -> Result<
     spec.foreign = Some(Arc::new(Foreign {
         protocol: Protocol::Eureka,
         node: spec.service.as_str().into(),
-        checks: vec![own_status(&client_id, status)],
+        checks: Vec::new(),
         client_id: client_id.into(),
         persistent: false,
         attributes: attributes.into_iter().collect(),
     }));
-    merge_metadata(&spec, metadata, limits)
+    let overridden = overridden.filter(|overridden| overridden.is_override());
+    merge_metadata(&status::with(&spec, status, overridden), metadata, limits)
 }
 
 /// Returns `spec` with the pairs added to its metadata, and validates the result. The keys `zone` and `version` also set
@@ -97,18 +117,6 @@ fn parse(body: &[u8]) -> Result<Value, String> {
     match body.starts_with(b"<") {
         true => xml_reader::read(body).map_err(|why| format!("is not valid XML: {why}")),
         false => serde_json::from_slice(body).map_err(|error| format!("is not valid JSON: {error}")),
-    }
-}
-
-fn own_status(client_id: &str, status: InstanceStatus) -> Check {
-    Check {
-        id: format!("eureka:{client_id}").into(),
-        name: "Eureka status".into(),
-        notes: "".into(),
-        kind: CheckKind::Reported,
-        health: if status == InstanceStatus::Up { Health::Passing } else { Health::Critical },
-        output: status.as_str().into(),
-        remove_after_ms: None,
     }
 }
 
@@ -157,10 +165,13 @@ fn lease(instance: Fields<'_>, limits: &SpecLimits, attributes: &mut Pairs) -> R
     let seconds = |name| Ok::<_, Invalid>(info.number(name, i32::MAX as u64)?.filter(|seconds| *seconds > 0));
     let duration = seconds(key::DURATION)?.unwrap_or(DURATION_DEFAULT.into());
     attributes.insert(key::DURATION.into(), duration.to_string());
+    let mut ttl = duration;
     if let Some(interval) = seconds(key::RENEWAL_INTERVAL)? {
         attributes.insert(key::RENEWAL_INTERVAL.into(), interval.to_string());
+        // Eureka evicts only after twice the duration, and clients with a duration close to their interval rely on that.
+        ttl = (HEARTBEATS_PER_LEASE * interval).clamp(duration, 2 * duration);
     }
-    let ttl_ms = u128::from(duration * 1_000).min(limits.ttl_max.as_millis()).max(limits.ttl_min.as_millis());
+    let ttl_ms = u128::from(ttl * 1_000).min(limits.ttl_max.as_millis()).max(limits.ttl_min.as_millis());
     Ok(u32::try_from(ttl_ms).unwrap_or(u32::MAX))
 }
 
@@ -195,6 +206,18 @@ impl<'a> Fields<'a> {
     fn get(self, name: &str) -> Option<&'a Value> {
         let is_blank = |value: &Value| value.as_str().is_some_and(|text| text.trim().is_empty());
         self.0?.get(name).filter(|value| !value.is_null() && !is_blank(value))
+    }
+
+    /// Fails if one of [`ESSENTIAL`] is absent while another field has a similar name.
+    fn refuse_near_misses(self) -> Result<(), Invalid> {
+        let keys = || self.0.into_iter().flat_map(Map::keys).filter(|key| self.get(key).is_some());
+        for name in ESSENTIAL.into_iter().filter(|name| self.get(name).is_none()) {
+            if let Some(key) = keys().find(|key| resembles(key, name)) {
+                let why = format!("is missing, and {} is not a field; rename it to {name}", quote(key));
+                return Err(Invalid::new(name, why));
+            }
+        }
+        Ok(())
     }
 
     fn object(self, name: &'static str) -> Result<Fields<'a>, Invalid> {

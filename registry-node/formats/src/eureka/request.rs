@@ -39,14 +39,17 @@ pub enum Call {
 /// What a write to a registered instance changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// `PUT apps/APP/ID`, with the client's `lastDirtyTimestamp`.
-    Heartbeat(Option<u64>),
+    /// `PUT apps/APP/ID`, with the client's `lastDirtyTimestamp` and its own status.
+    Heartbeat(Option<u64>, Option<InstanceStatus>),
     /// `DELETE apps/APP/ID`
     Deregister,
     /// `PUT apps/APP/ID/status?value=`
     SetOverride(InstanceStatus),
     /// `DELETE apps/APP/ID/status`
-    RemoveOverride,
+    RemoveOverride {
+        /// Whether the request has `value=UP`.
+        up: bool,
+    },
     /// `PUT apps/APP/ID/metadata?KEY=VALUE`
     Metadata(Vec<(String, String)>),
 }
@@ -93,20 +96,28 @@ impl Call {
                 Ok(Call::VirtualHost { name: (*name).into(), secure: *kind == "svips" })
             }
             ("POST", ["apps", app]) => Ok(Call::Register((*app).into())),
-            ("PUT", ["apps", app, id]) => write(app, id, Target::Heartbeat(timestamp(query)?)),
+            ("PUT", ["apps", app, id]) => {
+                // An unreadable status must not cost the instance its lease.
+                let status =
+                    parameter(query, "status")?.and_then(|text| InstanceStatus::parse("status", &text).ok());
+                write(app, id, Target::Heartbeat(timestamp(query)?, status))
+            }
             ("DELETE", ["apps", app, id]) => write(app, id, Target::Deregister),
             ("PUT", ["apps", app, id, "status"]) => {
                 let value = parameter(query, "value")?.unwrap_or_default();
                 write(app, id, Target::SetOverride(InstanceStatus::parse("value", &value)?))
             }
-            ("DELETE", ["apps", app, id, "status"]) => match parameter(query, "value")? {
-                Some(value) if InstanceStatus::parse("value", &value)?.is_override() => {
-                    let why = "must be UP or absent, because the instance returns to its own status; \
-                               use PUT to set an override";
-                    Err(Invalid::new("value", why).into())
+            ("DELETE", ["apps", app, id, "status"]) => {
+                let value = parameter(query, "value")?.map(|value| InstanceStatus::parse("value", &value));
+                match value.transpose()? {
+                    Some(value) if value.is_override() => {
+                        let why = "must be UP or absent, because the instance returns to its own status; \
+                                   use PUT to set an override";
+                        Err(Invalid::new("value", why).into())
+                    }
+                    value => write(app, id, Target::RemoveOverride { up: value == Some(InstanceStatus::Up) }),
                 }
-                _ => write(app, id, Target::RemoveOverride),
-            },
+            }
             ("PUT", ["apps", app, id, "metadata"]) => write(app, id, Target::Metadata(parameters(query)?)),
             (_, ["apps"] | ["instances" | "vips" | "svips", _]) => Err(PathError::Method("GET")),
             (_, ["apps", _]) => Err(PathError::Method("GET, POST")),
@@ -129,9 +140,9 @@ impl Call {
             Call::Applications | Call::Delta | Call::VirtualHost { .. } | Call::Application(_) => "list",
             Call::Instance { .. } => "get",
             Call::Register(_) | Call::Write(_, Target::Metadata(_)) => "register",
-            Call::Write(_, Target::Heartbeat(_)) => "heartbeat",
+            Call::Write(_, Target::Heartbeat(..)) => "heartbeat",
             Call::Write(_, Target::Deregister) => "deregister",
-            Call::Write(_, Target::SetOverride(_) | Target::RemoveOverride) => "set_status",
+            Call::Write(_, Target::SetOverride(_) | Target::RemoveOverride { .. }) => "set_status",
         }
     }
 }

@@ -1,3 +1,5 @@
+mod overrides;
+
 use std::sync::Arc;
 
 use expect_test::expect;
@@ -75,6 +77,30 @@ fn a_registration_becomes_a_spec() {
 }
 
 #[test]
+fn a_lease_outlasts_a_late_heartbeat() {
+    for (interval, duration, ttl_ms) in
+        [(30, 90, 90_000), (30, 30, 60_000), (5, 10, 15_000), (1, 600, 600_000)]
+    {
+        let lease = json!({ "renewalIntervalInSecs": interval, "durationInSecs": duration });
+        let spec = read(json!({ "leaseInfo": lease })).unwrap();
+        assert_eq!(spec.ttl_ms, ttl_ms, "{lease}");
+        assert_eq!(shown(spec)["leaseInfo"]["durationInSecs"], duration);
+    }
+}
+
+#[test]
+fn the_ip_address_stands_in_for_the_host_name() {
+    let address = |changes| fallback_address(&read(changes).unwrap()).map(|ip| ip.to_string());
+    assert_eq!(address(json!({})).as_deref(), Some("10.0.0.5"));
+    assert_eq!(address(json!({ "hostName": "10.0.0.6" })), None);
+    assert_eq!(address(json!({ "ipAddr": "h1" })), None);
+    let kratos = read(json!({ "hostName": "WEB" })).unwrap();
+    assert_eq!(kratos.url, "http://10.0.0.5:9001");
+    assert_eq!(shown(kratos)["hostName"], "WEB");
+    assert_eq!(read(json!({ "hostName": "web" })).unwrap().url, "http://web:9001");
+}
+
+#[test]
 fn balancers_probe_only_the_instance_itself() {
     let secure = json!({ "$": 8443, "@enabled": true });
     for (changes, expected) in [
@@ -102,6 +128,9 @@ fn invalid_registrations_name_the_field() {
         (json!({ "ipAddr": null }), "ipAddr is required"),
         (json!({ "dataCenterInfo": {} }), "dataCenterInfo.name must be"),
         (json!({ "dataCenterInfo": "MyOwn" }), "dataCenterInfo must be an object"),
+        (json!({ "port": null, "prot": 9001 }), "port is missing, and \"prot\" is not a field"),
+        (json!({ "hostName": null, "hostname": "h1" }), "hostName is missing, and \"hostname\""),
+        (json!({ "vipAddress": null, "vip_address": "web" }), "vipAddress is missing"),
         (json!({ "status": "FINE" }), "status must be UP"),
         (json!({ "port": { "$": 65536 } }), "port must be a number"),
         (json!({ "port": { "$": 1, "@enabled": "yes" } }), "port must have `enabled`"),
@@ -227,11 +256,11 @@ fn request_lines_become_calls() {
         ("POST /eureka/apps/WEB/", Call::Register("WEB".into())),
         (
             "PUT /eureka/apps/WEB/a%2Fb?status=UP&lastDirtyTimestamp=5",
-            write("a/b", Target::Heartbeat(Some(5))),
+            write("a/b", Target::Heartbeat(Some(5), Some(InstanceStatus::Up))),
         ),
         ("DELETE /eureka/apps/WEB/status", write("status", Target::Deregister)),
         ("PUT /eureka/apps/WEB/a/status?value=down", write("a", Target::SetOverride(InstanceStatus::Down))),
-        ("DELETE /eureka/apps/WEB/a/status?value=UP", write("a", Target::RemoveOverride)),
+        ("DELETE /eureka/apps/WEB/a/status?value=UP", write("a", Target::RemoveOverride { up: true })),
         (
             "PUT /eureka/apps/WEB/a/metadata?k=x+%2B",
             write("a", Target::Metadata(vec![("k".into(), "x +".into())])),

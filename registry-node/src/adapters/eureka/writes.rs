@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 
-use registry_catalog::{InstanceId, Protocol, Record, Spec, Status};
+use registry_catalog::{InstanceId, Protocol, Record, Role, Spec, Status};
 use registry_core::{
     config::Limits,
     consensus,
     registry::{Caller, Consistency, Error, Registry},
 };
-use registry_formats::eureka::{Target, aliases, dirty_timestamp, merge_metadata};
+use registry_formats::eureka::{InstanceStatus, Target, aliases, dirty_timestamp, merge_metadata, status};
 
 use super::Failure;
 
 /// Maximum attempts of a write that depends on the stored record, while other writes keep changing that record.
 const ATTEMPTS_MAX: usize = 8;
+
+/// Precedes the value in the reason of the maintenance that an override begins.
+const OVERRIDE_REASON: &str = "status override ";
 
 /// Registers an instance. A registration that is older than the stored one only renews the lease.
 pub async fn register(registry: &Registry, spec: Spec, caller: Caller) -> Result<(), Error> {
@@ -29,11 +32,19 @@ pub async fn register(registry: &Registry, spec: Spec, caller: Caller) -> Result
         {
             return Ok(());
         }
-        let expected = stored.map_or(0, |stored| stored.mod_rev);
-        match registry.register(spec.clone(), Some(expected), caller.clone()).await {
-            Err(Error::Precondition { .. }) => {}
-            result => return result.map(drop),
+        let expected = stored.as_ref().map_or(0, |stored| stored.mod_rev);
+        let merged = stored.map_or_else(|| spec.clone(), |stored| status::keep_override(&spec, &stored.spec));
+        let record = match registry.register(merged, Some(expected), caller.clone()).await {
+            Err(Error::Precondition { .. }) => continue,
+            result => result?.value,
+        };
+        // The catalog keeps maintenance after a lease has expired. As in Eureka, an override ends with the lease.
+        let is_overridden = record.maintenance_reason().is_some_and(|why| why.starts_with(OVERRIDE_REASON));
+        if expected == 0 && is_overridden && spec.status == Status::Up {
+            let caller = Caller { why: "the status override ended with the lease".into(), ..caller };
+            registry.set_status(spec.id, Status::Up, Some(record.reg_rev), caller).await?;
         }
+        return Ok(());
     }
     Err(contended())
 }
@@ -46,16 +57,22 @@ pub async fn write(
     target: Target,
     caller: Caller,
 ) -> Result<(), Failure> {
-    // An override outlasts the lease, so the calls that end it do not need a record.
+    // Maintenance outlasts the lease, so the calls that end it do not need a record.
     let record = find(registry, &id).await?;
     match target {
-        Target::Heartbeat(timestamp) => {
+        Target::Heartbeat(timestamp, reported) => {
             let record = record.ok_or(Failure::NotFound)?;
             // A newer timestamp means that a registration was lost. The 404 makes the client send it again.
-            let renewed = renew(registry, &record).await?;
-            if !renewed || is_newer(timestamp, dirty_timestamp(&record.spec)) {
+            let known = dirty_timestamp(&record.spec).unwrap_or(record.changed.at_ms);
+            if !renew(registry, &record).await? || is_newer(timestamp, Some(known)) {
                 return Err(Failure::NotFound);
             }
+            let report = |spec: &Spec| {
+                let is_news =
+                    |new: &_| Some(*new) != status::own(spec) && !is_newer(dirty_timestamp(spec), timestamp);
+                Ok(reported.filter(is_news).map(|new| status::reported(spec, new)))
+            };
+            update(registry, record, report, caller).await?;
         }
         Target::Deregister => {
             if !registry.deregister(id, None, caller).await?.value {
@@ -63,28 +80,68 @@ pub async fn write(
             }
         }
         Target::SetOverride(value) if value.is_override() => {
-            let caller = Caller { why: format!("status override {}", value.as_str()), ..caller };
-            registry.set_status(id, Status::Maintenance, None, caller).await?;
+            let caller = Caller { why: format!("{OVERRIDE_REASON}{}", value.as_str()), ..caller };
+            let record = registry.set_status(id, Status::Maintenance, None, caller.clone()).await?.value;
+            store_override(registry, record, (value, false), caller).await?;
         }
-        Target::SetOverride(_) | Target::RemoveOverride => {
-            registry.set_status(id, Status::Up, None, caller).await?;
+        Target::SetOverride(value) => {
+            return_to_service(registry, id, record, (value, value == InstanceStatus::Up), caller).await?;
+        }
+        Target::RemoveOverride { up } => {
+            return_to_service(registry, id, record, (InstanceStatus::Unknown, up), caller).await?;
         }
         Target::Metadata(pairs) => {
-            update_metadata(registry, limits, record.ok_or(Failure::NotFound)?, pairs, caller).await?;
+            let merge = |spec: &Spec| Ok(Some(merge_metadata(spec, pairs.clone(), &limits.spec())?));
+            update(registry, record.ok_or(Failure::NotFound)?, merge, caller).await?;
         }
     }
     Ok(())
 }
 
-async fn update_metadata(
+/// The arguments of [`status::with_override`].
+type Override = (InstanceStatus, bool);
+
+/// Stores an override that is not maintenance, and ends maintenance or a drain.
+async fn return_to_service(
     registry: &Registry,
-    limits: &Limits,
+    id: InstanceId,
+    record: Option<Arc<Record>>,
+    value: Override,
+    caller: Caller,
+) -> Result<(), Failure> {
+    if let Some(record) = record {
+        store_override(registry, record, value, caller.clone()).await?;
+    }
+    registry.set_status(id, Status::Up, None, caller).await?;
+    Ok(())
+}
+
+/// Stores the value of an override, which needs the grant `register`. A caller without it fails only if the value
+/// decides whether the instance gets requests.
+async fn store_override(
+    registry: &Registry,
+    record: Arc<Record>,
+    (value, up): Override,
+    caller: Caller,
+) -> Result<(), Failure> {
+    let may_register = registry.identity().allows(Role::Register, record.service());
+    let change = |old: &Spec| {
+        let new = status::with_override(old, value, up);
+        let is_needed = new.health() != old.health() && !value.is_override();
+        Ok((new != *old && (may_register || is_needed)).then_some(new))
+    };
+    update(registry, record, change, caller).await
+}
+
+/// Registers what `change` makes of the stored spec, unless it returns `None`.
+async fn update(
+    registry: &Registry,
     mut record: Arc<Record>,
-    pairs: Vec<(String, String)>,
+    change: impl Fn(&Spec) -> Result<Option<Spec>, Error>,
     caller: Caller,
 ) -> Result<(), Failure> {
     for _ in 0..ATTEMPTS_MAX {
-        let spec = merge_metadata(&record.spec, pairs.clone(), &limits.spec()).map_err(Error::from)?;
+        let Some(spec) = change(&record.spec)? else { return Ok(()) };
         match registry.register(spec, Some(record.mod_rev), caller.clone()).await {
             Err(Error::Precondition { .. }) => {
                 record = find(registry, &record.spec.id).await?.ok_or(Failure::NotFound)?;

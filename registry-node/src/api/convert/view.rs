@@ -13,6 +13,9 @@ use super::invalid;
 /// The metadata key that selects a balancer's probe type.
 const HEALTH_CHECK: &str = "health-check";
 
+/// The metadata key for the address that a balancer uses if the host name of the URL does not resolve.
+const FALLBACK_ADDRESS: &str = "fallback-address";
+
 /// Adds the read-only keys to `shown`, the stored metadata of `spec`. Leaves a native instance unchanged.
 pub fn annotate(spec: &Spec, shown: &mut BTreeMap<String, String>) {
     let Some(foreign) = &spec.foreign else { return };
@@ -21,6 +24,9 @@ pub fn annotate(spec: &Spec, shown: &mut BTreeMap<String, String>) {
     let is_grpc = shown.get("protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("grpc"));
     if spec.health_path.is_empty() && !spec.url.is_empty() && !is_grpc {
         shown.entry(HEALTH_CHECK.to_owned()).or_insert_with(|| "tcp".to_owned());
+    }
+    if let Some(address) = registry_formats::eureka::fallback_address(spec) {
+        shown.entry(FALLBACK_ADDRESS.to_owned()).or_insert_with(|| address.to_string());
     }
     let mut set = |key: &str, value: &str| shown.insert(key.to_owned(), value.to_owned());
     let protocol = match foreign.protocol {

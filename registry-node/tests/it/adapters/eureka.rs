@@ -1,5 +1,7 @@
 //! Eureka's REST API: the life of an instance, the other protocols' instances, grants, and a change of leader.
 
+mod status;
+
 use std::{collections::BTreeMap, io::Read};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -91,7 +93,7 @@ async fn an_instance_lives_in_the_shared_catalog() {
     let version = client.version().await;
     assert_eq!(client.register("WEB", json!({ "lastDirtyTimestamp": 11 })).await, 204);
     assert_eq!(client.register("WEB", json!({ "status": "DOWN" })).await, 204);
-    assert_eq!(client.status("PUT v2/apps/web/h1/?status=DOWN&lastDirtyTimestamp=11").await, 200);
+    assert_eq!(client.status("PUT v2/apps/web/h1/?status=UP&lastDirtyTimestamp=11").await, 200);
     assert_eq!(client.status("PUT apps/WEB/h1?lastDirtyTimestamp=12").await, 404);
     assert_eq!(
         client.version().await,
@@ -236,8 +238,8 @@ async fn instances_outlive_the_leader_and_a_lone_node_refuses_to_answer() {
         })
         .await;
     }
-    let expected = json!({ "PAY/h1": "OUT_OF_SERVICE", "WEB/h1": "UP" });
-    assert_eq!(client.list("apps", "status").await, (json!("OUT_OF_SERVICE_1_UP_1_"), expected));
+    let expected = json!({ "PAY/h1": "DOWN", "WEB/h1": "UP" });
+    assert_eq!(client.list("apps", "status").await, (json!("DOWN_1_UP_1_"), expected));
     assert_eq!(other.status("DELETE apps/PAY/h1").await, 200);
     let (hash, actions) = client.list("apps/delta", "actionType").await;
     assert_eq!([&hash, &actions["PAY/h1"]], ["UP_1_", "DELETED"]);
