@@ -16,9 +16,9 @@ fuzz_target!(|body: &[u8]| {
         let checks = external.checks.into_iter().map(|external| external.check).collect();
         registration::with_checks(&spec, checks, &limits).into_iter().for_each(check_accepted);
     }
-    if let Ok((_, check)) = registration::service_check(body, CALLER, &limits) {
+    if let Ok(check) = registration::service_check(body, CALLER, &limits) {
         let stored = consul_record(r#"{"Name":"web","Port":80}"#);
-        registration::add_checks(&stored.spec, &[check], &limits).into_iter().for_each(check_accepted);
+        check.add_to(&stored.spec, &limits).into_iter().for_each(check_accepted);
     }
     let _ = (registration::check_update(body), registration::removal(body));
 });

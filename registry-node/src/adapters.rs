@@ -30,7 +30,7 @@ use registry_catalog::{Record, Spec};
 use registry_core::{
     config::{Config, Limits},
     metrics::Metrics,
-    registry::{Error, Gate, Registry},
+    registry::{Error, Gate, Member, Registry},
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +63,8 @@ pub struct Settings {
     pub datacenter: String,
     /// The domain of DNS names, in lower case and without a leading or trailing dot.
     pub dns_domain: String,
+    /// The resolvers for host names outside that domain. Without any, such names are not resolved.
+    pub dns_recursors: Vec<SocketAddr>,
     /// Whether this node accepts HTTP and TCP checks, and runs them while it leads.
     pub run_checks: bool,
     /// Where those checks may connect.
@@ -79,13 +81,24 @@ pub struct Settings {
 impl Settings {
     /// Combines the adapters' flags with the rest of the node's configuration.
     pub fn new(args: &AdapterArgs, config: &Config) -> Settings {
-        let AdapterArgs { consul, eureka, dns, dns_domain, datacenter, run_checks } = args.clone();
+        let AdapterArgs { consul, eureka, dns, dns_domain, dns_recursors, datacenter, run_checks } =
+            args.clone();
         let adapters = [consul, eureka, dns].into_iter().flatten();
         let check_policy = checks::Policy {
             single_host: config.peer.ip().to_canonical().is_loopback(),
             listeners: adapters.chain([config.rest, config.grpc, config.peer]).collect(),
         };
-        Settings { datacenter, dns_domain, run_checks, check_policy, node_id: config.id, consul, eureka, dns }
+        Settings {
+            datacenter,
+            dns_domain,
+            dns_recursors,
+            run_checks,
+            check_policy,
+            node_id: config.id,
+            consul,
+            eureka,
+            dns,
+        }
     }
 }
 
@@ -144,6 +157,17 @@ impl Context {
 /// Returns the client's IP address. An IPv4 client of an IPv6 listener has its IPv4 address.
 pub fn peer(extensions: &Extensions) -> Option<IpAddr> {
     Connection::of(extensions).map(|connection| connection.peer.ip().to_canonical())
+}
+
+/// Returns `HOST:PORT` of a member's Raft address.
+fn peer_address(member: &Member) -> &str {
+    member.peer.split_once("://").map_or(member.peer.as_str(), |(_, address)| address).trim_end_matches('/')
+}
+
+/// Returns the host of a member's Raft address. An IPv6 address has no brackets.
+fn peer_host(member: &Member) -> &str {
+    let address = peer_address(member);
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
 /// A request that is rejected before it reaches the registry. The response is plain text.

@@ -18,6 +18,7 @@ use registry_core::{
     health::{Probe, Probes},
     registry::Error,
 };
+use registry_formats::consul::Streak;
 use tokio::{task::block_in_place, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -66,9 +67,12 @@ pub async fn run(mut probes: Probes, policy: Policy, stop: CancellationToken) {
 async fn repeat(probes: Probes, prober: Arc<Prober>, probe: Probe, delay: Duration) {
     let Some(interval) = interval(&probe.check.kind) else { return };
     sleep(delay.min(interval)).await;
+    let mut streak = Streak::new(&probe.record.spec, &probe.check);
     loop {
         // Boxed so that a waiting check does not hold the memory of a connection.
-        if let Some((health, output)) = Box::pin(prober.probe(&probe.record.spec, &probe.check.kind)).await {
+        if let Some((health, output)) = Box::pin(prober.probe(&probe.record.spec, &probe.check.kind)).await
+            && let Some(health) = streak.count(health)
+        {
             Box::pin(probes.report(&probe, health, &output)).await;
         }
         sleep(interval).await;

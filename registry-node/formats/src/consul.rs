@@ -3,26 +3,34 @@
 //! `registration` turns a request into a spec, and [`Instance`] presents any record in Consul's terms. `view` has the
 //! JSON objects, and `listing` builds the response of each read from them. [`Query`] and `filter` read the parameters.
 
+pub mod attribute;
 mod boolean;
 pub mod duration;
 pub mod filter;
 mod instance;
 pub mod listing;
+pub mod node;
 mod query;
 pub mod registration;
 #[cfg(test)]
 mod tests;
+mod thresholds;
 pub mod view;
+pub mod weights;
 
 use registry_catalog::Health;
 
 pub use self::{
     instance::{Instance, Weights},
     query::{Blocking, QUERY_BYTES_MAX, Query, WAIT_MAX},
+    thresholds::{Streak, Thresholds},
 };
 
 /// Precedes the service id in the id of the check that stands for maintenance or a drain.
 pub const MAINTENANCE_CHECK_PREFIX: &str = "_service_maintenance:";
+
+/// The id of the check that stands for the maintenance of a node. Each instance on the node has a copy.
+pub const NODE_MAINTENANCE_CHECK: &str = "_node_maintenance";
 
 /// Maximum number of characters of a client's input that an error message repeats.
 const QUOTE_CHARS_MAX: usize = 64;

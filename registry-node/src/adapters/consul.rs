@@ -1,11 +1,12 @@
 //! Consul's HTTP API, on a listener of its own. `docs/reference/consul-api.md` lists the endpoints.
 //!
 //! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from a cache,
-//! `agent` and `external` serve registrations, and `servers` describes the registry itself. `unsupported` answers the
-//! rest. Errors are plain text, as in Consul.
+//! `agent` and `external` serve registrations, and `servers` describes the registry itself. `empty` and `unsupported`
+//! answer the rest. Errors are plain text, as in Consul.
 
 mod agent;
 mod call;
+mod empty;
 mod external;
 mod reads;
 mod reply;
@@ -43,6 +44,7 @@ pub fn router(context: Context) -> Router {
         .merge(servers::routes())
         .merge(agent::routes())
         .merge(external::routes())
+        .merge(empty::routes())
         .merge(unsupported::routes())
         .fallback(unsupported::path)
         .method_not_allowed_fallback(unsupported::method)

@@ -1,7 +1,9 @@
 //! The DNS server's sockets. `resolver` answers the queries. See `docs/reference/dns.md`.
 
 mod cache;
+mod recursors;
 mod resolver;
+mod throttle;
 
 use std::{
     io,
@@ -21,6 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+pub use self::recursors::LOOKUPS_MAX;
 use self::resolver::Resolver;
 use super::Context;
 use crate::api;
@@ -29,7 +32,7 @@ use crate::api;
 pub const TCP_CONNECTIONS_MAX: usize = 256;
 /// Time allowed for a TCP client to send its next query, and again to receive the response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of UDP queries that wait for the records of a large service. Further ones are dropped.
+/// Maximum number of UDP queries that wait for the records of a large service, or for a resolver. Further ones are dropped.
 const WAITING_MAX: usize = 256;
 
 /// Serves DNS until `stop` is cancelled. Every query gets SERVFAIL until `context` is set.

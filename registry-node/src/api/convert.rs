@@ -257,10 +257,11 @@ pub fn header(header: &Header) -> pb::ResponseHeader {
     }
 }
 
-/// Converts a record for clients, with its effective status and its read-only metadata.
+/// Converts a record for clients, with its effective status and weight, and its read-only metadata.
 pub fn instance(record: &Record) -> pb::Instance {
     let mut instance = stored_instance(record);
     instance.status = wire_status(record.spec.effective_status()).into();
+    instance.weight = registry_formats::consul::weights::current(&record.spec);
     view::annotate(&record.spec, &mut instance.metadata);
     instance
 }

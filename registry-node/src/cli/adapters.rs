@@ -1,6 +1,6 @@
 //! The flags for the Consul, Eureka and DNS listeners, and for health checks that the registry runs.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::values::{self, Value};
 
@@ -9,6 +9,9 @@ const LABEL_BYTES_MAX: usize = 63;
 
 /// Maximum length of the domain. It leaves room for the other labels of an SRV target in a name of 253 bytes.
 const DOMAIN_BYTES_MAX: usize = 100;
+
+/// The port of a resolver whose address has none.
+const DNS_PORT: u16 = 53;
 
 /// The APIs of other registries. All are off by default.
 #[derive(Debug, Clone, clap::Args)]
@@ -26,6 +29,10 @@ pub struct AdapterArgs {
     /// Domain of the DNS names
     #[arg(long, env = "REGISTRY_DNS_DOMAIN", value_name = "DOMAIN", default_value = "consul", value_parser = Value(domain))]
     pub dns_domain: String,
+    /// Resolvers that DNS asks for the addresses of instances with a host name: IP[:PORT],... Clients' queries for other
+    /// domains are never forwarded
+    #[arg(long, env = "REGISTRY_DNS_RECURSORS", value_name = "ADDRESS", value_delimiter = ',', value_parser = Value(recursor))]
+    pub dns_recursors: Vec<SocketAddr>,
     /// Name of the datacenter in Consul's API and in DNS names. Use the same name on all nodes
     #[arg(long, env = "REGISTRY_DATACENTER", value_name = "NAME", default_value = "dc1", value_parser = Value(label))]
     pub datacenter: String,
@@ -53,4 +60,15 @@ fn domain(text: &str) -> Result<String, String> {
         || format!("expected a domain of at most {DOMAIN_BYTES_MAX} bytes, such as consul or sd.example.com");
     let is_valid = name.len() <= DOMAIN_BYTES_MAX && name.split('.').all(is_label);
     is_valid.then(|| name.to_ascii_lowercase()).ok_or_else(expected)
+}
+
+/// Parses the address of a resolver.
+fn recursor(text: &str) -> Result<SocketAddr, String> {
+    let with_default_port = || text.trim_matches(['[', ']']).parse().map(|ip: IpAddr| (ip, DNS_PORT).into());
+    let address: Option<SocketAddr> = text.parse().or_else(|_| with_default_port()).ok();
+    let expected =
+        "expected the IP address of a resolver and optionally a port, such as 10.0.0.2 or [fd00::2]:5353";
+    address
+        .filter(|address| !address.ip().is_unspecified() && address.port() != 0)
+        .ok_or_else(|| expected.into())
 }

@@ -89,7 +89,7 @@ pub fn apply_file_limit(limits: Limits, settings: &Settings) -> Limits {
     let files = flux_runtime::raise_open_files();
     let ports = 2 + settings.consul.iter().chain(&settings.eureka).count();
     let reserved = FILES_RESERVED
-        + settings.dns.map_or(0, |_| adapters::dns::TCP_CONNECTIONS_MAX)
+        + settings.dns.map_or(0, |_| adapters::dns::TCP_CONNECTIONS_MAX + adapters::dns::LOOKUPS_MAX)
         + if settings.run_checks { checks::PROBES_MAX } else { 0 };
     // Each port also needs descriptors for the connections that it is rejecting.
     let each = (files.saturating_sub(reserved) / ports).saturating_sub(api::REJECTIONS_MAX);

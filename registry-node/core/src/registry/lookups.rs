@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc, time::Duration};
 
-use registry_catalog::{Catalog, Event, Protocol, Record, Role, Scope, ServiceName};
+use registry_catalog::{Catalog, Check, Event, Protocol, Record, Role, Scope, ServiceName};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Answer, Batch, Consistency, Error, Registry, watches::WATCH_CATCH_UP};
@@ -156,6 +156,16 @@ impl Registry {
         consistency: Consistency,
     ) -> Result<Answer<Vec<Arc<Record>>>, Error> {
         self.find(consistency, |catalog| catalog.find_check(check_id).cloned().collect()).await
+    }
+
+    /// Returns the check `check_id` of any instance on a Consul node. It is for checks that belong to the node, so the
+    /// caller need not be allowed to read that instance.
+    pub async fn node_check(&self, node: &str, check_id: &str) -> Result<Option<Check>, Error> {
+        let core = self.begin_read("list", None, Consistency::Linearizable, 0).await?;
+        let find = |catalog: &Catalog| {
+            catalog.list_node(Protocol::Consul, node).find_map(|record| record.spec.check(check_id).cloned())
+        };
+        Ok(core.read(find).value)
     }
 
     /// Returns all readable instances, and the changes that this node applied within the given time.

@@ -2,10 +2,10 @@
 //!
 //! Consul's clients expect a node for every instance. An instance from another API gets the host of its URL as its node.
 
-use registry_catalog::{Foreign, Health, Protocol, Record, Spec, Status};
+use registry_catalog::{Check, Foreign, Health, Protocol, Record, Spec, Status};
 use serde::Serialize;
 
-use super::registration::attribute;
+use super::{NODE_MAINTENANCE_CHECK, attribute};
 
 /// A record as Consul's clients see it.
 #[derive(Clone, Copy, Debug)]
@@ -25,11 +25,21 @@ pub struct Weights {
     pub warning: u64,
 }
 
+impl Weights {
+    /// Returns the weights of `spec` as they were registered. Consul's default is 1.
+    pub fn of(spec: &Spec) -> Weights {
+        let weight = |key| match consul(spec) {
+            Some(foreign) => foreign.attributes.get(key).and_then(|weight| weight.parse().ok()).unwrap_or(1),
+            None => spec.weight.into(),
+        };
+        Weights { passing: weight(attribute::WEIGHT_PASSING), warning: weight(attribute::WEIGHT_WARNING) }
+    }
+}
+
 impl<'a> Instance<'a> {
     /// Wraps `record`.
     pub fn of(record: &'a Record) -> Instance<'a> {
-        let consul = record.spec.foreign.as_deref().filter(|foreign| foreign.protocol == Protocol::Consul);
-        Instance { record, consul }
+        Instance { record, consul: consul(&record.spec) }
     }
 
     /// Returns the record.
@@ -69,8 +79,26 @@ impl<'a> Instance<'a> {
 
     /// Returns the metadata of the node.
     pub fn node_meta(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let attributes = self.consul.into_iter().flat_map(|foreign| foreign.attributes.iter());
-        attributes.filter_map(|(key, value)| Some((key.strip_prefix(attribute::NODE_META)?, value)))
+        self.group(attribute::NODE_META)
+    }
+
+    /// Returns the tagged addresses of the node. As in Consul, an agent's node has its address as `lan` and `wan`.
+    pub fn node_tagged_addresses(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let of_agent = (!self.is_external()).then(|| ["lan", "wan"].map(|tag| (tag, self.node_address())));
+        of_agent.into_iter().flatten().chain(self.group(attribute::NODE_TAGGED_ADDRESS))
+    }
+
+    /// Returns the check that stands for the maintenance of the node, if it is in maintenance.
+    pub fn node_maintenance(self) -> Option<&'a Check> {
+        self.spec().check(NODE_MAINTENANCE_CHECK)
+    }
+
+    /// Returns the tag, the address and the port of each tagged address of the service.
+    pub fn tagged_addresses(self) -> impl Iterator<Item = (&'a str, &'a str, u16)> {
+        self.group(attribute::TAGGED_ADDRESS).filter_map(|(tag, value)| {
+            let (port, address) = value.split_once(' ')?;
+            Some((tag, address, port.parse().ok()?))
+        })
     }
 
     /// Returns the address as it was registered. If it is empty, clients use the node's address.
@@ -93,11 +121,7 @@ impl<'a> Instance<'a> {
 
     /// Returns the weights as they were registered. Consul's default is 1.
     pub fn weights(self) -> Weights {
-        let weight = |key| match self.consul {
-            Some(_) => self.attribute(key).and_then(|weight| weight.parse().ok()).unwrap_or(1),
-            None => self.spec().weight.into(),
-        };
-        Weights { passing: weight(attribute::WEIGHT_PASSING), warning: weight(attribute::WEIGHT_WARNING) }
+        Weights::of(self.spec())
     }
 
     /// Returns the registered `EnableTagOverride`.
@@ -134,6 +158,12 @@ impl<'a> Instance<'a> {
         self.consul?.attributes.get(key)
     }
 
+    /// Returns the attributes whose keys start with `prefix`, without it.
+    fn group(self, prefix: &'static str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let attributes = self.consul.into_iter().flat_map(|foreign| foreign.attributes.iter());
+        attributes.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+    }
+
     /// The URL takes precedence over `host` and `port`, because the balancers connect to it.
     fn endpoint(self) -> (&'a str, u16) {
         let spec = self.spec();
@@ -146,6 +176,10 @@ impl<'a> Instance<'a> {
         };
         (host.trim_matches(['[', ']']), port.unwrap_or(if is_https(&spec.url) { 443 } else { 80 }))
     }
+}
+
+fn consul(spec: &Spec) -> Option<&Foreign> {
+    spec.foreign.as_deref().filter(|foreign| foreign.protocol == Protocol::Consul)
 }
 
 fn is_https(url: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     sync::Arc,
 };
 
@@ -11,6 +12,7 @@ use serde::Serialize;
 use super::{
     Error, Instance, Query,
     filter::{Filter, Subject},
+    node::{self, one_per_node},
     view::{self, CatalogEntry, Check, HealthEntry, Node, Service},
 };
 
@@ -46,6 +48,10 @@ pub struct Listing {
     passing: bool,
     node_meta: Vec<(String, String)>,
     filter: Filter,
+    /// The caller's node, for the endpoints that list it even without an instance.
+    agent: Option<IpAddr>,
+    /// The hosts of the service [`node::SERVERS`].
+    servers: BTreeSet<String>,
 }
 
 /// The response of `catalog/node/NODE` and `catalog/node-services/NODE`.
@@ -76,7 +82,30 @@ impl Listing {
             node_meta: pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             filter: query.filter(subject)?,
             endpoint,
+            agent: None,
+            servers: BTreeSet::new(),
         })
+    }
+
+    /// Adds the node of the caller at `agent`, which `agent/self` names, if the listing has a place for it.
+    pub fn with_agent(self, agent: Option<IpAddr>) -> Listing {
+        let agent = agent.filter(|agent| match &self.endpoint {
+            Endpoint::Nodes => true,
+            Endpoint::Node(name) | Endpoint::NodeServices(name) | Endpoint::NodeChecks(name) => {
+                name.eq_ignore_ascii_case(&agent.to_string())
+            }
+            _ => false,
+        });
+        Listing { agent, ..self }
+    }
+
+    /// Adds the registry's own nodes as the service [`node::SERVERS`]. Calls `hosts` only if the listing has that service.
+    pub fn with_servers(self, hosts: impl FnOnce() -> BTreeSet<String>) -> Listing {
+        let is_named = self.service().is_some_and(|name| name.eq_ignore_ascii_case(node::SERVERS));
+        match is_named || self.endpoint == Endpoint::Services {
+            true => Listing { servers: hosts(), ..self },
+            false => self,
+        }
     }
 
     /// Returns the service whose records the listing needs, or `None` if it needs all records.
@@ -96,7 +125,12 @@ impl Listing {
 
     /// Encodes the response from the records of [`Listing::service`].
     pub fn encode(&self, records: &[Arc<Record>], datacenter: &str) -> Vec<u8> {
-        let instances = records.iter().map(|record| Instance::of(record)).filter(|&one| self.selects(one));
+        let servers: Vec<_> = self.servers.iter().map(|host| node::server(host)).collect();
+        let instances = records.iter().chain(&servers).map(|record| Instance::of(record));
+        let instances = instances.filter(|&one| self.selects(one));
+        // Only the node of this record is shown.
+        let agent = self.agent.map(|agent| node::server(&agent.to_string()));
+        let agent = agent.as_deref().map(Instance::of).filter(|&one| self.selects(one));
         match &self.endpoint {
             Endpoint::Services => {
                 let mut services: BTreeMap<&str, BTreeSet<&String>> = BTreeMap::new();
@@ -110,12 +144,18 @@ impl Listing {
             }
             Endpoint::CatalogService(_) => self.array(instances.map(|one| CatalogEntry::of(one, datacenter))),
             Endpoint::HealthService(_) => self.array(instances.map(|one| HealthEntry::of(one, datacenter))),
-            Endpoint::Nodes => self.array(one_per_node(instances).map(|one| Node::of(one, datacenter))),
-            Endpoint::Node(_) | Endpoint::NodeServices(_) => self.node(instances.collect(), datacenter),
+            Endpoint::Nodes => {
+                self.array(one_per_node(instances.chain(agent)).map(|one| Node::of(one, datacenter)))
+            }
+            Endpoint::Node(_) | Endpoint::NodeServices(_) => {
+                self.node(instances.collect(), agent, datacenter)
+            }
             Endpoint::ServiceChecks(_) => self.array(instances.flat_map(view::checks)),
-            Endpoint::NodeChecks(_) | Endpoint::State(None) => self.array(all_checks(instances.collect())),
+            Endpoint::NodeChecks(_) | Endpoint::State(None) => {
+                self.array(all_checks(instances.collect(), agent))
+            }
             Endpoint::State(Some(health)) => {
-                self.array(all_checks(instances.collect()).filter(|check| check.health == *health))
+                self.array(all_checks(instances.collect(), agent).filter(|check| check.health == *health))
             }
         }
     }
@@ -151,8 +191,8 @@ impl Listing {
     }
 
     /// Encodes a node with its instances. An unknown node is `null`, as in Consul.
-    fn node(&self, instances: Vec<Instance<'_>>, datacenter: &str) -> Vec<u8> {
-        let Some(latest) = one_per_node(instances.iter().copied()).next() else {
+    fn node(&self, instances: Vec<Instance<'_>>, agent: Option<Instance<'_>>, datacenter: &str) -> Vec<u8> {
+        let Some(latest) = one_per_node(instances.iter().copied().chain(agent)).next() else {
             return match self.endpoint {
                 Endpoint::Node(_) => b"null".to_vec(),
                 _ => br#"{"Node":null,"Services":null}"#.to_vec(),
@@ -168,23 +208,13 @@ impl Listing {
     }
 }
 
-/// Returns the most recently registered instance of each node, sorted by node. Each instance carries its own copy of the
-/// node's address and metadata, and the latest one describes the node.
-fn one_per_node<'a>(instances: impl Iterator<Item = Instance<'a>>) -> impl Iterator<Item = Instance<'a>> {
-    let mut nodes = BTreeMap::new();
-    for instance in instances {
-        let latest = nodes.entry(instance.node()).or_insert(instance);
-        if instance.record().reg_rev > latest.record().reg_rev {
-            *latest = instance;
-        }
-    }
-    nodes.into_values()
-}
-
-/// Returns the checks of the nodes, then those of the instances.
-fn all_checks<'a>(instances: Vec<Instance<'a>>) -> impl Iterator<Item = Check<'a>> {
-    let with_agent = instances.iter().copied().filter(|instance| !instance.is_external());
-    let of_nodes: Vec<_> = one_per_node(with_agent).filter_map(Check::of_node).collect();
+/// Returns the checks of the nodes, then those of the instances. The node of `agent` may have no instance.
+fn all_checks<'a>(
+    instances: Vec<Instance<'a>>,
+    agent: Option<Instance<'a>>,
+) -> impl Iterator<Item = Check<'a>> {
+    let with_agent = instances.iter().copied().filter(|instance| !instance.is_external()).chain(agent);
+    let of_nodes: Vec<_> = one_per_node(with_agent).flat_map(view::node_checks).collect();
     of_nodes.into_iter().chain(instances.into_iter().flat_map(view::checks))
 }
 

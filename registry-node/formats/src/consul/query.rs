@@ -89,19 +89,22 @@ impl Query {
 
     /// Reads `index` and `wait`. Returns `None` if the client wants a response at once.
     pub fn blocking(&self) -> Result<Option<Blocking>, Error> {
-        let given = |name| self.get(name).filter(|value| !value.is_empty());
-        let wait = given("wait").map(|text| {
-            let invalid =
-                |_| Error(format!("invalid wait {}: use a duration such as 30s or 5m", quote(text)));
-            duration::parse(text).map_err(invalid)
-        });
-        let wait =
-            wait.transpose()?.filter(|wait| !wait.is_zero()).map_or(WAIT_MAX, |wait| wait.min(WAIT_MAX));
-        let index = given("index").map(|text| {
+        let wait = self.wait()?;
+        let index = self.get("index").filter(|text| !text.is_empty()).map(|text| {
             let why = "use the X-Consul-Index of the last response";
             text.parse::<u64>().map_err(|_| Error(format!("invalid index {}: {why}", quote(text))))
         });
         Ok(index.transpose()?.filter(|&index| index > 0).map(|index| Blocking { index, wait }))
+    }
+
+    /// Reads `wait`. The result is at most [`WAIT_MAX`], which is also the default.
+    pub fn wait(&self) -> Result<Duration, Error> {
+        let wait = self.get("wait").filter(|text| !text.is_empty()).map(|text| {
+            let invalid =
+                |_| Error(format!("invalid wait {}: use a duration such as 30s or 5m", quote(text)));
+            duration::parse(text).map_err(invalid)
+        });
+        Ok(wait.transpose()?.filter(|wait| !wait.is_zero()).map_or(WAIT_MAX, |wait| wait.min(WAIT_MAX)))
     }
 
     /// Reads `filter` as an expression about `subject`. Without the parameter, the result matches everything.

@@ -1,12 +1,14 @@
 //! Reads the bodies of Consul's write requests, and turns a service definition into a spec.
 //!
 //! The registry has no agents, so the caller's address stands for one. It is the node's name, the default address of a
-//! service, and what `localhost` means. Unknown fields are ignored. Fields that ask for an unsupported feature are errors.
+//! service, and what `localhost` means. Unknown fields are ignored, unless they are a near miss of a known one. Fields
+//! that ask for an unsupported feature are errors.
 
 mod address;
 mod check;
 mod external;
 mod fields;
+mod near_miss;
 #[cfg(test)]
 mod tests;
 
@@ -14,30 +16,12 @@ use std::{net::IpAddr, sync::Arc};
 
 use registry_catalog::{
     CHECKS_MAX, Check, CheckKind, Foreign, Health, InstanceId, Invalid, Metadata, NAME_BYTES_MAX, Protocol,
-    ServiceName, Spec, SpecLimits, WEIGHT_DEFAULT, WEIGHT_MAX, check_name,
+    ServiceName, Spec, SpecLimits, WEIGHT_DEFAULT, check_name,
 };
 
 pub use self::external::{External, ExternalCheck, Removal, external, removal};
 use self::fields::Fields;
-use super::{Error, quote};
-
-/// The keys of `Foreign::attributes` of a Consul instance.
-pub mod attribute {
-    /// The node's address. Always present.
-    pub const NODE_ADDRESS: &str = "node_address";
-    /// The service's own address. If it is absent, the service is at the node's address.
-    pub const ADDRESS: &str = "address";
-    /// `Weights.Passing`. If it is absent, the weight is 1.
-    pub const WEIGHT_PASSING: &str = "weight_passing";
-    /// `Weights.Warning`. If it is absent, the weight is 1.
-    pub const WEIGHT_WARNING: &str = "weight_warning";
-    /// `true` if `EnableTagOverride` was set.
-    pub const TAG_OVERRIDE: &str = "enable_tag_override";
-    /// `true` if the instance was registered through `catalog/register`.
-    pub const EXTERNAL: &str = "external";
-    /// The prefix of each key of `NodeMeta`.
-    pub const NODE_META: &str = "node_meta.";
-}
+use super::{Error, NODE_MAINTENANCE_CHECK, Thresholds, attribute, quote, weights};
 
 /// Consul's limit on the length of a metadata key, in bytes.
 const META_KEY_BYTES_MAX: usize = 128;
@@ -75,35 +59,79 @@ pub fn instance_id(node: &str, client_id: &str) -> Result<InstanceId, Error> {
 pub fn service(body: &[u8], agent: IpAddr, limits: &SpecLimits) -> Result<Spec, Error> {
     let object = fields::parse(body)?;
     let fields = Fields::new(&object);
+    near_miss::refuse_layout(&fields)?;
+    near_miss::AGENT_SERVICE.check(&fields)?;
     let name = agent.to_string();
     let node = Node { name: &name, address: &name, agent: Some(agent), attributes: Vec::new() };
-    let spec = read_service(&fields, "Name", node, limits)?;
-    let id = fields.text_or("ID", spec.service.as_str())?;
+    let mut spec = read_service(&fields, "Name", node, limits)?;
+    let id = fields.text_or("ID", fields.text("Name")?)?;
     let definitions = check::definitions(&fields)?;
     let default_name = format!("Service '{}' check", spec.service);
-    let checks = definitions.iter().enumerate().map(|(index, check)| {
+    let mut checks = Vec::new();
+    for (index, check) in definitions.iter().enumerate() {
         let suffix = if definitions.len() > 1 { format!(":{}", index + 1) } else { String::new() };
         let default_id = format!("service:{id}{suffix}");
         let (id, name) = (check.text_or("CheckID", &default_id)?, check.text_or("Name", &default_name)?);
-        check::read(check, id, name, check::kind(check, agent, limits)?)
-    });
-    with_checks(&spec, checks.collect::<Result<_, _>>()?, limits)
+        screen_check(check, id)?;
+        checks.push(check::read(check, id, name, check::kind(check, agent, limits)?)?);
+        thresholds(check)?.store(&mut spec, id);
+    }
+    with_checks(&spec, checks, limits)
 }
 
-/// Reads the body of `agent/check/register`. Returns the client's id of the service, and the check.
-pub fn service_check(body: &[u8], agent: IpAddr, limits: &SpecLimits) -> Result<(String, Check), Error> {
+/// The body of `agent/check/register`.
+#[derive(Debug)]
+pub struct ServiceCheck {
+    /// The client's id of the service.
+    pub service_id: String,
+    /// The check.
+    pub check: Check,
+    thresholds: Thresholds,
+}
+
+impl ServiceCheck {
+    /// Returns `spec` with this check, in place of one with the same id.
+    pub fn add_to(&self, spec: &Spec, limits: &SpecLimits) -> Result<Spec, Error> {
+        let mut spec = spec.clone();
+        self.thresholds.store(&mut spec, &self.check.id);
+        add_checks(&spec, std::slice::from_ref(&self.check), limits)
+    }
+}
+
+/// Reads the body of `agent/check/register`.
+pub fn service_check(body: &[u8], agent: IpAddr, limits: &SpecLimits) -> Result<ServiceCheck, Error> {
     let object = fields::parse(body)?;
     let fields = Fields::new(&object);
     let name = fields.required("Name")?;
     let id = fields.text_or("ID", fields.text_or("CheckID", name)?)?;
+    screen_check(&fields, id)?;
     match fields.text("ServiceID")? {
         "" => {
             Err(fields.invalid("ServiceID", "is missing; node checks are not supported, so name a service"))
         }
-        service => {
-            Ok((service.into(), check::read(&fields, id, name, check::kind(&fields, agent, limits)?)?))
-        }
+        service => Ok(ServiceCheck {
+            service_id: service.into(),
+            check: check::read(&fields, id, name, check::kind(&fields, agent, limits)?)?,
+            thresholds: thresholds(&fields)?,
+        }),
     }
+}
+
+/// Fails if the check `id` has a misspelt field, or would pass for the maintenance of its node.
+fn screen_check(fields: &Fields, id: &str) -> Result<(), Error> {
+    if id == NODE_MAINTENANCE_CHECK {
+        let why = format_args!("{id} is reserved for agent/maintenance; choose another ID");
+        return Err(fields.invalid("CheckID", why));
+    }
+    near_miss::DEFINITION.check(fields)
+}
+
+fn thresholds(fields: &Fields) -> Result<Thresholds, Error> {
+    Ok(Thresholds {
+        passing: fields.number("SuccessBeforePassing")?,
+        warning: fields.number("FailuresBeforeWarning")?,
+        critical: fields.number("FailuresBeforeCritical")?,
+    })
 }
 
 /// Reads the body of `agent/check/update`. Returns the status and the output.
@@ -115,7 +143,9 @@ pub fn check_update(body: &[u8]) -> Result<(Health, String), Error> {
 
 /// Returns `spec` with `checks` in place of its own, and with the health path that follows from them.
 pub fn with_checks(spec: &Spec, checks: Vec<Check>, limits: &SpecLimits) -> Result<Spec, Error> {
+    let removed = spec.checks().iter().filter(|old| checks.iter().all(|check| check.id != old.id));
     let mut spec = spec.clone();
+    removed.for_each(|old| Thresholds::default().store(&mut spec, &old.id));
     spec.health_path = checks.iter().find_map(|check| health_path(&spec, check)).unwrap_or_default().into();
     if let Some(foreign) = &mut spec.foreign {
         Arc::make_mut(foreign).checks = checks;
@@ -136,11 +166,12 @@ pub fn keep_checks(spec: &Spec, stored: &Spec, limits: &SpecLimits) -> Result<Sp
         let is_probe = matches!(check.kind, CheckKind::Http { .. } | CheckKind::Tcp { .. });
         stored.service == spec.service && (stored.host == spec.host || !is_probe)
     };
-    with_checks(
-        spec,
-        merge(stored.checks().iter().filter(applies).cloned().collect(), spec.checks())?,
-        limits,
-    )
+    let kept: Vec<Check> = stored.checks().iter().filter(applies).cloned().collect();
+    let mut merged = spec.clone();
+    for check in kept.iter().filter(|check| spec.check(&check.id).is_none()) {
+        Thresholds::of(stored, &check.id).store(&mut merged, &check.id);
+    }
+    with_checks(&merged, merge(kept, spec.checks())?, limits)
 }
 
 /// Keeps the order of `checks`, so that a repeated registration gives an equal spec.
@@ -171,6 +202,7 @@ fn health_path<'a>(spec: &Spec, check: &'a Check) -> Option<&'a str> {
 /// Reads a service definition without its checks. `name_key` is the field that holds the service's name.
 fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits) -> Result<Spec, Error> {
     refuse_unsupported(fields)?;
+    near_miss::SERVICE.check(fields)?;
     let name = fields.required(name_key)?;
     let service = ServiceName::new(name).map_err(|invalid| fields.invalid(name_key, invalid.why))?;
     let client_id = fields.text_or("ID", name)?;
@@ -186,26 +218,25 @@ fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits
         }
     };
     let mut weight = WEIGHT_DEFAULT;
-    if let Some(weights) = fields.object("Weights")? {
-        let passing = weights.number("Passing")?;
+    if let Some(given) = fields.object("Weights")? {
+        let (passing, warning) = (given.number("Passing")?, given.number("Warning")?);
         if passing == 0 {
-            return Err(weights.invalid("Passing", "must be at least 1"));
+            return Err(given.invalid("Passing", "must be at least 1"));
         }
-        weight = u32::from(passing).min(WEIGHT_MAX);
+        weight = weights::initial(passing, warning);
         keep(attribute::WEIGHT_PASSING, passing.to_string());
-        keep(attribute::WEIGHT_WARNING, weights.number("Warning")?.to_string());
+        keep(attribute::WEIGHT_WARNING, warning.to_string());
+    }
+    // Kratos stores a URL in each of these, so the address is not checked.
+    for (tag, tagged) in fields.named_objects("TaggedAddresses")? {
+        let value = format!("{} {}", tagged.number("Port")?, tagged.text("Address")?);
+        keep(&format!("{}{tag}", attribute::TAGGED_ADDRESS), value);
     }
     if fields.flag("EnableTagOverride")? {
         keep(attribute::TAG_OVERRIDE, true.to_string());
     }
     let metadata: Metadata = meta(fields, "Meta")?.into_iter().collect();
     let port = fields.number("Port")?;
-    let is_secure = metadata.get("secure").is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
-    let url = match (port, is_secure) {
-        (0, _) => String::new(),
-        (_, true) => format!("https://{}", address::join(&host, port)),
-        (_, false) => format!("http://{}", address::join(&host, port)),
-    };
     let foreign = Foreign {
         protocol: Protocol::Consul,
         node: node.name.into(),
@@ -214,7 +245,7 @@ fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits
         checks: Vec::new(),
         attributes: attributes.into_iter().collect(),
     };
-    let defaults = Spec::new(instance_id(node.name, client_id)?, service, url);
+    let defaults = Spec::new(instance_id(node.name, client_id)?, service, url(&host, port, &metadata));
     Ok(Spec {
         host: host.into(),
         port,
@@ -228,6 +259,16 @@ fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits
         foreign: Some(Arc::new(foreign)),
         ..defaults
     })
+}
+
+/// Returns the URL of a service, which is empty without a port.
+pub(super) fn url(host: &str, port: u16, metadata: &Metadata) -> String {
+    let is_secure = metadata.get("secure").is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
+    match (port, is_secure) {
+        (0, _) => String::new(),
+        (_, true) => format!("https://{}", address::join(host, port)),
+        (_, false) => format!("http://{}", address::join(host, port)),
+    }
 }
 
 fn refuse_unsupported(fields: &Fields) -> Result<(), Error> {

@@ -1,5 +1,7 @@
 //! Tests of the query and of the responses to reads.
 
+mod registered;
+
 use std::{sync::Arc, time::Duration};
 
 use registry_catalog::{
@@ -8,9 +10,8 @@ use registry_catalog::{
 use serde_json::{Value, json};
 
 use super::{
-    Blocking, Instance, QUERY_BYTES_MAX, Query, WAIT_MAX,
+    Blocking, Instance, QUERY_BYTES_MAX, Query, WAIT_MAX, attribute,
     listing::{Endpoint, Listing},
-    registration::attribute,
 };
 
 fn spec(id: &str, service: &str, url: &str) -> Spec {
@@ -74,12 +75,13 @@ fn a_health_entry_has_consuls_fields() {
     let entries = read(Endpoint::HealthService("web".into()), "");
     let node = json!({
         "ID": "676b8bb8-4ce7-867d-9520-deca4811c8f1", "Node": "n1", "Address": "10.0.0.1", "Datacenter": "dc1",
-        "TaggedAddresses": {}, "Meta": { "rack": "r1" }, "CreateIndex": 5, "ModifyIndex": 7,
+        "TaggedAddresses": { "lan": "10.0.0.1", "wan": "10.0.0.1" },
+        "Meta": { "rack": "r1" }, "CreateIndex": 5, "ModifyIndex": 7,
     });
     let service = json!({
         "ID": "web", "Service": "web", "Tags": ["a", "B"], "Address": "", "Port": 81,
         "Meta": { "env": "prod", "a.b": "say \"x\"" }, "Weights": { "Passing": 7, "Warning": 1 },
-        "EnableTagOverride": false, "CreateIndex": 5, "ModifyIndex": 7,
+        "Kind": "", "EnableTagOverride": false, "CreateIndex": 5, "ModifyIndex": 7,
     });
     let check = json!({
         "Node": "n1", "CheckID": "alive", "Name": "Alive", "Status": "warning", "Notes": "", "Output": "slow",

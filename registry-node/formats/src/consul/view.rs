@@ -1,4 +1,5 @@
-//! The JSON objects of Consul's responses. Indexes and ports are numbers, and no list or map is `null`.
+//! The JSON objects of Consul's responses. Indexes and ports are numbers, and no list or map is `null`, except
+//! the tagged addresses of an external node.
 
 use std::borrow::Cow;
 
@@ -7,7 +8,7 @@ use registry_catalog::{CheckKind, Health, Status};
 use serde::{Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
-use super::{Instance, Weights, status_name};
+use super::{Instance, NODE_MAINTENANCE_CHECK, Weights, status_name};
 
 /// Returns Consul's index for a catalog revision. Clients treat index 0 as absent, so indexes are ahead by one.
 fn index(revision: u64) -> u64 {
@@ -46,6 +47,44 @@ impl Serialize for NodeMeta<'_> {
     }
 }
 
+/// `null` if there are none, because some Java clients require `wan` in any object.
+#[derive(Clone, Copy, Debug)]
+struct NodeAddresses<'a>(Instance<'a>);
+
+impl Serialize for NodeAddresses<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut addresses = self.0.node_tagged_addresses().peekable();
+        if addresses.peek().is_some() {
+            serializer.collect_map(addresses)
+        } else {
+            serializer.serialize_none()
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ServiceAddresses<'a>(Instance<'a>);
+
+impl ServiceAddresses<'_> {
+    fn is_empty(&self) -> bool {
+        self.0.tagged_addresses().next().is_none()
+    }
+}
+
+impl Serialize for ServiceAddresses<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Tagged<'a> {
+            address: &'a str,
+            port: u16,
+        }
+        serializer.collect_map(
+            self.0.tagged_addresses().map(|(tag, address, port)| (tag, Tagged { address, port })),
+        )
+    }
+}
+
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Indexes {
@@ -69,7 +108,7 @@ pub struct Node<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: Empty,
+    tagged_addresses: NodeAddresses<'a>,
     meta: NodeMeta<'a>,
     #[serde(flatten)]
     indexes: Indexes,
@@ -83,7 +122,7 @@ impl<'a> Node<'a> {
             node: instance.node(),
             address: instance.node_address(),
             datacenter,
-            tagged_addresses: Empty {},
+            tagged_addresses: NodeAddresses(instance),
             meta: NodeMeta(instance),
             indexes: Indexes::of(instance),
         }
@@ -94,17 +133,24 @@ impl<'a> Node<'a> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Service<'a> {
+    /// Empty, because the other kinds belong to the service mesh.
+    kind: &'static str,
     #[serde(rename = "ID")]
     id: &'a str,
     service: &'a str,
     tags: &'a [String],
     address: &'a str,
+    #[serde(skip_serializing_if = "ServiceAddresses::is_empty")]
+    tagged_addresses: ServiceAddresses<'a>,
     meta: ServiceMeta<'a>,
     port: u16,
     weights: Weights,
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     datacenter: Option<&'a str>,
+    /// Changes with any other field. Only `agent/service/ID` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content_hash: Option<String>,
     #[serde(flatten)]
     indexes: Option<Indexes>,
 }
@@ -113,15 +159,18 @@ impl<'a> Service<'a> {
     /// Describes `instance` as the catalog and health endpoints do.
     pub fn of(instance: Instance<'a>) -> Service<'a> {
         Service {
+            kind: "",
             id: instance.id(),
             service: instance.spec().service.as_str(),
             tags: &instance.spec().tags,
             address: instance.address(),
+            tagged_addresses: ServiceAddresses(instance),
             meta: ServiceMeta(instance),
             port: instance.port(),
             weights: instance.weights(),
             enable_tag_override: instance.allows_tag_override(),
             datacenter: None,
+            content_hash: None,
             indexes: Some(Indexes::of(instance)),
         }
     }
@@ -129,6 +178,13 @@ impl<'a> Service<'a> {
     /// Describes `instance` as the agent endpoints do.
     pub fn agent(instance: Instance<'a>, datacenter: &'a str) -> Service<'a> {
         Service { datacenter: Some(datacenter), indexes: None, ..Service::of(instance) }
+    }
+
+    /// Adds the hash of the other fields.
+    pub fn with_content_hash(self) -> Service<'a> {
+        let digest = Sha256::digest(serde_json::to_vec(&self).expect("the views have only string keys"));
+        let hash = digest[..8].iter().fold(0, |hash, byte| hash << 8 | u64::from(*byte));
+        Service { content_hash: Some(format!("{hash:016x}")), ..self }
     }
 }
 
@@ -162,15 +218,18 @@ fn serialize_status<S: Serializer>(health: &Health, serializer: S) -> Result<S::
 }
 
 impl<'a> Check<'a> {
-    /// Returns the `serfHealth` check of the instance's node, which always passes. An external node has none.
-    pub fn of_node(instance: Instance<'a>) -> Option<Check<'a>> {
-        (!instance.is_external()).then(|| Check {
-            output: "Agent alive and reachable",
-            service_id: "",
-            service_name: "",
-            service_tags: &[],
-            ..Check::new(instance, "serfHealth".into(), "Serf Health Status".into(), Health::Passing)
+    /// Returns the check that stands for the maintenance of the instance's node, if it is in maintenance.
+    pub fn node_maintenance(instance: Instance<'a>) -> Option<Check<'a>> {
+        instance.node_maintenance().map(|check| Check {
+            notes: &check.notes,
+            kind: "maintenance",
+            ..Check::of_node(instance, &check.id, &check.name, check.health)
         })
+    }
+
+    fn of_node(instance: Instance<'a>, check_id: &'a str, name: &'a str, health: Health) -> Check<'a> {
+        let check = Check::new(instance, check_id.into(), name.into(), health);
+        Check { service_id: "", service_name: "", service_tags: &[], ..check }
     }
 
     fn new(instance: Instance<'a>, check_id: Cow<'a, str>, name: Cow<'a, str>, health: Health) -> Check<'a> {
@@ -191,7 +250,16 @@ impl<'a> Check<'a> {
     }
 }
 
-/// Returns the checks of an instance, without the check of its node.
+/// Returns the checks of the instance's node. `serfHealth` always passes, and an external node does not have it.
+pub fn node_checks(instance: Instance<'_>) -> impl Iterator<Item = Check<'_>> {
+    let alive = (!instance.is_external()).then(|| Check {
+        output: "Agent alive and reachable",
+        ..Check::of_node(instance, "serfHealth", "Serf Health Status", Health::Passing)
+    });
+    alive.into_iter().chain(Check::node_maintenance(instance))
+}
+
+/// Returns the checks of an instance, without those of its node.
 ///
 /// An instance from another API has one check for its lease and health, because Fabio routes only to instances with a
 /// check. Draining and maintenance add the check that Consul uses for maintenance. Clients match its id and its name.
@@ -199,7 +267,8 @@ pub fn checks(instance: Instance<'_>) -> Vec<Check<'_>> {
     let (spec, id) = (instance.spec(), instance.id());
     let mut checks = Vec::new();
     if instance.is_consul() {
-        checks.extend(spec.checks().iter().map(|check| Check {
+        let own = spec.checks().iter().filter(|check| check.id != NODE_MAINTENANCE_CHECK);
+        checks.extend(own.map(|check| Check {
             notes: &check.notes,
             output: &check.output,
             kind: match check.kind {
@@ -239,7 +308,7 @@ pub struct HealthEntry<'a> {
 impl<'a> HealthEntry<'a> {
     /// Describes `instance` with its node and all checks.
     pub fn of(instance: Instance<'a>, datacenter: &'a str) -> HealthEntry<'a> {
-        let checks = Check::of_node(instance).into_iter().chain(checks(instance)).collect();
+        let checks = node_checks(instance).chain(checks(instance)).collect();
         HealthEntry { node: Node::of(instance, datacenter), service: Service::of(instance), checks }
     }
 }
@@ -253,7 +322,7 @@ pub struct CatalogEntry<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: Empty,
+    tagged_addresses: NodeAddresses<'a>,
     node_meta: NodeMeta<'a>,
     service_kind: &'static str,
     #[serde(rename = "ServiceID")]
@@ -261,6 +330,8 @@ pub struct CatalogEntry<'a> {
     service_name: &'a str,
     service_tags: &'a [String],
     service_address: &'a str,
+    #[serde(skip_serializing_if = "ServiceAddresses::is_empty")]
+    service_tagged_addresses: ServiceAddresses<'a>,
     service_weights: Weights,
     service_meta: ServiceMeta<'a>,
     service_port: u16,
@@ -278,13 +349,14 @@ impl<'a> CatalogEntry<'a> {
             node: node.node,
             address: node.address,
             datacenter,
-            tagged_addresses: Empty {},
+            tagged_addresses: NodeAddresses(instance),
             node_meta: node.meta,
-            service_kind: "",
+            service_kind: service.kind,
             service_id: service.id,
             service_name: service.service,
             service_tags: service.tags,
             service_address: service.address,
+            service_tagged_addresses: service.tagged_addresses,
             service_weights: service.weights,
             service_meta: service.meta,
             service_port: service.port,

@@ -49,6 +49,9 @@ impl Zone {
         };
         match answers {
             [] => writer.authority(domain, &soa(domain, revision())),
+            [alias] if kind == RecordType::CNAME && !records.aliased.is_empty() => {
+                writer.alias(alias, &records.aliased, rng)
+            }
             _ => writer.answers(kind, answers, rng),
         }
         let exists = match subject {

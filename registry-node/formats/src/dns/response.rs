@@ -12,7 +12,7 @@ use hickory_proto::{
 };
 
 use super::{
-    records::Data,
+    records::{Data, SRV_FIELDS_BYTES},
     request::{Request, Transport, UDP_BYTES_MAX},
 };
 
@@ -23,8 +23,6 @@ const INITIAL_BYTES: usize = 512;
 const EDNS_BYTES: usize = 11;
 /// The size of a record without its data: a pointer to its name, its type, class, TTL and length.
 const RECORD_BYTES: usize = 12;
-/// The size of the priority, weight and port before the target of an SRV record.
-const SRV_FIELDS_BYTES: usize = 6;
 /// A compression pointer reaches only offsets below this.
 const POINTER_RANGE: usize = 1 << 14;
 const CLASS_IN: u16 = 1;
@@ -81,10 +79,45 @@ impl<'a> Writer<'a> {
         pointer(self.name_end - length)
     }
 
-    /// Writes the first of `records` that fit, in random order, and the addresses of their targets.
-    ///
-    /// HAProxy removes a server as soon as one response omits it, so the subset must not vary.
+    /// Writes as many of `records` as fit, in random order.
     pub fn answers(&mut self, kind: RecordType, records: &[Data], rng: &mut fastrand::Rng) {
+        match kind {
+            RecordType::A | RecordType::AAAA => self.addresses(pointer(HEADER_BYTES), kind, records, rng),
+            _ => self.first_answers(kind, records, rng),
+        }
+    }
+
+    /// Writes a CNAME record, and as many of the `addresses` of its target as fit. They must be of one family.
+    pub fn alias(&mut self, alias: &Data, addresses: &[IpAddr], rng: &mut fastrand::Rng) {
+        let target = pointer(self.bytes.len() + RECORD_BYTES);
+        self.first_answers(RecordType::CNAME, std::slice::from_ref(alias), rng);
+        let kind = if addresses.iter().all(IpAddr::is_ipv4) { RecordType::A } else { RecordType::AAAA };
+        let encode = |address: &IpAddr| match address {
+            IpAddr::V4(address) => Data::new(address.octets()),
+            IpAddr::V6(address) => Data::new(address.octets()),
+        };
+        if !self.is_truncated {
+            self.addresses(target, kind, &addresses.iter().map(encode).collect::<Vec<_>>(), rng);
+        }
+    }
+
+    /// Writes a random subset of the addresses of `name`, so that all get requests. Any subset serves the client, so the
+    /// response does not count as truncated: dnsmasq would remove its records, and not every client retries over TCP.
+    fn addresses(&mut self, name: [u8; 2], kind: RecordType, records: &[Data], rng: &mut fastrand::Rng) {
+        let count = self.fitting(records, self.request.response_bytes_max(), false);
+        self.is_truncated = count == 0;
+        let mut chosen = rng.choose_multiple(records, count);
+        rng.shuffle(&mut chosen);
+        for data in chosen {
+            self.record(name, kind, &data.bytes);
+            self.counts.answers += 1;
+        }
+    }
+
+    /// Writes the first of `records` that fit, and the addresses of their targets.
+    ///
+    /// HAProxy removes a server as soon as one response omits its SRV record, so the subset must not vary.
+    fn first_answers(&mut self, kind: RecordType, records: &[Data], rng: &mut fastrand::Rng) {
         let limit = self.request.response_bytes_max();
         let is_udp = self.request.transport == Transport::Udp;
         let mut count = self.fitting(records, limit.min(POINTER_RANGE), true);

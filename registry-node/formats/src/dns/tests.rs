@@ -218,14 +218,58 @@ fn other_names_and_negative_answers() {
 }
 
 #[test]
-fn large_services_fill_the_message_with_a_stable_subset() {
+fn the_short_and_the_labelled_forms_of_a_name_are_known() {
+    use ResponseCode::{NXDomain, NoError};
+    for (name, code, count) in [
+        ("_web._tcp.consul.", NoError, 2),
+        ("_web._blue.consul.", NoError, 1),
+        ("_web._tcp.dc1.consul.", NoError, 2),
+        ("web.service.dc1.dc.consul.", NoError, 2),
+        ("blue.web.service.default.ns.default.ap.dc1.dc.consul.", NoError, 1),
+        ("_web._tcp.service.dc1.dc.consul.", NoError, 2),
+        ("_tcp.consul.", NoError, 0),
+        ("dc.consul.", NoError, 0),
+        ("service.dc1.dc.consul.", NoError, 0),
+        ("web.service.dc2.dc.consul.", NXDomain, 0),
+        ("web.service.team.ns.consul.", NXDomain, 0),
+        ("web.tcp.consul.", NXDomain, 0),
+    ] {
+        let response = ask(&catalog(), &query(name, RecordType::SRV, None), Transport::Udp, 1);
+        assert_eq!((response.metadata.response_code, response.answers.len()), (code, count), "{name}");
+    }
+}
+
+#[test]
+fn the_addresses_of_an_alias_fill_the_message() {
+    let zone = Zone::new("consul", "dc1", None).unwrap();
+    let bytes = query("named.service.consul.", RecordType::A, None).to_vec().unwrap();
+    let (request, mut rng) = (Request::parse(&bytes, Transport::Udp).unwrap(), fastrand::Rng::with_seed(1));
+    let instances =
+        ["dead", "live"].map(|host| record(spec(host, "named", &format!("http://{host}.test:1"))));
+    let records = Records::of_service(&zone, &instances, None);
+    let found = |name: HostName| {
+        let count = if name.to_string() == "live.test." { 100 } else { 0 };
+        (name, (0..count).map(|n| [10, 0, 0, n].into()).collect())
+    };
+    let found: Vec<_> = records.unresolved(&request, &mut rng).0.into_iter().map(found).collect();
+    let subject = zone.subject(&request).unwrap();
+    let response = zone.answer(&request, (&subject, &records.resolved(&found)), || 1, &mut rng);
+    assert!((497..=512).contains(&response.bytes.len()));
+    let response = Message::from_vec(&response.bytes).unwrap();
+    assert!(!response.metadata.truncation);
+    assert_eq!(response.answers[0].to_string(), "named.service.consul. 0 IN CNAME live.test.");
+    assert!(response.answers[1..].iter().all(|one| one.to_string().starts_with("live.test. 0 IN A 10.0.0.")));
+}
+
+#[test]
+fn large_services_fill_the_message_with_stable_targets_or_random_addresses() {
     use RecordType::{A, SRV};
     use Transport::{Tcp, Udp};
     // The instances, the query, and the expected answers, additional addresses and TC flag.
     let cases = [
-        (100, A, None, Udp, (29, 0, true)),
-        (600, A, Some(1232), Udp, (74, 0, true)),
-        (600, A, Some(8192), Udp, (509, 0, true)),
+        (100, A, None, Udp, (29, 0, false)),
+        (600, A, Some(1232), Udp, (74, 0, false)),
+        (600, A, Some(8192), Udp, (509, 0, false)),
         (100, SRV, None, Udp, (7, 7, true)),
         (100, SRV, Some(1232), Udp, (19, 19, true)),
         (100, SRV, Some(8192), Udp, (100, 100, false)),
@@ -241,7 +285,7 @@ fn large_services_fill_the_message_with_a_stable_subset() {
         assert_eq!((first.answers.len(), first.additionals.len(), first.metadata.truncation), expected);
         let set =
             |response: &Message| response.answers.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-        assert_eq!(set(&first), set(&second));
+        assert_eq!(set(&first) == set(&second), kind == SRV, "{count} {kind}");
         assert_ne!(first.answers, second.answers, "the order is shuffled");
         for (answer, address) in first.answers.iter().zip(&first.additionals) {
             assert!(answer.to_string().ends_with(&address.name.to_string()), "{answer} {address}");

@@ -5,7 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use compact_str::CompactString;
 use hickory_proto::op::ResponseCode;
 
-use super::request::Request;
+use super::{
+    host_name::{HostName, encode_name},
+    request::Request,
+};
 
 /// The zone of one domain and one datacenter.
 #[derive(Debug)]
@@ -65,7 +68,15 @@ impl Zone {
 
     /// Returns what the name in `request` refers to, or the error to respond with.
     pub fn subject(&self, request: &Request) -> Result<Subject, ResponseCode> {
-        let labels: Vec<&[u8]> = request.question()?.name.iter().collect();
+        self.interpret(&request.question()?.name.iter().collect::<Vec<_>>())
+    }
+
+    /// Returns what `name` refers to, or `None` if it is outside the zone.
+    pub fn subject_of(&self, name: &HostName) -> Option<Subject> {
+        self.interpret(&name.labels().collect::<Vec<_>>()).ok()
+    }
+
+    fn interpret(&self, labels: &[&[u8]]) -> Result<Subject, ResponseCode> {
         let own = labels.len().checked_sub(self.domain.len()).ok_or(ResponseCode::Refused)?;
         let (labels, domain) = labels.split_at(own);
         if !domain.iter().zip(&self.domain).all(|(asked, own)| asked.eq_ignore_ascii_case(own.as_bytes())) {
@@ -88,8 +99,21 @@ impl Zone {
                 Subject::Unknown => in_datacenter(&labels),
                 subject => subject,
             },
+            [.., "dc" | "ns" | "ap"] => self.in_locality(&labels),
             _ => in_datacenter(&labels),
         })
+    }
+
+    /// Interprets labels that end in pairs such as `dc1.dc`, which name the datacenter, the namespace and the partition.
+    fn in_locality(&self, mut labels: &[&str]) -> Subject {
+        loop {
+            labels = match *labels {
+                [ref rest @ .., name, "dc"] if name == self.datacenter => rest,
+                [ref rest @ .., "default", "ns" | "ap"] => rest,
+                ["dc" | "ns" | "ap"] => return Subject::Empty,
+                _ => return in_datacenter(labels),
+            }
+        }
     }
 
     /// Returns the encoded name that stands for `address`.
@@ -110,7 +134,9 @@ fn in_datacenter(labels: &[&str]) -> Subject {
     let is_prefixed = |label: &str| label.len() > 1 && label.starts_with('_');
     match *labels {
         [] | ["service" | "node" | "addr"] => Subject::Empty,
-        [name, tag, "service"] if is_prefixed(name) && is_prefixed(tag) => {
+        // This is the parent of `_NAME._TAG`.
+        [tag] if is_prefixed(tag) => Subject::Empty,
+        [name, tag, "service"] | [name, tag] if is_prefixed(name) && is_prefixed(tag) => {
             service(&name[1..], (tag != "_tcp").then(|| tag[1..].into()))
         }
         [ref tag @ .., name, "service"] => service(name, (!tag.is_empty()).then(|| tag.join(".").into())),
@@ -128,15 +154,4 @@ fn parse_address(digits: &str) -> Option<IpAddr> {
         32 => Some(Ipv6Addr::from_bits(bits).into()),
         _ => None,
     }
-}
-
-/// Encodes a name that has no trailing dot. Returns `None` if a label is empty, or a label or the name is too long.
-pub(super) fn encode_name(name: &str) -> Option<Vec<u8>> {
-    let mut encoded = Vec::with_capacity(name.len() + 2);
-    for label in name.split('.') {
-        encoded.push(u8::try_from(label.len()).ok().filter(|length| (1..=63).contains(length))?);
-        encoded.extend(label.as_bytes());
-    }
-    encoded.push(0);
-    (encoded.len() <= 255).then_some(encoded)
 }

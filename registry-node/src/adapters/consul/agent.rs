@@ -1,6 +1,7 @@
 //! The endpoints under `/v1/agent`. The registry has no agents, so the caller's address stands for one.
 
-mod find;
+pub(super) mod find;
+mod host;
 mod reads;
 pub(super) mod store;
 mod writes;
@@ -22,6 +23,7 @@ pub fn routes() -> Router<Consul> {
         .route("/v1/agent/service/{*id}", get(reads::service))
         .route("/v1/agent/health/service/id/{*id}", get(reads::health_by_id))
         .route("/v1/agent/health/service/name/{*name}", get(reads::health_by_name))
+        .route("/v1/agent/maintenance", put(host::maintenance))
         .route("/v1/agent/service/register", put(writes::register))
         .route("/v1/agent/service/deregister/{*id}", put(writes::deregister))
         .route("/v1/agent/service/maintenance/{*id}", put(writes::maintenance))

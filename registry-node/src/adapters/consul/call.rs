@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use axum::{
     extract::{FromRequestParts, Request, State},
-    http::{HeaderMap, StatusCode, request::Parts},
+    http::{HeaderMap, Method, StatusCode, request::Parts},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -14,7 +14,10 @@ use registry_core::{
 };
 use registry_formats::consul::{Query, quote};
 
-use super::{Consul, reply::Failure};
+use super::{
+    Consul, empty,
+    reply::{Failure, json},
+};
 use crate::{adapters, api};
 
 /// An authenticated request.
@@ -38,6 +41,9 @@ impl<S: Sync> FromRequestParts<S> for Call {
 
 /// Middleware that provides the [`Call`] of each request, or rejects the request.
 pub(super) async fn admit(State(consul): State<Consul>, mut request: Request, next: Next) -> Response {
+    if let Some((read, query)) = OpenRead::of(&consul, &request) {
+        return read.respond(&consul, &query).await.into_response();
+    }
     match check(&consul, &mut request).await {
         Ok(call) => {
             request.extensions_mut().insert(call);
@@ -46,6 +52,37 @@ pub(super) async fn admit(State(consul): State<Consul>, mut request: Request, ne
         Err(failure) => {
             adapters::discard_body(&consul.limits, request);
             failure.into_response()
+        }
+    }
+}
+
+/// A read that Consul answers for a caller without any grant. Spring's health indicator sends both without a token.
+enum OpenRead {
+    Leader,
+    Services,
+}
+
+impl OpenRead {
+    /// Returns `None` unless the request is such a read, and has neither a token nor anonymous grants.
+    fn of(consul: &Consul, request: &Request) -> Option<(OpenRead, Query)> {
+        let read = match request.uri().path() {
+            _ if !consul.gate.is_enabled() || request.method() != Method::GET => return None,
+            "/v1/status/leader" => OpenRead::Leader,
+            "/v1/catalog/services" => OpenRead::Services,
+            _ => return None,
+        };
+        let query = Query::parse(request.uri().query().unwrap_or_default()).ok()?;
+        let has_no_grants = matches!(credential(&query, request.headers()), Credential::Absent)
+            && consul.gate.anonymous(adapters::peer(request.extensions())?).is_none();
+        has_no_grants.then_some((read, query))
+    }
+
+    async fn respond(self, consul: &Consul, query: &Query) -> Result<Response, Failure> {
+        match self {
+            OpenRead::Leader => {
+                Ok(json(&consul.gate.header().leader.as_ref().map_or("", adapters::peer_address)))
+            }
+            OpenRead::Services => empty::respond(consul, query, json(&serde_json::Map::new())).await,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The catalog and health endpoints, with blocking queries.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -19,7 +19,7 @@ use registry_core::{
 use registry_formats::consul::{
     Blocking,
     listing::{Endpoint, Listing},
-    parse_status, quote,
+    node, parse_status, quote,
 };
 use tokio::{sync::OnceCell, time::Instant};
 
@@ -32,6 +32,7 @@ use crate::{
     adapters::{
         Operation,
         cache::{Cache, CacheLimits},
+        peer_host,
     },
     api::{self, Encoding},
 };
@@ -128,7 +129,8 @@ async fn read(
     transfer: Transfer,
 ) -> Result<Response, Failure> {
     let Call { registry, peer, query } = call;
-    let listing = Arc::new(Listing::new(endpoint, &query)?);
+    let listing =
+        Arc::new(Listing::new(endpoint, &query)?.with_agent(peer).with_servers(|| servers(&registry)));
     let consistency = if query.allows_stale()? { Consistency::Stale } else { Consistency::Linearizable };
     let blocking = query.blocking()?;
     if let Some(Blocking { index, wait }) = blocking {
@@ -155,6 +157,12 @@ async fn read(
     };
     response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
     Ok(response)
+}
+
+/// Returns the hosts of the registry's nodes, if the caller may read the service that lists them.
+fn servers(registry: &Registry) -> BTreeSet<String> {
+    let members = registry.may_look_up(node::SERVERS).then(|| registry.members().ok()).flatten();
+    members.iter().flat_map(|members| &members.value).map(|member| peer_host(member).to_owned()).collect()
 }
 
 /// Returns when a blocking query ends. Up to 1/16 is added at random, so that clients do not all return together.

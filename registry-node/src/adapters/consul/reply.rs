@@ -34,6 +34,11 @@ impl Failure {
         Failure::new(StatusCode::BAD_REQUEST, message)
     }
 
+    /// Consul's clients recognise a denial by its first words.
+    pub fn denied(why: &str) -> Failure {
+        Failure::new(StatusCode::FORBIDDEN, format!("Permission denied: {why}"))
+    }
+
     pub fn not_found(message: impl Into<String>) -> Failure {
         Failure::new(StatusCode::NOT_FOUND, message)
     }
@@ -47,9 +52,7 @@ impl From<Error> for Failure {
                 let hint = "A Consul client sends its token in X-Consul-Token";
                 return Failure::new(StatusCode::FORBIDDEN, format!("ACL not found: {why}. {hint}"));
             }
-            Error::PermissionDenied { why } => {
-                return Failure::new(StatusCode::FORBIDDEN, format!("Permission denied: {why}"));
-            }
+            Error::PermissionDenied { why } => return Failure::denied(why),
             Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             Error::NotFound { .. } => StatusCode::NOT_FOUND,
             Error::Precondition { .. } | Error::Superseded { .. } => StatusCode::CONFLICT,

@@ -1,15 +1,16 @@
 //! The endpoints that describe the registry itself: its members, its datacenter and the caller's agent.
 
 use axum::{Router, extract::State, http::StatusCode, response::Response, routing::get};
-use registry_core::registry::{Member, Role};
+use registry_core::registry::Role;
 use registry_formats::consul::{Query, view};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Consul,
     call::Call,
     reply::{Failure, json},
 };
+use crate::adapters::{peer_address, peer_host};
 
 /// The release of Consul whose API this adapter follows. Clients parse it to decide which calls to make.
 const CONSUL_VERSION: &str = "1.8.0";
@@ -20,6 +21,7 @@ pub(super) fn routes() -> Router<Consul> {
         .route("/v1/status/peers", get(peers))
         .route("/v1/catalog/datacenters", get(datacenters))
         .route("/v1/agent/self", get(agent))
+        .route("/v1/agent/members", get(members))
 }
 
 /// Responds with an empty string while there is no leader, as Consul does.
@@ -48,7 +50,7 @@ async fn datacenters(State(consul): State<Consul>, call: Call) -> Result<Respons
 /// Describes the caller's agent, which is the caller's address. Clients require every value to be an object.
 async fn agent(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
     refuse_filter(&call.query)?;
-    let name = call.peer.map(|address| address.to_string()).unwrap_or_default();
+    let (name, members) = (agent_name(&call), call.registry.members()?);
     let (datacenter, id) = (&consul.settings.datacenter, view::node_id(&name));
     Ok(json(&json!({
         "Config": {
@@ -56,21 +58,53 @@ async fn agent(State(consul): State<Consul>, call: Call) -> Result<Response, Fai
             "PrimaryDatacenter": datacenter,
             "NodeName": name,
             "NodeID": id.as_str(),
+            "Revision": "",
             "Server": false,
             "Version": CONSUL_VERSION,
         },
-        "Member": {
-            "Name": name,
-            "Addr": name,
-            "Port": 0,
-            "Status": 1,
-            "Tags": { "dc": datacenter, "id": id.as_str(), "role": "node" },
-        },
+        "Member": member(&name, &name, "node", datacenter),
         "Coord": {},
         "DebugConfig": {},
         "Meta": {},
-        "Stats": {},
+        "Stats": {
+            "build": { "version": CONSUL_VERSION },
+            "consul": {
+                "known_servers": members.value.len().to_string(),
+                "leader_addr": members.header.leader.as_ref().map_or("", peer_address),
+                "server": "false",
+            },
+        },
     })))
+}
+
+/// Lists the caller's agent and the registry's nodes.
+async fn members(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
+    refuse_filter(&call.query)?;
+    let (datacenter, name) = (&consul.settings.datacenter, agent_name(&call));
+    let servers = call.registry.members()?.value;
+    let servers = servers.iter().map(|server| member(&server.name, peer_host(server), "consul", datacenter));
+    // Agents are not members of Consul's pool of datacenters.
+    let agent = (call.query.flag("wan")? != Some(true)).then(|| member(&name, &name, "node", datacenter));
+    Ok(json(&agent.into_iter().chain(servers).collect::<Vec<_>>()))
+}
+
+fn agent_name(call: &Call) -> String {
+    call.peer.map(|address| address.to_string()).unwrap_or_default()
+}
+
+/// Describes a member that is alive. There is no gossip, but Java clients require the versions of its protocols.
+fn member(name: &str, address: &str, role: &str, datacenter: &str) -> Value {
+    json!({
+        "Name": name,
+        "Addr": address,
+        "Port": 0,
+        "Status": 1,
+        "Tags": {
+            "build": CONSUL_VERSION, "dc": datacenter, "id": view::node_id(name).as_str(), "role": role, "vsn": "2",
+        },
+        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2,
+        "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+    })
 }
 
 fn refuse_filter(query: &Query) -> Result<(), Failure> {
@@ -78,9 +112,4 @@ fn refuse_filter(query: &Query) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure::bad_request("this endpoint does not support filter: remove the parameter")),
     }
-}
-
-/// Returns `host:port` of the member's Raft address.
-fn peer_address(member: &Member) -> &str {
-    member.peer.split_once("://").map_or(member.peer.as_str(), |(_, address)| address).trim_end_matches('/')
 }

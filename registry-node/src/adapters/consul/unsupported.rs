@@ -8,25 +8,16 @@ use axum::{
     routing::get,
 };
 use registry_formats::consul::quote;
-use tokio::time::sleep_until;
 
-use super::{
-    Consul,
-    call::Call,
-    reads::{deadline, until_shutdown},
-    reply::{Failure, read_headers},
-};
-use crate::adapters::{self, Operation};
-
-/// The index of the key-value store, which is always empty.
-const KV_INDEX: u64 = 1;
+use super::{Consul, call::Call, empty, reply::Failure};
+use crate::adapters;
 
 /// The feature behind each prefix of an unsupported path under `/v1/`.
 const FEATURES: &[(&str, &str)] = &[
     ("kv", "writing to the key-value store"),
     ("txn", "transactions"),
     ("session", "sessions and locks"),
-    ("event", "user events"),
+    ("event", "firing user events"),
     ("query", "prepared queries"),
     ("acl", "ACL management (use `registryctl token`)"),
     ("snapshot", "Consul snapshots (use `registryctl snapshot`)"),
@@ -36,9 +27,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("connect", "the service mesh"),
     ("discovery-chain", "the service mesh"),
     ("agent/connect", "the service mesh"),
-    ("catalog/connect", "the service mesh"),
     ("catalog/gateway-services", "the service mesh"),
-    ("health/connect", "the service mesh"),
     ("health/ingress", "the service mesh"),
     ("peering", "cluster peering"),
     ("namespace", "namespaces"),
@@ -50,9 +39,11 @@ const FEATURES: &[(&str, &str)] = &[
 /// The paths under `/v1/` that must be followed by a name.
 const NAMED: &[&str] = &[
     "catalog/service",
+    "catalog/connect",
     "catalog/node",
     "catalog/node-services",
     "health/service",
+    "health/connect",
     "health/checks",
     "health/node",
     "health/state",
@@ -63,18 +54,9 @@ pub(super) fn routes() -> Router<Consul> {
     Router::new().route("/v1/kv/", kv()).route("/v1/kv/{*key}", kv())
 }
 
-/// Reports that the key does not exist. Clients such as Fabio watch optional keys, and would ask in a tight loop unless
-/// the response has an index and a blocking query waits.
+/// Reports that the key does not exist. Clients such as Fabio watch optional keys.
 async fn read_key(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
-    call.query.allows_stale()?;
-    let blocking = call.query.blocking()?;
-    if let Some(blocking) = blocking {
-        until_shutdown(&consul, sleep_until(deadline(blocking.wait))).await?;
-    }
-    let mut response =
-        (StatusCode::NOT_FOUND, read_headers(KV_INDEX, &call.registry.header())).into_response();
-    response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
-    Ok(response)
+    empty::respond(&consul, &call.query, StatusCode::NOT_FOUND.into_response()).await
 }
 
 /// Responds to a path without a handler.

@@ -3,35 +3,38 @@
 use std::{
     net::IpAddr,
     panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
-    time::Duration,
+    sync::{Arc, OnceLock},
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use registry_core::registry::{Consistency, Error, Registry};
-use registry_formats::dns::{Records, Request, Response, ResponseCode, Selector, Subject, Zone};
+use registry_formats::{
+    consul::node,
+    dns::{Family, HostName, Records, Request, Response, ResponseCode, Selector, Subject, Zone},
+};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
-use super::cache::Cache;
-use crate::adapters::Context;
+use super::{cache::Cache, recursors::Recursors, throttle::Throttle};
+use crate::adapters::{Context, peer_host};
 
-/// Minimum interval between two warnings of one kind, because any client can cause them.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum length of a chain of aliases within the zone. It ends a cycle.
+const ALIASES_MAX: usize = 8;
 
 /// The state that all queries share.
 pub struct Resolver {
     context: Arc<OnceLock<Context>>,
     zone: OnceLock<Arc<Zone>>,
     cache: Cache,
+    recursors: Recursors,
     limit_warning: Throttle,
     name_warning: Throttle,
 }
 
 impl Resolver {
     pub fn new(context: Arc<OnceLock<Context>>) -> Resolver {
-        let (limit_warning, name_warning) = Default::default();
-        Resolver { context, zone: OnceLock::new(), cache: Cache::default(), limit_warning, name_warning }
+        let (cache, recursors, limit_warning, name_warning) = Default::default();
+        Resolver { context, zone: OnceLock::new(), cache, recursors, limit_warning, name_warning }
     }
 
     /// Returns the encoded response. A panic fails only this query.
@@ -73,24 +76,15 @@ impl Resolver {
         });
         let subject = zone.subject(request).map_err(Failure::Invalid)?;
         let registry = context.gate.anonymous(peer).ok_or(Failure::NoGrants)?;
-        let records = match &subject {
-            // A hidden service looks like an unknown one. A lookup would write an audit line for each datagram.
-            Subject::Service(selector) if registry.may_look_up(&selector.service) => {
-                let records = self.cache.service(context, zone, &registry, selector).await?;
-                if records.is_empty() {
-                    self.warn_about_dots(&registry, selector).await;
-                }
-                records
-            }
-            Subject::Node(name) => Arc::new(self.cache.node(context, &registry, name).await?),
-            _ => Arc::<Records>::default(),
-        };
-        Ok(zone.answer(
-            request,
-            (&subject, &records),
-            || registry.header().revision,
-            &mut fastrand::Rng::new(),
-        ))
+        let (search, mut rng) =
+            (Search { resolver: self, context, zone, registry: &registry }, fastrand::Rng::new());
+        let mut records = search.records(&subject).await?;
+        let (names, families) = records.unresolved(request, &mut rng);
+        if !names.is_empty() {
+            let found = join_all(names.iter().map(|name| search.addresses(name, families))).await;
+            records = Arc::new(records.resolved(&names.into_iter().zip(found).collect::<Vec<_>>()));
+        }
+        Ok(zone.answer(request, (&subject, &records), || registry.header().revision, &mut rng))
     }
 
     /// Warns if the client meant a service whose name has a dot, which DNS reads as a tag and a name.
@@ -111,6 +105,72 @@ impl Resolver {
     }
 }
 
+/// The lookups of one query, all with the grants of its client.
+struct Search<'a> {
+    resolver: &'a Resolver,
+    context: &'a Context,
+    zone: &'a Arc<Zone>,
+    registry: &'a Registry,
+}
+
+impl Search<'_> {
+    async fn records(&self, subject: &Subject) -> Result<Arc<Records>, Error> {
+        let Search { resolver, context, zone, registry } = *self;
+        Ok(match subject {
+            // A hidden service looks like an unknown one. A lookup would write an audit line for each datagram.
+            Subject::Service(selector) if registry.may_look_up(&selector.service) => {
+                let records = resolver.cache.service(context, zone, registry, selector).await?;
+                if !records.is_empty() {
+                    return Ok(records);
+                }
+                if selector.service == node::SERVERS && selector.tag.is_none() {
+                    return Ok(Arc::new(self.live_servers()));
+                }
+                resolver.warn_about_dots(registry, selector).await;
+                records
+            }
+            Subject::Node(name) => Arc::new(resolver.cache.node(context, registry, name).await?),
+            Subject::Address(address) => Arc::new(Records::of_address(*address)),
+            _ => Arc::default(),
+        })
+    }
+
+    /// Returns the records of the registry nodes that this node knows to be running: itself and the leader.
+    fn live_servers(&self) -> Records {
+        let status = self.context.gate.status();
+        let members = self.registry.header().leader.into_iter().chain([status.node]);
+        let servers: Vec<_> = members.map(|member| node::server(peer_host(&member))).collect();
+        Records::of_service(self.zone, &servers, None)
+    }
+
+    /// Returns the addresses of `name` in the first of `families` that has any.
+    async fn addresses(&self, name: &HostName, families: &[Family]) -> Vec<IpAddr> {
+        for &family in families {
+            let found = self.follow(name.clone(), family).await;
+            if let Some(addresses) = found.filter(|addresses| !addresses.is_empty()) {
+                return addresses;
+            }
+        }
+        Vec::new()
+    }
+
+    /// Follows the aliases of `name` through the zone, and asks the resolvers for a name outside it.
+    async fn follow(&self, mut name: HostName, family: Family) -> Option<Vec<IpAddr>> {
+        for _ in 0..ALIASES_MAX {
+            let Some(subject) = self.zone.subject_of(&name) else {
+                let servers = &self.context.settings.dns_recursors;
+                return Some(self.resolver.recursors.addresses(servers, &name, family).await);
+            };
+            let records = self.records(&subject).await.ok()?;
+            let Some(alias) = fastrand::choice(records.aliases()) else {
+                return Some(records.addresses(family));
+            };
+            name = alias;
+        }
+        None
+    }
+}
+
 /// Why a query gets no answer from the zone.
 enum Failure {
     /// The query is malformed, unsupported or outside the zone.
@@ -128,22 +188,5 @@ impl From<Error> for Failure {
             Error::Unauthenticated { .. } | Error::PermissionDenied { .. } => Failure::NoGrants,
             _ => Failure::Unavailable,
         }
-    }
-}
-
-/// The time of the last warning of one kind.
-#[derive(Default)]
-struct Throttle(Mutex<Option<Instant>>);
-
-impl Throttle {
-    fn is_due(&self) -> bool {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
-    }
-
-    fn restart(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 }

@@ -1,5 +1,7 @@
 //! Consul's write endpoints and agent endpoints, called from several loopback addresses that stand for several hosts.
 
+mod nodes;
+
 use std::net::IpAddr;
 
 use bytes::Bytes;

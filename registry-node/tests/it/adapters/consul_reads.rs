@@ -77,7 +77,7 @@ async fn blocking_queries_follow_their_service_on_every_node() {
         block(&adapters, follower, "catalog/services?", index(&get(&base, "catalog/services").await)).await;
     let wake_ups = metric(&rest, "registry_watch_wakeups_total").await;
     adapters.register("db-1", instance("db", 82)).await;
-    assert_eq!(all.await.expect("no panic").json(), json!({ "db": ["v1"], "web": ["v1"] }));
+    assert_eq!(all.await.expect("no panic").json(), json!({ "consul": [], "db": ["v1"], "web": ["v1"] }));
     assert!(metric(&rest, "registry_watch_wakeups_total").await <= wake_ups + 1.0);
     assert!(!web.is_finished());
 
@@ -138,7 +138,7 @@ async fn reads_have_consuls_shapes_and_errors() {
     assert_eq!(registered.status, 204, "{registered:?}");
 
     for (path, pointer, expected) in [
-        ("catalog/services?dc=east&ns=default", "", json!({ "pay": [], "web": ["v1", "v2"] })),
+        ("catalog/services?dc=east&ns=default", "", json!({ "consul": [], "pay": [], "web": ["v1", "v2"] })),
         ("catalog/datacenters", "", json!(["east"])),
         ("catalog/service/web?tag=v2", "/0/ServiceID", json!("own")),
         ("catalog/nodes?filter=Node==h1", "/0/Datacenter", json!("east")),
@@ -153,6 +153,13 @@ async fn reads_have_consuls_shapes_and_errors() {
         ("health/state/any?cached", "/0/CheckID", json!("serfHealth")),
         ("agent/self", "/Config/Datacenter", json!("east")),
         ("agent/self", "/Config/NodeName", json!("127.0.0.1")),
+        ("agent/self", "/Stats/consul/leader_addr", get(base, "status/leader").await.json()),
+        ("agent/members", "/0", get(base, "agent/self").await.json()["Member"].take()),
+        ("agent/members?wan=1", "/0/Tags/role", json!("consul")),
+        ("health/service/consul?passing", "/0/Service/ID", json!("consul")),
+        ("health/connect/web?passing", "", json!([])),
+        ("catalog/connect/web", "", json!([])),
+        ("event/list?index=1&wait=1ms", "", json!([])),
     ] {
         let reply = get(base, path).await;
         assert_eq!(reply.json().pointer(pointer), Some(&expected), "{path}: {reply:?}");
@@ -180,14 +187,14 @@ async fn reads_have_consuls_shapes_and_errors() {
         ("GET /v1/catalog/services?stale&consistent", 400, "exclude each other"),
         ("GET /v1/catalog/services?index=x", 400, "invalid index"),
         ("GET /v1/health/service/web?passing=yes", 400, "invalid passing"),
-        ("GET /v1/health/service/none?filter=Service.Kind==x", 400, "\"Service.Kind\" is not supported"),
+        ("GET /v1/health/service/none?filter=Service.Proxy==x", 400, "\"Service.Proxy\" is not supported"),
         ("GET /v1/health/service/", 400, "the name is missing"),
         ("GET /v1/health/service/a%0Ab", 400, "control character"),
         ("GET /v1/health/state/fine", 400, "invalid state"),
         ("GET /v1/status/peers?filter=x", 400, "does not support filter"),
         ("PUT /v1/kv/key", 501, "key-value store"),
         ("PUT /v1/session/create", 501, "sessions"),
-        ("GET /v1/health/connect/web", 501, "service mesh"),
+        ("GET /v1/health/ingress/web", 501, "service mesh"),
         ("GET /v1/instances", 404, "no route"),
         ("POST /v1/catalog/services", 405, "not allowed"),
     ] {
@@ -206,7 +213,7 @@ async fn a_token_sees_only_its_services() {
 
     // The root token fills the cache first.
     let all = call(base, "GET /v1/catalog/services", &[("x-consul-token", ROOT)], "").await;
-    assert_eq!(all.json(), json!({ "db": ["v1"], "web": ["v1"] }));
+    assert_eq!(all.json(), json!({ "consul": [], "db": ["v1"], "web": ["v1"] }));
     let bearer = format!("Bearer {token}");
     for (query, headers) in [
         (String::new(), [("x-consul-token", token.as_str())]),
@@ -225,11 +232,21 @@ async fn a_token_sees_only_its_services() {
         (format!("health/service/db?token={token}"), "Permission denied"),
         ("health/service/web?token=wrong".into(), "ACL not found"),
         ("health/service/web".into(), "X-Consul-Token"),
-        ("status/leader".into(), "X-Consul-Token"),
+        ("status/peers".into(), "X-Consul-Token"),
+        ("status/leader?token=wrong".into(), "ACL not found"),
+        ("catalog/services?token=wrong".into(), "ACL not found"),
     ] {
         let reply = get(base, &path).await;
         assert!(reply.status == 403 && text(&reply).contains(message), "{path}: {reply:?}");
     }
+
+    // Spring's health indicator sends these without a token.
+    assert_eq!(
+        get(base, "status/leader").await.body,
+        get(base, &format!("status/leader?token={ROOT}")).await.body
+    );
+    let hidden = get(base, "catalog/services").await;
+    assert_eq!((hidden.json(), index(&hidden)), (json!({}), 1));
 
     // A grant that differs from the service in case alone is a denial, also after an empty list was cached.
     let path = format!("health/service/orders?token={}", adapters.token("orders", &["read:orders"]).await);

@@ -1,5 +1,7 @@
 //! The DNS server on real sockets. The unit tests of `registry_formats::dns` cover the names and records.
 
+mod aliases;
+
 use std::{
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},

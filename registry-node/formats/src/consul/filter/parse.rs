@@ -211,7 +211,7 @@ fn is_name(c: char) -> bool {
 
 /// Checks that `operator` applies to a field of type `field`, and converts its value to that type.
 fn typed(operator: Operator, field: Type) -> Parsed<Test> {
-    use Type::{Boolean, Number, Object, Objects, Text, TextList, TextMap};
+    use Type::{Boolean, Number, Object, ObjectMap, Objects, Text, TextList, TextMap};
     match (operator, field) {
         (Operator::Equals(text), Text) => Ok(Test::Equals(text.into())),
         (Operator::Equals(text), Number) => match text.parse::<i64>() {
@@ -222,10 +222,12 @@ fn typed(operator: Operator, field: Type) -> Parsed<Test> {
             Some(value) => Ok(Test::Equals(Value::from(value))),
             None => Err(format!("is true or false, but {} is not", quote(&text))),
         },
-        (Operator::Contains(text), Text | TextList | TextMap) => Ok(Test::Contains(text)),
-        (Operator::IsEmpty, Text | TextList | TextMap | Objects(_)) => Ok(Test::IsEmpty),
+        (Operator::Contains(text), Text | TextList | TextMap | ObjectMap(_)) => Ok(Test::Contains(text)),
+        (Operator::IsEmpty, Text | TextList | TextMap | ObjectMap(_) | Objects(_)) => Ok(Test::IsEmpty),
         (_, Number | Boolean) => Err("supports only `==` and `!=`".into()),
-        (_, TextList | TextMap) => Err("has several values: use `contains`, `in` or `is empty`".into()),
+        (_, TextList | TextMap | ObjectMap(_)) => {
+            Err("has several values: use `contains`, `in` or `is empty`".into())
+        }
         (_, Object(_) | Objects(_)) => Err("is an object: select one of its fields".into()),
     }
 }

@@ -1,6 +1,6 @@
 //! The fields that a filter can select, and their types.
 
-use self::Type::{Boolean, Number, Object, Objects, Text, TextList, TextMap};
+use self::Type::{Boolean, Number, Object, ObjectMap, Objects, Text, TextList, TextMap};
 use crate::consul::quote;
 
 /// The kind of result that a filter is applied to. Each is the view of the same name.
@@ -30,9 +30,13 @@ pub(super) enum Type {
     Object(Fields),
     /// A list of objects.
     Objects(Fields),
+    /// A map whose values are objects.
+    ObjectMap(Fields),
 }
 
 const WEIGHTS: Fields = &[("Passing", Number), ("Warning", Number)];
+
+const TAGGED_ADDRESS: Fields = &[("Address", Text), ("Port", Number)];
 
 const NODE: Fields = &[
     ("ID", Text),
@@ -52,6 +56,8 @@ const SERVICE: Fields = &[
     ("Port", Number),
     ("Weights", Object(WEIGHTS)),
     ("EnableTagOverride", Boolean),
+    ("Kind", Text),
+    ("TaggedAddresses", ObjectMap(TAGGED_ADDRESS)),
 ];
 
 const CHECK: Fields = &[
@@ -86,6 +92,7 @@ const CATALOG_ENTRY: Fields = &[
     ("ServiceMeta", TextMap),
     ("ServicePort", Number),
     ("ServiceEnableTagOverride", Boolean),
+    ("ServiceTaggedAddresses", ObjectMap(TAGGED_ADDRESS)),
 ];
 
 impl Subject {
@@ -105,6 +112,7 @@ impl Subject {
             |hint: String| format!("the selector {} is not supported: {hint}", quote(&selector.join(".")));
         selector.iter().try_fold(Object(self.fields()), |parent, name| match parent {
             TextMap => Ok(Text),
+            ObjectMap(fields) => Ok(Object(fields)),
             Object(fields) | Objects(fields) => match fields.iter().find(|(field, _)| field == name) {
                 Some(&(_, found)) => Ok(found),
                 None => {

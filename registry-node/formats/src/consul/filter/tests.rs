@@ -83,6 +83,7 @@ fn every_selector_has_a_field_of_its_type_in_the_view() {
             Type::Boolean => value.is_boolean(),
             Type::TextList => value.is_array(),
             Type::TextMap => value.is_object(),
+            Type::ObjectMap(_) => value.is_null() || value.is_object(),
             Type::Object(fields) => fields.iter().all(|&(name, field)| conforms(&value[name], field)),
             Type::Objects(fields) => conforms(&value[0], Type::Object(fields)),
         }

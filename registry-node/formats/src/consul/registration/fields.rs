@@ -7,7 +7,7 @@ use std::{fmt::Display, time::Duration};
 
 use serde_json::{Map, Value};
 
-use crate::consul::{Error, duration};
+use crate::consul::{Error, duration, quote};
 
 /// A JSON object and its place in the body.
 pub struct Fields<'a> {
@@ -37,8 +37,25 @@ impl<'a> Fields<'a> {
 
     /// Fails if one of `names` is set. `why` follows the name.
     pub fn refuse(&self, names: &[&str], why: &str) -> Result<(), Error> {
-        let is_set = |name: &&&str| self.spellings(name).any(|value| !is_zero(value));
-        names.iter().find(is_set).map_or(Ok(()), |name| Err(self.invalid(name, why)))
+        names.iter().find(|name| self.is_set(name)).map_or(Ok(()), |name| Err(self.invalid(name, why)))
+    }
+
+    pub fn is_set(&self, name: &str) -> bool {
+        self.spellings(name).any(|value| !is_zero(value))
+    }
+
+    /// Returns whether the field is an object or a list.
+    pub fn is_container(&self, name: &str) -> bool {
+        self.spellings(name).any(|value| value.is_object() || value.is_array())
+    }
+
+    /// Returns the keys that are set, as the client spelt them.
+    pub fn keys(&self) -> impl Iterator<Item = &'a str> {
+        self.object.iter().filter(|(_, value)| !is_zero(value)).map(|(key, _)| key.as_str())
+    }
+
+    pub fn is_same_key(key: &str, name: &str) -> bool {
+        folded(key).eq(folded(name))
     }
 
     pub fn text(&self, name: &str) -> Result<&'a str, Error> {
@@ -100,6 +117,15 @@ impl<'a> Fields<'a> {
         items.enumerate().filter_map(|(index, item)| self.nested(&format!("{name}[{index}]"), item)).collect()
     }
 
+    /// Returns the objects in a map that are not empty, with their keys.
+    pub fn named_objects(&self, name: &str) -> Result<Vec<(&'a str, Fields<'a>)>, Error> {
+        let entries = self.typed(name, "an object", Value::as_object)?.into_iter().flatten();
+        let entry = |(key, value): (&'a String, &'a Value)| {
+            Some(self.nested(&format!("{name}[{}]", quote(key)), value)?.map(|fields| (key.as_str(), fields)))
+        };
+        entries.filter_map(entry).collect()
+    }
+
     /// Returns whether the object `name` has the object `inner`, even an empty one.
     pub fn has_object(&self, name: &str, inner: &str) -> bool {
         let mut objects = self.spellings(name).filter_map(Value::as_object);
@@ -149,7 +175,7 @@ impl<'a> Fields<'a> {
     }
 
     fn spellings(&self, name: &str) -> impl Iterator<Item = &'a Value> {
-        self.object.iter().filter(move |(key, _)| folded(key).eq(folded(name))).map(|(_, value)| value)
+        self.object.iter().filter(move |(key, _)| Self::is_same_key(key, name)).map(|(_, value)| value)
     }
 }
 

@@ -193,7 +193,7 @@ fn an_external_service_keeps_its_node_and_is_never_probed() {
     for (body, message) in [
         (json!({ "Address": "db.test" }), "Node is missing"),
         (json!({ "Node": "a@b" }), "Node cannot contain @"),
-        (json!({ "Node": "rds", "Address": "db.test" }), "Service is missing"),
+        (json!({ "Node": "rds" }), "Service is missing"),
         (json!({ "Node": "rds", "Service": { "Service": "db" } }), "Address is missing"),
         (json!({ "Node": "rds", "Check": { "Status": "passing" } }), "Check.CheckID is missing"),
     ] {

@@ -5,8 +5,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use registry_catalog::{Protocol, Record};
-use registry_core::registry::Consistency;
+use axum::http::StatusCode;
+use registry_catalog::{InstanceId, Protocol, Record};
+use registry_core::registry::{Consistency, Error};
 use registry_formats::consul::{Instance, quote};
 
 use crate::adapters::consul::{call::Call, reply::Failure};
@@ -88,6 +89,29 @@ pub async fn checks(call: &Call, id: &str, consistency: Consistency) -> Result<M
     let mut records = call.registry.find_check(id, consistency).await?.value;
     records.retain(|record| Instance::of(record).is_consul());
     Ok(Matches { records, node: agent(call)?.to_string() })
+}
+
+/// Fails if `id` is that of a readable instance of another API, which Consul's API lists but cannot change. With `node`,
+/// the instance must be on that node.
+pub async fn refuse_other_api(call: &Call, id: &str, node: Option<&str>) -> Result<(), Failure> {
+    let Ok(id) = InstanceId::new(id) else { return Ok(()) };
+    match call.registry.get(id, Consistency::Linearizable, 0).await {
+        Ok(found) => found.value.as_deref().map_or(Ok(()), |record| refuse_listed(record, node)),
+        Err(Error::PermissionDenied { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Like [`refuse_other_api`], for a record.
+pub fn refuse_listed(record: &Record, node: Option<&str>) -> Result<(), Failure> {
+    let instance = Instance::of(record);
+    if instance.is_consul() || node.is_some_and(|node| !node.eq_ignore_ascii_case(instance.node())) {
+        return Ok(());
+    }
+    let id = quote(instance.id());
+    let why =
+        format!("the instance {id} is registered through another API; change it there, or with registryctl");
+    Err(Failure::new(StatusCode::CONFLICT, why))
 }
 
 pub fn unknown_service(id: &str) -> Failure {

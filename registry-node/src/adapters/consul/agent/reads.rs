@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use registry_catalog::{Health, Record, Status};
+use registry_core::registry::Consistency;
 use registry_formats::consul::{
     Instance,
     filter::Subject,
@@ -20,6 +21,7 @@ use super::find;
 use crate::adapters::consul::{
     Consul,
     call::Call,
+    reads::{deadline, until_shutdown},
     reply::{Failure, json},
 };
 
@@ -35,9 +37,14 @@ struct ServiceHealth<'a> {
 impl<'a> ServiceHealth<'a> {
     fn of(record: &'a Record, datacenter: &'a str) -> Self {
         let instance = Instance::of(record);
-        let (service, checks) = (Service::agent(instance, datacenter), view::checks(instance));
+        let (service, checks) = (Service::agent(instance, datacenter), agent_checks(instance).collect());
         ServiceHealth { aggregated_status: Aggregate::of(record).name(), service, checks }
     }
+}
+
+/// Returns the checks of an instance that its agent would hold.
+fn agent_checks(instance: Instance<'_>) -> impl Iterator<Item = Check<'_>> {
+    Check::node_maintenance(instance).into_iter().chain(view::checks(instance))
 }
 
 /// The status of a service, from best to worst.
@@ -50,8 +57,10 @@ enum Aggregate {
 impl Aggregate {
     fn of(record: &Record) -> Aggregate {
         match record.spec.status {
-            Status::Up => Aggregate::Checked(record.spec.health()),
-            Status::Draining | Status::Maintenance => Aggregate::Maintenance,
+            Status::Up if Instance::of(record).node_maintenance().is_none() => {
+                Aggregate::Checked(record.spec.health())
+            }
+            Status::Up | Status::Draining | Status::Maintenance => Aggregate::Maintenance,
         }
     }
 
@@ -87,21 +96,37 @@ pub async fn services(State(consul): State<Consul>, call: Call) -> Result<Respon
 pub async fn checks(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
     let filter = call.query.filter(Subject::Check)?;
     let encode = move |records: &[Arc<Record>]| {
-        let checks = records.iter().flat_map(|record| view::checks(Instance::of(record)));
+        let checks = records.iter().flat_map(|record| agent_checks(Instance::of(record)));
         let checks = checks.filter(|check| filter.matches(check));
         json(&checks.map(|check| (check.check_id.clone(), check)).collect::<BTreeMap<_, _>>())
     };
     Ok(consul.encode(&call.registry, &find::own(&call).await?, encode).await?)
 }
 
-/// `agent/service/ID`.
+/// `agent/service/ID`. If `hash` is the current one, it waits until an instance of the service changes.
 pub async fn service(
     State(consul): State<Consul>,
     call: Call,
     Path(id): Path<String>,
 ) -> Result<Response, Failure> {
-    let record = find::service(&call, &id).await?;
-    Ok(json(&Service::agent(Instance::of(&record), &consul.settings.datacenter)))
+    let (datacenter, mut record) = (&consul.settings.datacenter, find::service(&call, &id).await?);
+    if let Some(known) = call.query.get("hash").filter(|hash| !hash.is_empty()) {
+        let (name, until) = (Some(record.service().as_str()), deadline(call.query.wait()?));
+        let lookup = call.registry.lookup(name, Consistency::Linearizable).await?.value;
+        let current = lookup.records.iter().find(|other| other.spec.id == record.spec.id);
+        if current.is_some_and(|record| hashed(record, datacenter).content_hash.as_deref() == Some(known)) {
+            until_shutdown(&consul, call.registry.wait_for_change(name, lookup.revision, until, call.peer))
+                .await??;
+        }
+        record = find::service(&call, &id).await?;
+    }
+    let service = hashed(&record, datacenter);
+    let hash = service.content_hash.clone().unwrap_or_default();
+    Ok(([("x-consul-contenthash", hash)], json(&service)).into_response())
+}
+
+fn hashed<'a>(record: &'a Record, datacenter: &'a str) -> Service<'a> {
+    Service::agent(Instance::of(record), datacenter).with_content_hash()
 }
 
 /// `agent/health/service/id/ID`.

@@ -4,9 +4,9 @@
 //! the record, and writes it back on the condition that it is still at the same revision.
 
 use axum::http::StatusCode;
-use registry_catalog::{Protocol, Spec, SpecLimits};
+use registry_catalog::{Protocol, ServiceName, Spec, SpecLimits, Status};
 use registry_core::registry::{Caller, Consistency, Error};
-use registry_formats::consul::{Instance, quote, registration};
+use registry_formats::consul::{Instance, quote, registration, weights};
 
 use crate::adapters::consul::{call::Call, reply::Failure};
 
@@ -34,6 +34,10 @@ pub async fn update(
             call.registry.find_foreign(Protocol::Consul, id, Consistency::Linearizable).await?.value;
         let stored = records.into_iter().find(|record| Instance::of(record).node() == node);
         let Some(spec) = change(stored.as_ref().map(|record| &*record.spec))? else { return Ok(()) };
+        // A repeated registration must not undo `align_weights`.
+        let is_lowered =
+            stored.as_ref().is_some_and(|old| old.spec.weight == 1 && *old.service() == spec.service);
+        let spec = if is_lowered { weights::lowered(&spec) } else { spec };
         let (instance, expected) = (spec.id.clone(), stored.map_or(0, |record| record.mod_rev));
         match call.registry.register(spec, Some(expected), caller(call, "")).await {
             // The read did not find a record that has not changed since, so that record is not Consul's.
@@ -48,6 +52,22 @@ pub async fn update(
     }
     let why = format!("other requests keep changing the service {}; try again", quote(id));
     Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, why))
+}
+
+/// Gives the instances of `service` with Consul's default weight the weight 1, if others have another weight. Each
+/// registration calls this after its write, so of two concurrent ones at least one sees the other.
+pub async fn align_weights(call: &Call, service: &ServiceName) -> Result<(), Failure> {
+    let mut records =
+        call.registry.lookup(Some(service.as_str()), Consistency::Linearizable).await?.value.records;
+    // Writing an instance again would end the barrier of its drain.
+    records.retain(|record| record.service() == service && record.spec.status != Status::Draining);
+    let heavy: Vec<_> = weights::too_heavy(&records).collect();
+    for instance in heavy {
+        let lower =
+            |stored: Option<&Spec>| Ok(stored.filter(|it| it.service == *service).map(weights::lowered));
+        update(call, instance.node(), instance.id(), lower).await?;
+    }
+    Ok(())
 }
 
 /// Removes the service `id` on `node`, if there is one.

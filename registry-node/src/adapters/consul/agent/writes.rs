@@ -6,16 +6,15 @@ use axum::{
 };
 use registry_catalog::{Check, Health, Spec, Status, clip_output};
 use registry_core::registry::{Consistency, Error};
-use registry_formats::consul::{Instance, MAINTENANCE_CHECK_PREFIX, quote, registration};
+use registry_formats::consul::{
+    Instance, MAINTENANCE_CHECK_PREFIX, NODE_MAINTENANCE_CHECK, quote, registration,
+};
 
-use super::{find, store};
+use super::{find, host, store};
 use crate::adapters::{
     consul::{Consul, call::Call, reply::Failure},
     read_body,
 };
-
-/// The notes of the maintenance check if the client gives no reason.
-const REASON_DEFAULT: &str = "no reason was given";
 
 /// `agent/service/register`.
 pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> Result<(), Failure> {
@@ -25,11 +24,16 @@ pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> R
     let replaces = call.query.flag("replace-existing-checks")?.unwrap_or(false);
     consul.permit_checks(&spec)?;
     refuse_taken(&call, &foreign.node, &foreign.client_id, spec.checks()).await?;
-    let change = |stored: Option<&Spec>| match stored.filter(|_| !replaces) {
-        Some(stored) => Ok(Some(registration::keep_checks(&spec, stored, &limits)?)),
-        None => Ok(Some(spec.clone())),
+    let inherited = host::inherited(&call).await?;
+    let change = |stored: Option<&Spec>| {
+        let spec = match stored.filter(|_| !replaces) {
+            Some(stored) => &registration::keep_checks(&spec, stored, &limits)?,
+            None => &spec,
+        };
+        Ok(Some(registration::add_checks(spec, inherited.as_slice(), &limits)?))
     };
-    store::update(&call, &foreign.node, &foreign.client_id, change).await
+    store::update(&call, &foreign.node, &foreign.client_id, change).await?;
+    store::align_weights(&call, &spec.service).await
 }
 
 /// `agent/service/deregister/ID`. An id that no readable instance has succeeds.
@@ -40,17 +44,15 @@ pub async fn deregister(call: Call, Path(id): Path<String>) -> Result<(), Failur
     }
     // The search omits what the caller may not read. The write then reports the missing grant.
     store::remove(&call, &find::agent(&call)?.to_string(), &id).await?;
-    matches.require_none("service", &id)
+    matches.require_none("service", &id)?;
+    find::refuse_other_api(&call, &id, None).await
 }
 
 /// `agent/service/maintenance/ID`.
 pub async fn maintenance(call: Call, Path(id): Path<String>) -> Result<(), Failure> {
-    let enable = call.query.flag("enable")?.filter(|_| call.query.get("enable") != Some(""));
-    let missing = || Failure::bad_request("Missing value for enable; add ?enable=true or ?enable=false");
-    let reason = call.query.get("reason").filter(|reason| !reason.is_empty());
-    let (status, reason) = match enable.ok_or_else(missing)? {
-        true => (Status::Maintenance, reason.unwrap_or(REASON_DEFAULT)),
-        false => (Status::Up, reason.unwrap_or_default()),
+    let (status, reason) = match host::requested(&call)? {
+        Some(reason) => (Status::Maintenance, reason),
+        None => (Status::Up, call.query.get("reason").unwrap_or_default()),
     };
     let record = find::service(&call, &id).await?;
     let caller = store::caller(&call, clip_output(reason));
@@ -64,16 +66,15 @@ pub async fn maintenance(call: Call, Path(id): Path<String>) -> Result<(), Failu
 pub async fn register_check(State(consul): State<Consul>, call: Call, body: Body) -> Result<(), Failure> {
     let (body, limits) = (read_body(&consul.limits, body).await?, consul.limits.spec());
     let agent = find::agent(&call)?;
-    let (service, check) = registration::service_check(&body, agent, &limits)?;
-    let (node, added) = (agent.to_string(), [check]);
-    refuse_taken(&call, &node, &service, &added).await?;
+    let added = registration::service_check(&body, agent, &limits)?;
+    let (node, service) = (agent.to_string(), &added.service_id);
+    refuse_taken(&call, &node, service, std::slice::from_ref(&added.check)).await?;
     let change = |stored: Option<&Spec>| {
-        let stored = stored.ok_or_else(|| find::unknown_service(&service))?;
-        let spec = registration::add_checks(stored, &added, &limits)?;
+        let spec = added.add_to(stored.ok_or_else(|| find::unknown_service(service))?, &limits)?;
         consul.permit_checks(&spec)?;
         Ok(Some(spec))
     };
-    store::update(&call, &node, &service, change).await
+    store::update(&call, &node, service, change).await
 }
 
 /// `agent/check/deregister/ID`. An id that no readable instance has succeeds.
@@ -82,6 +83,9 @@ pub async fn deregister_check(
     call: Call,
     Path(id): Path<String>,
 ) -> Result<(), Failure> {
+    if id == NODE_MAINTENANCE_CHECK {
+        return host::set_maintenance(&consul, &call, None).await;
+    }
     let matches = find::checks(&call, &id, Consistency::Linearizable).await?;
     match (matches.for_owner(), id.strip_prefix(MAINTENANCE_CHECK_PREFIX)) {
         (Some(record), _) => {
@@ -95,7 +99,10 @@ pub async fn deregister_check(
 /// Removes the check that stands for the maintenance of the service `id`.
 async fn end_maintenance(call: &Call, id: &str) -> Result<(), Failure> {
     let matches = find::services(call, id).await?;
-    let Some(record) = matches.for_operator() else { return matches.require_none("service", id) };
+    let Some(record) = matches.for_operator() else {
+        matches.require_none("service", id)?;
+        return find::refuse_other_api(call, id, None).await;
+    };
     match call.registry.set_status(record.spec.id.clone(), Status::Up, None, store::caller(call, "")).await {
         Err(Error::NotFound { .. }) => Ok(()),
         result => Ok(result.map(drop)?),
