@@ -2,7 +2,7 @@
 # Tests the Prometheus, DNS, Consul and Eureka adapters with real clients.
 #
 #   registry-node/tests/clients/run.sh PATH/TO/cluster                       the clients that start quickly
-#   registry-node/tests/clients/run.sh PATH/TO/cluster --all                 also Spring Boot, and the comparison with Consul
+#   registry-node/tests/clients/run.sh PATH/TO/cluster --all                 also Java clients, and the comparison with Consul
 #   registry-node/tests/clients/run.sh PATH/TO/cluster FILE [ARGUMENT...]    one test file, with arguments for pytest
 #
 # Installs missing Debian packages, which needs root, and caches the other clients outside the checkout. Set
@@ -37,7 +37,7 @@ fi
 if selected test_differential.py; then
   PATH=$("$ci/need" --conda consul=1.7.3):$PATH
 fi
-if selected test_spring.py; then
+if selected test_spring.py || selected test_kiwi.py; then
   "$ci/need" javac:default-jdk-headless mvn:maven
 fi
 python=$("$ci/python-env" clients requirements.txt)

@@ -57,7 +57,7 @@ class Both:
         self.agree(f"health/service/{name.upper()}", each(health_entry))
         self.agree(f"catalog/service/{name}", each(catalog_entry))
         self.agree(f"health/checks/{name}", each(check))
-        self.agree("catalog/services", lambda names: {k: sorted(v) for k, v in names.items() if k != "consul"})
+        self.agree("catalog/services", lambda names: {k: sorted(v) for k, v in names.items()})
         for state in ("any", "passing", "warning", "critical"):
             self.agree(f"health/state/{state}", lambda all_: each(check)(c for c in all_ if c["ServiceID"]))
         self.agree("agent/services", by_id(service))
@@ -93,7 +93,13 @@ def by_id(view):
 
 
 def service(value):
-    return pick(value, "ID", "Service", "Tags", "Address", "Port", "Meta", "Weights", "EnableTagOverride")
+    fields = pick(value, "ID", "Service", "Tags", "Address", "Port", "Meta", "Weights", "EnableTagOverride")
+    return fields | {"TaggedAddresses": given_addresses(value.get("TaggedAddresses"))}
+
+
+def given_addresses(tagged: dict[str, object] | None) -> dict[str, object]:
+    """Leaves out the tagged addresses that Consul derives from an IP address."""
+    return {tag: address for tag, address in (tagged or {}).items() if not tag.endswith(("_ipv4", "_ipv6"))}
 
 
 def check(value):
@@ -104,7 +110,7 @@ def check(value):
 
 
 def health_entry(value):
-    node = pick(value["Node"], "Address", "Datacenter")
+    node = pick(value["Node"], "Address", "Datacenter") | given_addresses(value["Node"]["TaggedAddresses"])
     return {"Service": service(value["Service"]), "Node": node, "Checks": each(check)(value["Checks"])}
 
 
@@ -161,6 +167,7 @@ def both(real_consul, cluster):
             "Meta": {"secure": "true", "zone": "z1"},
             "Weights": {"Passing": 5000, "Warning": 0},
             "EnableTagOverride": True,
+            "TaggedAddresses": {"wan": {"Address": "127.0.0.9", "Port": 80}},
             "Check": TTL | {"Notes": "first"},
             "Checks": [PASSING, PASSING | {"CheckID": "own", "Name": "Own check"}],
         },
@@ -197,6 +204,9 @@ def test_checks_and_maintenance_change_alike(both):
         (REGISTER, definition, {own: "warning", "extra": "passing"}),
         (f"agent/check/deregister/{own}", None, {"extra": "passing"}),
         (f"{REGISTER}?replace-existing-checks=true", definition, {own: "critical"}),
+        (f"agent/check/pass/{own}", None, {own: "passing"}),
+        ("agent/maintenance?enable=true&reason=patch", None, {own: "passing"}),
+        ("agent/maintenance?enable=false", None, {own: "passing"}),
         ("agent/service/deregister/w1", None, {}),
     ]:
         both.put(path, body)
@@ -223,13 +233,14 @@ def test_probes_and_missed_reports_end_alike(both):
 
 
 def test_external_services_are_alike(both):
-    node = {"Node": "rds", "Address": "127.0.0.9", "NodeMeta": {"rack": "7"}}
+    node = {"Node": "rds", "Address": "127.0.0.9", "NodeMeta": {"rack": "7"}, "TaggedAddresses": {"wan": "127.0.0.6"}}
     database = {"Service": "db", "ID": "db1", "Port": 5432, "Tags": ["a"]}
     ping = {"CheckID": "ping", "Name": "Ping", "ServiceID": "db1"}
     for path, body, expected in [
         ("register", node | {"Service": database, "Check": ping}, {"ping": "critical"}),
         ("register", node | {"Check": ping | {"Status": "passing", "Output": "1 ms"}}, {"ping": "passing"}),
         ("register", node | {"Service": database | {"Port": 5433}}, {"ping": "passing"}),
+        ("register", node | {"Address": "127.0.0.10"}, {"ping": "passing"}),
         ("deregister", {"Node": "rds", "CheckID": "ping"}, {}),
     ]:
         both.put(f"catalog/{path}", body)
@@ -250,6 +261,7 @@ def test_dns_answers_are_alike(both):
     }
     for service_id, definition in instances.items():
         both.put(REGISTER, {"Name": "named", "ID": service_id} | definition)
+    both.put(REGISTER, {"Name": "alias", "Address": "a.named.service.consul"})
     both.agree_on_service("named")
     for name, kind, code, count in [
         ("named.service.consul", "A", "NOERROR", 3),
@@ -258,6 +270,10 @@ def test_dns_answers_are_alike(both):
         ("named.service.consul", "SRV", "NOERROR", 4),
         ("_named._tcp.service.consul", "SRV", "NOERROR", 4),
         ("_named._a.service.consul", "SRV", "NOERROR", 1),
+        ("_named._tcp.consul", "SRV", "NOERROR", 4),
+        ("_named._a.dc1.consul", "SRV", "NOERROR", 1),
+        ("alias.service.consul", "A", "NOERROR", 2),
+        ("consul.service.consul", "A", "NOERROR", 1),
         ("a.named.service.consul", "A", "NOERROR", 1),
         ("a.named.service.consul", "AAAA", "NOERROR", 0),
         ("7f00000b.addr.dc1.consul", "A", "NOERROR", 1),
@@ -269,7 +285,7 @@ def test_dns_answers_are_alike(both):
     both.put("agent/service/maintenance/n1?enable=true&reason=disk")
     both.agree_on_service("named")
     assert both.resolve("a.named.service.consul", "A") == ("NXDOMAIN", [])
-    for service_id in instances:
+    for service_id in [*instances, "alias"]:
         both.put(f"agent/service/deregister/{service_id}")
 
 
@@ -299,6 +315,10 @@ def test_the_index_moves_for_the_same_changes(both):
         ("PUT", REGISTER, "{", 400),
         ("PUT", REGISTER, {"Port": 80}, 400),
         ("PUT", REGISTER, {"Name": "x", "Port": "80"}, 400),
+        ("PUT", REGISTER, {"Name": "x", "prot": 80}, 400),
+        ("PUT", REGISTER, {"Name": "x", "healthcheck": TTL}, 400),
+        ("PUT", REGISTER, {"service": {"name": "x"}}, 400),
+        ("PUT", "agent/maintenance", None, 400),
         ("PUT", REGISTER, {"Name": "x", "Address": "0.0.0.0"}, 400),
         ("PUT", REGISTER, {"Name": "x", "Meta": {"a.b": "c"}}, 400),
         ("PUT", REGISTER, {"Name": "x", "Weights": {"Warning": 1}}, 400),
@@ -322,6 +342,10 @@ def test_the_index_moves_for_the_same_changes(both):
         ("GET", "health/service/x?stale&consistent", None, 400),
         ("GET", "health/service/x?dc=far", None, 500),
         ("GET", "kv/x", None, 404),
+        ("GET", "event/list", None, 200),
+        ("GET", "health/connect/x", None, 200),
+        ("GET", "catalog/connect/x", None, 200),
+        ("GET", "agent/members", None, 200),
     ],
 )
 def test_bad_and_unknown_requests_get_the_same_status(both, method, path, body, status):
@@ -333,6 +357,8 @@ def test_known_differences(both):
     assert both.statuses("PUT", "agent/check/pass/x") == [500, 404]
     assert both.statuses("PUT", "catalog/register", {"Node": "empty", "Address": "127.0.0.9"}) == [200, 400]
     assert both.statuses("PUT", "kv/y", "1") == [200, 501]
+    assert both.statuses("PUT", "agent/maintenance?enable=true") == [200, 404]
+    both.put("agent/maintenance?enable=false")
     assert both.statuses("PUT", REGISTER, {"Name": "odd", "Port": 1, "Unknown": 1}) == [400, 200]
 
     both.put(REGISTER, {"Name": "odd", "Port": 1, "Weights": {"Passing": 3, "Warning": 1}, "Check": TTL})
