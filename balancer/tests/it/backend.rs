@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -13,6 +13,7 @@ use axum::extract::{Query, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde_json::json;
+pub use testkit::ports::unique_address;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -111,16 +112,6 @@ impl Drop for Backend {
     fn drop(&mut self) {
         self.kill();
     }
-}
-
-/// Returns a unique loopback IP address with port 0. Outgoing connections use ports of 127.0.0.1, so they cannot take
-/// the port of a listener on this address while it is down.
-pub fn unique_address() -> SocketAddr {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    // Each process gets 1024 addresses, in the half of 127.0.0.0/8 that the registry's tests do not use.
-    let number = (std::process::id() << 10).wrapping_add(GIVEN.fetch_add(1, Ordering::SeqCst));
-    let [_, high, middle, low] = number.to_be_bytes();
-    SocketAddr::from(([127, 128 | high, middle, low], 0))
 }
 
 /// Returns the handlers of a [`Backend`], for another server.

@@ -1,19 +1,19 @@
 //! Runs the balancer as a child process.
 
-use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write};
+use std::io::{BufRead, BufReader, PipeWriter};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use tokio::net::TcpSocket;
+pub use testkit::ports::free_address;
+use testkit::wait::{self, Outcome};
 
-use crate::backend::{Backend, unique_address};
+use crate::backend::Backend;
 use crate::client;
 use crate::registry::Registry;
 
@@ -75,14 +75,10 @@ impl Balancer {
             .expect("the balancer starts");
         let (log, output) =
             (collected(child.stderr.take().unwrap()), collected(child.stdout.take().unwrap()));
-        let mut addresses = None;
-        eventually("the balancer logs its addresses", async || {
-            addresses =
-                log.lock().unwrap().iter().find_map(|l| Some((fields(l, "http=")?, fields(l, "admin=")?)));
-            addresses.is_some()
+        let (listeners, admin) = eventually("the balancer logs its addresses", async || {
+            log.lock().unwrap().iter().find_map(|l| Some((fields(l, "http=")?, fields(l, "admin=")?)))
         })
         .await;
-        let (listeners, admin) = addresses.unwrap();
         Balancer { http: listeners[0], listeners, admin: admin[0], child, log, output, _dir: dir }
     }
 
@@ -141,9 +137,7 @@ impl Balancer {
 
     /// Returns the value of one metric series.
     pub async fn metric(&self, series: &str) -> f64 {
-        let metrics = self.metrics().await;
-        let value = metrics.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        value.expect("the series should exist").parse().expect("a number")
+        testkit::http::metric(&self.metrics().await, series).expect("the series should exist")
     }
 
     /// Returns the age of the catalog according to the metrics.
@@ -184,13 +178,7 @@ impl Balancer {
 
     /// Waits for the process to exit.
     pub async fn exited(&mut self) -> ExitStatus {
-        let mut status = None;
-        eventually("the balancer exits", async || {
-            status = self.child.try_wait().unwrap();
-            status.is_some()
-        })
-        .await;
-        status.unwrap()
+        eventually("the balancer exits", async || self.child.try_wait().unwrap()).await
     }
 
     /// Returns the lines written to stdout so far.
@@ -223,22 +211,6 @@ fn collected(source: impl std::io::Read + Send + 'static) -> Arc<Mutex<Vec<Strin
         BufReader::new(source).lines().map_while(Result::ok).for_each(|l| lines.lock().unwrap().push(l));
     });
     all
-}
-
-/// Returns a full pipe, so that writes block until it is read.
-pub fn full_pipe() -> (PipeReader, PipeWriter) {
-    let (reader, mut writer) = std::io::pipe().unwrap();
-    let size = fcntl(&writer, FcntlArg::F_GETPIPE_SZ).unwrap();
-    writer.write_all(&vec![b'\n'; size as usize]).unwrap();
-    (reader, writer)
-}
-
-/// Returns a unique loopback address with a free port.
-pub fn free_address() -> SocketAddr {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind(unique_address()).expect("a free port");
-    socket.local_addr().unwrap()
 }
 
 /// Returns a command that runs the balancer in `dir`, without inherited `BALANCER_*` and `REGISTRY_*` variables.
@@ -285,12 +257,8 @@ pub async fn system_with(n: usize, settings: &str) -> (Registry, Vec<Backend>, B
 }
 
 /// Polls until the condition holds. Panics with the description `what` after [`DEADLINE`].
-pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "condition not met within {DEADLINE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+pub async fn eventually<O: Outcome>(what: &str, check: impl AsyncFnMut() -> O) -> O::Value {
+    wait::eventually(what, DEADLINE, check).await
 }
 
 /// Parses the addresses from the comma-separated URLs in the field `name` of a log line.

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -66,9 +65,7 @@ impl Client {
     pub async fn over(
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> anyhow::Result<Client> {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(async move { drop(connection.with_upgrades().await) });
-        Ok(Client { sender })
+        Ok(Client { sender: testkit::http::http1_over(stream).await? })
     }
 
     pub async fn send(&mut self, request: Request<Full<Bytes>>) -> anyhow::Result<TestResponse> {
@@ -91,14 +88,9 @@ impl Client {
 }
 
 pub fn request(method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> Request<Full<Bytes>> {
-    let mut builder = Request::builder().method(method).uri(path);
-    if !headers.iter().any(|(n, _)| *n == "host") {
-        builder = builder.header("host", "shop.example");
-    }
-    for (name, value) in headers {
-        builder = builder.header(*name, *value);
-    }
-    builder.body(Full::from(body.to_owned())).expect("a request")
+    let host =
+        Vec::from_iter(headers.iter().all(|(name, _)| *name != "host").then_some(("host", "shop.example")));
+    testkit::http::request(method.as_str(), path, &[&host, headers].concat(), body)
 }
 
 /// Sends `request` on a new connection.

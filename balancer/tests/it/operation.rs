@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use tokio::net::TcpStream;
 
 use crate::backend::Backend;
-use crate::balancer::{Balancer, command, eventually, full_pipe, system};
+use crate::balancer::{Balancer, command, eventually, system};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
@@ -190,7 +190,7 @@ async fn blocked_stderr_does_not_block_the_balancer() {
     let registry = Registry::start().await;
     let (stays, comes) = (Backend::start("b0"), Backend::start("b1"));
     registry.register("b0", &stays.url());
-    let (_unread, stderr) = full_pipe();
+    let (_unread, stderr) = testkit::full_pipe();
     let mut lb = Balancer::logging_to(stderr, &registry).await;
     for _ in 0..10 {
         registry.register("b1", &comes.url());

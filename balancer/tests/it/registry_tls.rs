@@ -1,21 +1,23 @@
 //! TLS, a client certificate and a token towards the registry.
 
+use testkit::pki::{Pki, server};
+
 use crate::backend::Backend;
 use crate::balancer::{Balancer, command, eventually};
 use crate::client;
 use crate::registry::Registry;
-use crate::tls_backend::{Ca, replace, server};
+use crate::tls_backend::replace;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancer_uses_a_secured_registry_and_follows_rotated_files() {
-    let (ca, other_ca, backend) = (Ca::new(), Ca::new(), Backend::start("a"));
-    let registry = Registry::with_tls(server(ca.issue("node", &["127.0.0.1"]), Some(&ca), &[])).await;
+    let (pki, other_pki, backend) = (Pki::new(), Pki::new(), Backend::start("a"));
+    let registry = Registry::with_tls(server(pki.issue_for("node", &["127.0.0.1"]), Some(&pki), &[])).await;
     registry.require_token("first-token");
     registry.register("a", &backend.url());
-    let (dir, identity) = (tempfile::tempdir().unwrap(), ca.issue("lb", &[]));
+    let (dir, identity) = (tempfile::tempdir().unwrap(), pki.issue_for("lb", &[]));
     let (token_file, ca_file) = (dir.path().join("token"), dir.path().join("ca.pem"));
     replace(&token_file, "wrong-token\n");
-    std::fs::copy(other_ca.file(), &ca_file).unwrap();
+    std::fs::copy(other_pki.ca(), &ca_file).unwrap();
     let mut command = command(dir.path());
     command.env("REGISTRY_CERT_FILE", &identity.cert).arg("--key-file").arg(&identity.key);
     let config = format!(
@@ -28,7 +30,7 @@ async fn balancer_uses_a_secured_registry_and_follows_rotated_files() {
             .await;
     };
     not_ready("not signed by a trusted CA").await;
-    replace(&ca_file, std::fs::read(ca.file()).unwrap());
+    replace(&ca_file, std::fs::read(pki.ca()).unwrap());
     not_ready("unknown token").await;
     replace(&token_file, "first-token\r\n");
     lb.wait_for_rotation(&["a"]).await;

@@ -1,15 +1,14 @@
-//! Certificates for tests, and a backend that speaks HTTP/1, HTTP/2 and gRPC health checks over TLS.
+//! A backend that speaks HTTP/1, HTTP/2 and gRPC health checks over TLS.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::extract::Request;
 use axum::routing::get;
 use axum::{Json, Router};
-use flux_tls::issue::{self, Authority, Overwrite};
-use flux_tls::{CertificateInfo, KeyFiles, Server, ServerSettings};
+use flux_tls::{CertificateInfo, Server};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -19,48 +18,6 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::backend::{self, BackendState};
-
-/// A CA in a temporary directory.
-pub struct Ca {
-    authority: Authority,
-    dir: tempfile::TempDir,
-}
-
-impl Ca {
-    pub fn new() -> Ca {
-        let dir = tempfile::tempdir().unwrap();
-        Ca { authority: Authority::create(dir.path(), issue::CA_LIFETIME).unwrap(), dir }
-    }
-
-    pub fn dir(&self) -> &Path {
-        self.dir.path()
-    }
-
-    /// Returns the path of the CA's certificate.
-    pub fn file(&self) -> PathBuf {
-        self.dir().join("ca.pem")
-    }
-
-    /// Issues a certificate for `hosts`, or for a client if there are none.
-    pub fn issue(&self, name: &str, hosts: &[&str]) -> KeyFiles {
-        let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
-        self.issue_for(&issue::Request { hosts, ..issue::Request::new(name) })
-    }
-
-    pub fn issue_for(&self, request: &issue::Request) -> KeyFiles {
-        self.authority.issue(request).unwrap().write(self.dir(), Overwrite::Replace).unwrap()
-    }
-
-    /// Returns a server for 127.0.0.1 that offers both HTTP versions, and requires a certificate from `client_ca` if set.
-    pub fn server(&self, name: &str, client_ca: Option<&Ca>) -> Server {
-        server(self.issue(name, &["127.0.0.1"]), client_ca, &[flux_tls::H2, flux_tls::HTTP1])
-    }
-}
-
-pub fn server(identity: KeyFiles, client_ca: Option<&Ca>, alpn: &[&'static [u8]]) -> Server {
-    Server::load(ServerSettings { identity, client_ca: client_ca.map(Ca::file), alpn: alpn.to_vec() })
-        .unwrap()
-}
 
 /// Replaces the file at `path` atomically.
 pub fn replace(path: &Path, contents: impl AsRef<[u8]>) {

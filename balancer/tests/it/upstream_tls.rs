@@ -9,6 +9,7 @@ use flux_tls::{Identity, KeyFiles, issue};
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
+use testkit::pki::{Pki, server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -20,7 +21,7 @@ use crate::balancer::{Balancer, command, eventually};
 use crate::client::{self, Client};
 use crate::http2;
 use crate::registry::Registry;
-use crate::tls_backend::{Ca, TlsBackend, replace, server};
+use crate::tls_backend::{TlsBackend, replace};
 
 /// Starts a balancer with one worker, so that it has one connection pool.
 async fn start(registry: &Registry, settings: &str) -> Balancer {
@@ -86,10 +87,10 @@ async fn raw_server(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_protocol_works_over_mutual_tls() {
-    let (ca, registry) = (Ca::new(), Registry::start().await);
+    let (pki, registry) = (Pki::new(), Registry::start().await);
     let (backend, shadow) = (
-        TlsBackend::start(ca.server("main", Some(&ca))).await,
-        TlsBackend::start(ca.server("shadow", Some(&ca))).await,
+        TlsBackend::start(pki.server("main", Some(&pki))).await,
+        TlsBackend::start(pki.server("shadow", Some(&pki))).await,
     );
     for (id, metadata) in [
         ("grpc", json!({"protocol": "grpc"})),
@@ -108,8 +109,8 @@ routes:
   - {{ match: {{ path: /copied }}, service: web, mirror: {{ service: shadow }} }}
   - {{ service: web }}
 ",
-        ca.file(),
-        identity_keys(&ca.issue("lb", &[]))
+        pki.ca(),
+        identity_keys(&pki.issue_for("lb", &[]))
     );
     let lb = start(&registry, &settings).await;
     for id in ["grpc", "h2", "shadow", "tcp", "web"] {
@@ -166,13 +167,13 @@ routes:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_verification_is_the_endpoints_reason_and_no_request_is_sent() {
-    let (ca, foreign_ca, registry) = (Ca::new(), Ca::new(), Registry::start().await);
-    let foreign = TlsBackend::start(foreign_ca.server("foreign", None)).await;
-    let misnamed = TlsBackend::start(server(ca.issue("misnamed", &["other.test"]), None, &[])).await;
-    let mutual = TlsBackend::start(ca.server("mutual", Some(&ca))).await;
-    let without_alpn = TlsBackend::start(server(ca.issue("old", &["127.0.0.1"]), None, &[])).await;
+    let (pki, foreign_pki, registry) = (Pki::new(), Pki::new(), Registry::start().await);
+    let foreign = TlsBackend::start(foreign_pki.server("foreign", None)).await;
+    let misnamed = TlsBackend::start(server(pki.issue_for("misnamed", &["other.test"]), None, &[])).await;
+    let mutual = TlsBackend::start(pki.server("mutual", Some(&pki))).await;
+    let without_alpn = TlsBackend::start(server(pki.issue_for("old", &["127.0.0.1"]), None, &[])).await;
     let plain = Backend::start("plain");
-    let expired = ca.issue_for(&issue::Request {
+    let expired = pki.issue(&issue::Request {
         hosts: vec!["127.0.0.1".into()],
         lifetime: Duration::from_secs(60),
         issued_at: SystemTime::now() - Duration::from_secs(600),
@@ -204,7 +205,7 @@ async fn failed_verification_is_the_endpoints_reason_and_no_request_is_sent() {
             "together with health-check-port",
         ),
     ];
-    let mut settings = format!("upstreamTls: {{ caFile: {:?} }}\nroutes:\n", ca.file());
+    let mut settings = format!("upstreamTls: {{ caFile: {:?} }}\nroutes:\n", pki.ca());
     for (id, url, metadata, _) in &cases {
         registry.register_as(id, url, &json!({"service": id, "metadata": metadata}));
         settings += &format!("  - {{ match: {{ path: /{id} }}, service: {id} }}\n");
@@ -224,9 +225,9 @@ async fn failed_verification_is_the_endpoints_reason_and_no_request_is_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn services_at_one_address_keep_their_own_settings() {
-    let (ca, other_ca, registry) = (Ca::new(), Ca::new(), Registry::start().await);
+    let (pki, other_pki, registry) = (Pki::new(), Pki::new(), Registry::start().await);
     let names = ["a.internal", "b.example", "c.internal"];
-    let backend = TlsBackend::start(server(ca.issue("shared", &names), Some(&ca), &[])).await;
+    let backend = TlsBackend::start(server(pki.issue_for("shared", &names), Some(&pki), &[])).await;
     let health = Backend::at("health", "127.0.0.1:0".parse().unwrap());
     let plain_check =
         json!({"health-check-port": health.address.port().to_string(), "health-check-scheme": "http"});
@@ -239,10 +240,10 @@ async fn services_at_one_address_keep_their_own_settings() {
     services: {{ b: {{ {}, serverName: b.example }}, c: {{ caFile: {:?} }} }} }}
 routes: [{{ match: {{ path: /a }}, service: a }}, {{ match: {{ path: /b }}, service: b }}, {{ service: c }}]
 ",
-        ca.file(),
-        identity_keys(&ca.issue("default", &[])),
-        identity_keys(&ca.issue("for-b", &[])),
-        other_ca.file()
+        pki.ca(),
+        identity_keys(&pki.issue_for("default", &[])),
+        identity_keys(&pki.issue_for("for-b", &[])),
+        other_pki.ca()
     );
     let lb = start(&registry, &settings).await;
     lb.wait_for_rotation(&["a", "b"]).await;
@@ -259,20 +260,20 @@ routes: [{{ match: {{ path: /a }}, service: a }}, {{ match: {{ path: /b }}, serv
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_files_replace_pooled_connections_without_a_restart() {
-    let (ca, other_ca, registry) = (Ca::new(), Ca::new(), Registry::start().await);
-    let backend = TlsBackend::start(ca.server("backend", Some(&ca))).await;
+    let (pki, other_pki, registry) = (Pki::new(), Pki::new(), Registry::start().await);
+    let backend = TlsBackend::start(pki.server("backend", Some(&pki))).await;
     registry.register("a", &backend.url());
-    let (trusted, identity) = (ca.dir().join("trusted.pem"), ca.dir().join("identity.pem"));
+    let (trusted, identity) = (pki.dir().join("trusted.pem"), pki.dir().join("identity.pem"));
     let install = |name: &str, days: u64| {
         let lifetime = Duration::from_secs(days * 86_400);
-        let files = ca.issue_for(&issue::Request { lifetime, ..issue::Request::new(name) });
+        let files = pki.issue(&issue::Request { lifetime, ..issue::Request::new(name) });
         replace(
             &identity,
             [std::fs::read(&files.cert).unwrap(), std::fs::read(&files.key).unwrap()].concat(),
         );
         Identity::load(&files).unwrap().info.not_after.duration_since(UNIX_EPOCH).unwrap().as_secs()
     };
-    std::fs::copy(ca.file(), &trusted).unwrap();
+    std::fs::copy(pki.ca(), &trusted).unwrap();
     let first_expiry = install("first", 1);
     let settings =
         format!("upstreamTls: {{ caFile: {trusted:?}, certFile: {identity:?}, keyFile: {identity:?} }}");
@@ -301,7 +302,7 @@ async fn changed_files_replace_pooled_connections_without_a_restart() {
     .await;
     assert_eq!(connection(&lb, "/tls").await["client"], "CN=second");
 
-    replace(&trusted, std::fs::read(other_ca.file()).unwrap());
+    replace(&trusted, std::fs::read(other_pki.ca()).unwrap());
     eventually("the old CA is no longer trusted", async || {
         client::get(lb.http, "/tls").await.unwrap().status == 502
     })
@@ -311,25 +312,25 @@ async fn changed_files_replace_pooled_connections_without_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_system_bundle_is_the_default_and_may_be_missing() {
-    let (ca, registry, plain) = (Ca::new(), Registry::start().await, Backend::start("plain"));
-    let backend = TlsBackend::start(ca.server("backend", None)).await;
+    let (pki, registry, plain) = (Pki::new(), Registry::start().await, Backend::start("plain"));
+    let backend = TlsBackend::start(pki.server("backend", None)).await;
     registry.register("plain", &plain.url());
     registry.register("secure", &backend.url());
-    let (dir, bundle) = (tempfile::tempdir().unwrap(), ca.dir().join("system.pem"));
+    let (dir, bundle) = (tempfile::tempdir().unwrap(), pki.dir().join("system.pem"));
     let mut command = command(dir.path());
     command.env("SSL_CERT_FILE", &bundle);
     let lb = Balancer::spawn_as(command, dir, &[], &config(&registry, "")).await;
     lb.wait_for_rotation(&["plain"]).await;
     wait_for_reason(&lb, "secure", "unusable", "upstreamTls.caFile").await;
-    replace(&bundle, std::fs::read(ca.file()).unwrap());
+    replace(&bundle, std::fs::read(pki.ca()).unwrap());
     lb.wait_for_rotation(&["plain", "secure"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_response_is_found_as_without_tls() {
-    let (ca, registry) = (Ca::new(), Registry::start().await);
-    let (identity, mut servers) = (ca.issue("raw", &["127.0.0.1"]), Vec::new());
-    let mut settings = format!("upstreamTls: {{ caFile: {:?} }}\nroutes:\n", ca.file());
+    let (pki, registry) = (Pki::new(), Registry::start().await);
+    let (identity, mut servers) = (pki.issue_for("raw", &["127.0.0.1"]), Vec::new());
+    let mut settings = format!("upstreamTls: {{ caFile: {:?} }}\nroutes:\n", pki.ca());
     for (id, response, closes) in [
         ("closed", "HTTP/1.1 200 OK\r\n\r\nwhole", true),
         (

@@ -2,22 +2,21 @@
 
 use std::{
     collections::BTreeMap,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use cluster::{Cluster, Kind, Options, Ports, ProcessSpec};
-use http_body_util::{BodyExt as _, Full};
-use hyper::{Method, Request, body::Bytes};
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use hyper::{Method, body::Bytes};
 use serde_json::{Value, json};
+use testkit::http::{self, Client};
+pub use testkit::{
+    ports::own_address,
+    wait::{TIMEOUT, eventually},
+};
 
 /// The binary under test.
 pub const EXE: &str = env!("CARGO_BIN_EXE_cluster");
-
-/// The default timeout. It is generous, to allow for a busy machine.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `test` in a runtime.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
@@ -54,30 +53,12 @@ pub fn only_nodes(name: &str) -> Options {
     Options { balancers: 0, backends: 0, ..options(name) }
 }
 
-/// Returns one of eight million loopback addresses at random. A restarted process finds its ports free there: other
-/// clusters use other addresses, and outgoing connections use source ports on 127.0.0.1.
-pub fn own_address() -> Ipv4Addr {
-    Ipv4Addr::new(127, fastrand::u8(128..255), fastrand::u8(..), fastrand::u8(..))
-}
-
 /// Launches a cluster, runs `test` and kills all processes. The `lifecycle` tests cover graceful shutdown.
 pub fn with_cluster(options: Options, test: impl AsyncFnOnce(&Cluster)) {
     run(async {
         let cluster = Cluster::launch(options).await.unwrap_or_else(|error| panic!("{error}"));
         test(&cluster).await;
     });
-}
-
-/// Polls until `condition` returns a value. Panics with `what` after `within`.
-pub async fn eventually<T>(what: &str, within: Duration, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + within;
-    loop {
-        if let Some(value) = condition().await {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out after {within:?} waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// Returns the REST URLs of the nodes, by name.
@@ -120,22 +101,11 @@ pub async fn follower(cluster: &Cluster) -> String {
 
 /// Sends one request. Fails if the response is not complete within 10 s.
 pub async fn request(method: Method, url: &str, body: Option<Value>) -> Result<(u16, Bytes), String> {
-    let exchange = async {
-        let client: Client<_, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
-        let mut request = Request::builder().method(method).uri(url);
-        if body.is_some() {
-            request = request.header("content-type", "application/json");
-        }
-        let body = Full::from(body.map_or(Bytes::new(), |body| body.to_string().into()));
-        let answer = client
-            .request(request.body(body).expect("a valid request"))
-            .await
-            .map_err(|e| format!("{e:?}"))?;
-        let status = answer.status().as_u16();
-        let body = answer.into_body().collect().await.map_err(|e| format!("{e:?}"))?;
-        Ok((status, body.to_bytes()))
-    };
-    tokio::time::timeout(Duration::from_secs(10), exchange).await.unwrap_or_else(|_| Err("timeout".into()))
+    let json = Vec::from_iter(body.is_some().then_some(("content-type", "application/json")));
+    let request =
+        http::request(method.as_str(), url, &json, body.map_or(String::new(), |body| body.to_string()));
+    let reply = Client::new(false).try_send(request, Duration::from_secs(10)).await;
+    reply.map(|reply| (reply.status, reply.body)).map_err(|error| format!("{error:#}"))
 }
 
 /// Sends a GET request. Fails unless the response is a 200 with a JSON body.

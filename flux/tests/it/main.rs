@@ -4,7 +4,6 @@
 mod cli;
 mod credentials;
 mod fake;
-mod middlebox;
 mod misreads;
 mod pipeline;
 mod registration;
@@ -13,6 +12,9 @@ mod watch;
 
 use std::future::Future;
 use std::time::Duration;
+
+use testkit::middlebox;
+use testkit::wait::eventually;
 
 /// Much longer than any expected wait, so that only a failing test reaches it.
 const DEADLINE: Duration = Duration::from_secs(20);

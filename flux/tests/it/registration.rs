@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::fake::{Catalog, Node};
 use crate::middlebox::{Middlebox, Mode};
-use crate::within_deadline;
+use crate::{DEADLINE, eventually, within_deadline};
 
 fn instance() -> Instance {
     Instance::new("pay", "h", 80).ttl(Duration::from_secs(3))
@@ -179,12 +179,7 @@ async fn unanswered(catalog: &Catalog, node: &Node) -> Registration {
     let registration = client.register(instance()).await.expect("registered");
     node.set(|settings| settings.drop_register_responses = true);
     catalog.expire("pay-h-80");
-    within_deadline("an attempt that is not answered", async {
-        while catalog.ids().is_empty() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually("an attempt is applied", DEADLINE, async || !catalog.ids().is_empty()).await;
     registration
 }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::fake::{Catalog, Node};
 use crate::middlebox::{Middlebox, Mode};
-use crate::within_deadline;
+use crate::{DEADLINE, eventually, within_deadline};
 
 fn member(node: &Node) -> wire::Member {
     wire::Member { id: node.settings().id, grpc: node.url(), rest: node.url(), ..Default::default() }
@@ -54,12 +54,7 @@ async fn member_list_is_refreshed_periodically() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(60)).await;
     tokio::time::resume();
-    within_deadline("a member list refresh", async {
-        while old.settings().answered == answered {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    eventually("the member list is refreshed", DEADLINE, async || old.settings().answered != answered).await;
     old.set(|settings| settings.unavailable = true);
     within_deadline("a response", client.list(None)).await.expect("listed");
 }

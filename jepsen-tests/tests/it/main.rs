@@ -8,7 +8,7 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use expect_test::{Expect, expect};
 use nix::sys::signal::{Signal, kill};
@@ -54,12 +54,11 @@ impl Running {
     /// Starts `command` and waits until `shows`, which receives its pid, reports that the nodes are running.
     fn begin(command: &mut Command, shows: impl Fn(u32) -> bool) -> Self {
         let mut run = Self(command.stdout(Stdio::piped()).spawn().expect("the binary runs"));
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        while !shows(run.pid()) {
-            assert!(Instant::now() < deadline, "no run began");
-            assert_eq!(run.0.try_wait().expect("a child"), None, "the run ended by itself");
-            std::thread::yield_now();
-        }
+        testkit::wait::eventually_blocking("a run begins", TEST_TIMEOUT, || {
+            let has_begun = shows(run.pid());
+            assert!(has_begun || run.0.try_wait().expect("a child").is_none(), "the run ended by itself");
+            has_begun
+        });
         run
     }
 

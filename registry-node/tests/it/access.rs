@@ -5,21 +5,16 @@ mod credentials;
 mod matrix;
 mod scopes;
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{Request, Response, body::Incoming};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper::{Response, body::Incoming};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use testkit::http::{self, Client};
+use tokio::time::timeout;
 
 use super::{
-    node::{Cluster, TEST_TIMEOUT},
+    node::{Cluster, TEST_TIMEOUT, until as eventually},
     wire::Reply,
 };
 
@@ -71,18 +66,13 @@ impl Secured {
 /// A client of one node that keeps its connections. An empty token sends no `Authorization` header.
 struct Http {
     base: String,
-    rest: Client<HttpConnector, Full<Bytes>>,
-    grpc: Client<HttpConnector, Full<Bytes>>,
+    rest: Client,
+    grpc: Client,
 }
 
 impl Http {
     fn new(base: &str) -> Http {
-        let [rest, grpc] = [false, true].map(|http2| {
-            let mut connector = HttpConnector::new();
-            connector.set_nodelay(true);
-            Client::builder(TokioExecutor::new()).http2_only(http2).build(connector)
-        });
-        Http { base: base.to_owned(), rest, grpc }
+        Http { base: base.to_owned(), rest: Client::new(false), grpc: Client::new(true) }
     }
 
     /// Sends `request`, such as `GET /v1/status`, and reads the whole response.
@@ -98,8 +88,9 @@ impl Http {
         headers: &[(&str, &str)],
         body: &str,
     ) -> Response<Incoming> {
-        let request = self.request(token, request, headers, body.as_bytes().to_vec());
-        timeout(TEST_TIMEOUT, self.rest.request(request)).await.expect("timed out").expect("a response")
+        let (method, path) = request.split_once(' ').expect("a method and a path");
+        let request = http::request(method, &format!("{}{path}", self.base), headers, body);
+        self.rest.open(with_token(request, token)).await
     }
 
     /// Starts a gRPC call with one message.
@@ -110,26 +101,8 @@ impl Http {
         headers: &[(&str, &str)],
         message: &[u8],
     ) -> Response<Incoming> {
-        let headers = [headers, &[("content-type", "application/grpc"), ("te", "trailers")]].concat();
-        let frame = [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
-        let request = self.request(token, &format!("POST /{method}"), &headers, frame);
-        timeout(TEST_TIMEOUT, self.grpc.request(request)).await.expect("timed out").expect("a response")
-    }
-
-    fn request(
-        &self,
-        token: &str,
-        request: &str,
-        headers: &[(&str, &str)],
-        body: Vec<u8>,
-    ) -> Request<Full<Bytes>> {
-        let (method, path) = request.split_once(' ').expect("a method and a path");
-        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.base));
-        if !token.is_empty() {
-            request = request.header("authorization", format!("Bearer {token}"));
-        }
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        request.body(Full::new(body.into())).expect("valid")
+        let request = http::grpc_request(&format!("{}/{method}", self.base), headers, message);
+        self.grpc.open(with_token(request, token)).await
     }
 
     async fn register(&self, token: &str, id: &str, service: &str) -> Reply {
@@ -139,21 +112,24 @@ impl Http {
 
     /// Returns the value of a series, or 0 if it does not exist.
     async fn metric(&self, series: &str) -> u64 {
-        let text = text(&self.call(ROOT, "GET /metrics", "").await);
-        text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).unwrap_or(0)
+        http::metric(&self.call(ROOT, "GET /metrics", "").await.text(), series.trim_end()).unwrap_or(0)
     }
+}
+
+fn with_token(mut request: http::Request, token: &str) -> http::Request {
+    if !token.is_empty() {
+        request.headers_mut().append("authorization", format!("Bearer {token}").parse().expect("valid"));
+    }
+    request
 }
 
 /// Reads a response to its end. Trailers are added to its headers.
 async fn read(response: Response<Incoming>) -> Reply {
-    let (mut head, body) = response.into_parts();
-    let body = timeout(TEST_TIMEOUT, body.collect()).await.expect("the response should end").expect("a body");
-    head.headers.extend(body.trailers().cloned().unwrap_or_default());
-    Reply { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() }
+    timeout(TEST_TIMEOUT, Reply::read(response)).await.expect("the response should end").expect("a body")
 }
 
 fn text(reply: &Reply) -> String {
-    String::from_utf8_lossy(&reply.body).into_owned()
+    reply.text()
 }
 
 #[track_caller]
@@ -161,13 +137,4 @@ fn assert_denied(reply: &Reply, naming: &str) {
     let problem = reply.json();
     assert_eq!((reply.status, &problem["code"]), (403, &json!("PERMISSION_DENIED")), "{reply:?}");
     assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains(naming)), "{reply:?}");
-}
-
-async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !holds().await {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(TEST_TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

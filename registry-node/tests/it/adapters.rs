@@ -12,17 +12,12 @@ mod startup;
 
 use std::net::SocketAddr;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::time::timeout;
 
 use super::{
-    node::{Cluster, TEST_TIMEOUT, free_ports, host},
-    wire::Reply,
+    node::{Cluster, free_ports, host},
+    wire::{Reply, call_with_headers},
 };
 
 /// The root token of a cluster from [`Adapters::start_secured`].
@@ -114,14 +109,5 @@ impl Adapters {
 /// Sends `request`, such as `GET /v1/catalog/services`, to `base` on a new connection, with no headers but `headers`.
 async fn call(base: &str, request: &str, headers: &[(&str, &str)], body: &str) -> Reply {
     let (method, path) = request.split_once(' ').expect("a method and a path");
-    let builder = Request::builder().method(method).uri(format!("{base}{path}"));
-    let builder = headers.iter().fold(builder, |builder, (name, value)| builder.header(*name, *value));
-    let message = builder.body(Full::new(Bytes::from(body.to_owned()))).expect("a valid request");
-    let exchange = async {
-        let response = Client::builder(TokioExecutor::new()).build_http().request(message).await;
-        let (parts, body) = response.unwrap_or_else(|error| panic!("{request}: {error:?}")).into_parts();
-        let body = body.collect().await.expect("a complete body").to_bytes();
-        Reply { status: parts.status.as_u16(), headers: parts.headers, body }
-    };
-    timeout(TEST_TIMEOUT, exchange).await.unwrap_or_else(|_| panic!("{request}: timed out"))
+    call_with_headers(method, &format!("{base}{path}"), headers, body.as_bytes(), false).await
 }

@@ -10,7 +10,7 @@ use std::{
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::node::{Cluster, TEST_TIMEOUT};
+use super::node::{Cluster, until};
 use super::wire::{call, try_call};
 
 async fn register(node: &str, ids: std::ops::Range<usize>) {
@@ -93,16 +93,13 @@ async fn damaged_node_does_not_help_elect_a_leader() {
     cluster.nodes[intact].spawn();
 
     let base = cluster.nodes[victim].rest.clone();
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    let readiness = loop {
-        if let Ok(reply) = try_call("GET", &format!("{base}/readyz"), "").await
-            && String::from_utf8_lossy(&reply.body).contains("in quarantine")
-        {
-            break reply;
-        }
-        assert!(Instant::now() < deadline, "{}", cluster.nodes[victim].log());
-        sleep(Duration::from_millis(20)).await;
-    };
+    let readiness = until("the node is in quarantine", async || {
+        try_call("GET", &format!("{base}/readyz"), "")
+            .await
+            .ok()
+            .filter(|reply| reply.text().contains("in quarantine"))
+    })
+    .await;
     assert_eq!(readiness.status, 503);
     let refused = call("GET", &format!("{base}/v1/services/web?consistency=stale"), "").await;
     let refused = (refused.status, refused.json());

@@ -2,15 +2,13 @@
 
 mod overview;
 
-use std::time::{Duration, Instant};
-
 use proto::registry::v1::{self as pb, barrier_response::Outcome, deploys_client::DeploysClient};
 use serde_json::{Value, json};
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::task::JoinHandle;
 
-use super::node::{Cluster, TEST_TIMEOUT};
+use super::node::{Cluster, until};
 use super::offline::inspected;
-use super::wire::{call, call_with_long_timeout};
+use super::wire::{call, call_with_long_timeout, metric};
 
 /// Sends a request that must succeed, and returns the response body.
 async fn ok(method: &str, url: String, body: Value) -> Value {
@@ -45,20 +43,6 @@ fn barrier(node: &str, id: &str, which: &str, deadline_ms: u32) -> JoinHandle<Va
 /// Returns the current state of a barrier.
 async fn peek(node: &str, id: &str, which: &str) -> Value {
     barrier(node, id, which, 0).await.expect("no panic")
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < TEST_TIMEOUT, "timed out waiting until {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
-async fn metric(node: &str, series: &str) -> String {
-    let scrape = call("GET", &format!("{node}/metrics"), "").await;
-    let text = String::from_utf8_lossy(&scrape.body).into_owned();
-    text.lines().find_map(|line| line.strip_prefix(series)).expect("the series exists").trim().to_owned()
 }
 
 struct Balancer {
@@ -137,7 +121,7 @@ async fn barriers_follow_acknowledgements_through_a_follower() {
 
     let leader = cluster.leader().await;
     let leader = &cluster.nodes[leader].rest;
-    assert_eq!(metric(leader, "registry_barrier_duration_seconds_count{barrier=\"drained\"}").await, "1");
+    assert_eq!(metric(leader, "registry_barrier_duration_seconds_count{barrier=\"drained\"}").await, 1);
     assert_eq!(ok("DELETE", format!("{node}/v1/balancers/1?why=test"), Value::Null).await["found"], true);
     assert_eq!(one.acknowledge(node, Value::Null).await, "NOT_JOINED");
 }
@@ -186,7 +170,7 @@ async fn a_silent_participant_becomes_lost_and_is_named() {
     until("a is draining", async || status(node, "a").await == "DRAINING").await;
     done.acknowledge(node, Value::Null).await;
     assert_eq!(drain.await.expect("no panic")["outcome"], "CONFIRMED");
-    until("both are lost", async || metric(node, "registry_participants{state=\"lost\"}").await == "2").await;
+    until("both are lost", async || metric(node, "registry_participants{state=\"lost\"}").await == 2).await;
     let drained = peek(node, "a", "drain").await;
     assert_eq!((&drained["confirmed"], &drained["lost"][0]["name"]), (&json!(1), &json!("edge-2")));
     let listed = get(format!("{node}/v1/balancers")).await;

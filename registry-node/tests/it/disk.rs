@@ -6,7 +6,6 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
 use nix::unistd::Uid;
@@ -14,10 +13,9 @@ use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::time::sleep;
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT};
+use super::node::{Cluster, Node, TEST_TIMEOUT, until};
 use super::wire::{call, try_call, try_call_within};
 
 const MIB: u64 = 1 << 20;
@@ -122,11 +120,8 @@ impl Disk {
     }
 
     async fn wait_for_ballast(&self, bytes: u64) {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        while !fs::metadata(self.ballast()).is_ok_and(|m| m.blocks() * 512 >= bytes) {
-            assert!(Instant::now() < deadline, "no ballast of {bytes} bytes");
-            sleep(Duration::from_millis(20)).await;
-        }
+        let is_allocated = async || fs::metadata(self.ballast()).is_ok_and(|m| m.blocks() * 512 >= bytes);
+        until(&format!("the ballast has {bytes} bytes"), is_allocated).await;
     }
 }
 
@@ -203,11 +198,7 @@ async fn register_until_refused(node: &Node, acknowledged: &mut BTreeSet<String>
 
 /// Retries a registration until the disk has free space again.
 async fn register_when_space_is_free(node: &Node, id: usize) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while register(node, id).await != Some(201) {
-        assert!(Instant::now() < deadline, "writes are still refused after space was freed: {}", node.log());
-        sleep(Duration::from_millis(20)).await;
-    }
+    until("writes are accepted again", async || register(node, id).await == Some(201)).await;
 }
 
 /// Below the free space threshold, writes fail with a clear error while reads and heartbeats continue. The node

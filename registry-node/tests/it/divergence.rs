@@ -2,15 +2,13 @@
 
 use registry_storage::NoMetrics;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use registry_catalog::{Catalog, Command, InstanceId, Proposal, Status};
 use registry_storage::{Snapshot, Store};
 use serde_json::json;
-use tokio::time::sleep;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT};
+use super::node::{Cluster, Node, until};
 use super::wire::{call, try_call};
 
 /// Marks one instance as draining in the latest snapshot in `dir`, keeping all checksums valid.
@@ -27,11 +25,7 @@ async fn alter(dir: &std::path::Path) {
     drop(store);
     // The storage thread exits shortly after its last handle is dropped.
     let database = std::fs::File::open(dir.join("lock")).expect("the lock file should exist");
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while database.try_lock().is_err() {
-        assert!(Instant::now() < deadline, "the store is still in use");
-        sleep(Duration::from_millis(10)).await;
-    }
+    until("the store is closed", async || database.try_lock()).await;
 }
 
 async fn register(node: &Node, id: &str) {
@@ -48,30 +42,21 @@ async fn with_a_snapshot() -> (Cluster, usize) {
         register(&cluster.nodes[(diverged + 1) % 3], &format!("i{number}")).await;
     }
     let node = cluster.nodes[diverged].rest.clone();
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until("the node has a snapshot", async || {
         let status = call("GET", &format!("{node}/v1/status"), "").await.json();
-        if status["snapshotIndex"].as_str().is_some_and(|index| index != "0") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "no snapshot: {status}");
-        sleep(Duration::from_millis(20)).await;
-    }
+        status["snapshotIndex"].as_str().is_some_and(|index| index != "0").then_some(()).ok_or(status)
+    })
+    .await;
     (cluster, diverged)
 }
 
 /// Waits until the node raises an alarm, and returns its text.
 async fn alarm(node: &Node) -> String {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
-        if let Ok(reply) = try_call("GET", &format!("{}/v1/status", node.rest), "").await
-            && let Some(alarm) = reply.json()["alarm"].as_str().filter(|alarm| !alarm.is_empty())
-        {
-            return alarm.to_owned();
-        }
-        assert!(Instant::now() < deadline, "{}", node.log());
-        sleep(Duration::from_millis(50)).await;
-    }
+    until("the node raises an alarm", async || {
+        let status = try_call("GET", &format!("{}/v1/status", node.rest), "").await.ok()?.json();
+        status["alarm"].as_str().filter(|alarm| !alarm.is_empty()).map(str::to_owned)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

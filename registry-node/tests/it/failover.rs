@@ -153,7 +153,7 @@ async fn leader_that_receives_no_responses_steps_down() {
     let follower = (isolated + 1) % 3;
     let base = format!("{}/api/v1/services", cluster.nodes[follower].rest);
     assert_eq!(call("POST", &format!("{base}/register"), &body("before")).await.status, 201);
-    links.iter().filter(|link| link.from == isolated).for_each(|link| link.mute(true));
+    links[isolated].iter().for_each(|link| link.mute(true));
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let reply = try_call("POST", &format!("{base}/register"), &body("after")).await;
@@ -165,7 +165,7 @@ async fn leader_that_receives_no_responses_steps_down() {
     }
     let status = call("GET", &format!("{}/v1/status", cluster.nodes[follower].rest), "").await.json();
     assert_ne!(status["header"]["leader"]["rest"], cluster.nodes[isolated].rest.as_str(), "{status}");
-    links.iter().for_each(|link| link.mute(false));
+    links.iter().flatten().for_each(|link| link.mute(false));
     cluster.wait_ready().await;
     let mut ids = listed(&cluster.nodes[isolated].rest).await;
     ids.sort();

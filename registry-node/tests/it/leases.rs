@@ -9,7 +9,7 @@ use proto::registry::v1::pipeline_response::Result as CallResult;
 use proto::registry::v1::registry_client::RegistryClient;
 use tokio::time::{sleep, timeout};
 
-use super::node::{Cluster, Node, TEST_TIMEOUT, full_pipe, turn};
+use super::node::{Cluster, Node, TEST_TIMEOUT, turn};
 use super::wire::{call, try_call};
 
 const INSTANCES: usize = 200;
@@ -59,7 +59,7 @@ async fn blocked_stderr_does_not_block_the_node() {
     let mut cluster = Cluster::start(1, &["--ttl-min-ms=100"]).await;
     let node = &mut cluster.nodes[0];
     node.stop().await;
-    let (_unread, stderr) = full_pipe();
+    let (_unread, stderr) = testkit::full_pipe();
     node.spawn_logging_to(stderr);
     node.wait_ready().await;
     for number in 0..20 {

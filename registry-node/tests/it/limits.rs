@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -19,15 +19,15 @@ use proto::registry::v1::registry_client::RegistryClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, TEST_TIMEOUT};
-use super::wire::call;
+use super::node::{Cluster, TEST_TIMEOUT, until};
+use super::wire::{call, metric};
 
 type Watch = (Streaming<pb::WatchResponse>, mpsc::Sender<pb::WatchRequest>);
 
@@ -50,15 +50,6 @@ fn register(id: &str, url: String) -> pb::RegisterRequest {
     let instance =
         pb::Instance { id: id.to_owned(), service: "limits".to_owned(), url, ..Default::default() };
     pb::RegisterRequest { instance: Some(instance), ..Default::default() }
-}
-
-/// Polls until `done` holds. Panics with the message `what` on timeout.
-async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !done().await {
-        assert!(Instant::now() < deadline, "{what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,7 +82,7 @@ async fn watchers_of_one_client(cluster: &Cluster) {
     let poll = call("GET", &format!("{}/v1/watch?service=limits", cluster.nodes[0].rest), "").await;
     assert_eq!((poll.status, poll.json()["code"].as_str()), (429, Some("OVERLOADED")));
     drop(held);
-    until("a released slot did not become free", || {
+    until("a released slot is free", || {
         let mut client = another.clone();
         async move { watch(&mut client).await.is_ok() }
     })
@@ -151,7 +142,7 @@ async fn streams_of_one_connection(cluster: &Cluster) {
     services(client.clone()).await.expect("a unary call should still be served");
     pipeline(connect(cluster).await).await.expect("another connection is served");
     lines.pop();
-    until("closing a stream did not free its slot", || {
+    until("the slot of a closed stream is free", || {
         let client = client.clone();
         async move { pipeline(client).await.is_ok() }
     })
@@ -161,14 +152,6 @@ async fn streams_of_one_connection(cluster: &Cluster) {
 /// Returns how many times the node has rejected a client because of `limit`.
 async fn refusals(rest: &str, limit: &str) -> u64 {
     metric(rest, &format!("registry_limit_refusals_total{{limit=\"{limit}\"}}")).await
-}
-
-/// Returns the value of a metric series.
-async fn metric(rest: &str, name: &str) -> u64 {
-    let metrics = String::from_utf8(call("GET", &format!("{rest}/metrics"), "").await.body.to_vec());
-    let line = format!("{name} ");
-    let counted = metrics.expect("text").lines().find_map(|series| series.strip_prefix(&line)?.parse().ok());
-    counted.unwrap_or_else(|| panic!("no {line}"))
 }
 
 async fn calls_in_flight(cluster: &Cluster) {
@@ -273,14 +256,7 @@ async fn node_limits_reject_clients_until_a_slot_is_free() {
 async fn connections_of_a_port(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let address = node.rest.trim_start_matches("http://").to_owned();
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    let mut held = loop {
-        if let Some(held) = fill_connection_slots(&address).await {
-            break held;
-        }
-        assert!(Instant::now() < deadline, "the port is not idle");
-        sleep(Duration::from_millis(20)).await;
-    };
+    let mut held = until("the port is idle", async || fill_connection_slots(&address).await).await;
     let refused = call("GET", &format!("{}/v1/services", node.rest), "").await;
     assert_eq!((refused.status, refused.json()["code"].as_str()), (429, Some("OVERLOADED")));
     assert_eq!((refused.header("connection"), refused.header("retry-after")), ("close", "1"));
@@ -311,7 +287,7 @@ async fn connections_of_a_port(cluster: &Cluster) {
         "refusals should not all be logged: {log}"
     );
     drop(held.pop());
-    until("a released slot did not become free", async || {
+    until("a released slot is free", async || {
         call("GET", &format!("{}/v1/services", node.rest), "").await.status == 200
     })
     .await;
@@ -363,7 +339,7 @@ async fn watchers_of_a_node(cluster: &Cluster) {
         refused.json()
     );
     drop(held.pop());
-    until("a released slot did not become free", async || call("GET", &poll, "").await.status == 200).await;
+    until("a released slot is free", async || call("GET", &poll, "").await.status == 200).await;
 }
 
 /// Thousands of short-lived gRPC and REST watches leak no watchers or file descriptors.
@@ -397,14 +373,16 @@ async fn short_lived_watches_leak_nothing() {
             by_rest.push(stream);
         }
         let all = (by_grpc.len() + by_rest.len()) as u64;
-        until("the watcher count does not match the open watches", async || {
+        until("the watcher count matches the open watches", async || {
             metric(node, "registry_watchers").await == all
         })
         .await;
     }
-    until("a watcher leaked", async || metric(node, "registry_watchers").await == 0).await;
-    until("file descriptors leaked", async || metric(node, "process_open_fds").await <= files + OWN_FILES)
-        .await;
+    until("no watcher is left", async || metric(node, "registry_watchers").await == 0).await;
+    until("the file descriptors are closed", async || {
+        metric(node, "process_open_fds").await <= files + OWN_FILES
+    })
+    .await;
 }
 
 /// The peer port limits its connections, and closes those that send nothing or an incomplete preface.
@@ -412,7 +390,7 @@ async fn short_lived_watches_leak_nothing() {
 async fn peer_port_limits_connections_and_closes_silent_ones() {
     let cluster = Cluster::start(1, &["--peer-connections-max=16", "--head-timeout-ms=2000"]).await;
     let address = cluster.nodes[0].peer().trim_start_matches("http://").to_owned();
-    until("a 17th connection was not closed", || async {
+    until("a 17th connection is closed", || async {
         // Open new connections for each attempt, because some may time out before the 17th is opened.
         let mut silent = Vec::new();
         for nth in 0..16 {

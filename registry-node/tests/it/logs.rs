@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::node::{Cluster, TEST_TIMEOUT, turn};
+use super::node::{Cluster, turn, until};
 use super::offline::inspected;
 use super::wire::try_call;
 
@@ -38,11 +38,7 @@ async fn write(node: String, name: usize, acked: Acked, stop: watch::Receiver<bo
 /// Waits until `count` more writes are acknowledged.
 async fn wait_for_writes(acked: &Acked, count: usize) {
     let wanted = acked.lock().expect("no panic").len() + count;
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while acked.lock().expect("no panic").len() < wanted {
-        assert!(Instant::now() < deadline, "nothing is acknowledged");
-        sleep(Duration::from_millis(10)).await;
-    }
+    until("more writes are acknowledged", async || acked.lock().expect("no panic").len() >= wanted).await;
 }
 
 /// Returns the `inspect --log` lines of each entry, by index.

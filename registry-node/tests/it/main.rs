@@ -11,12 +11,10 @@ mod config_file;
 mod data_directory;
 mod describe;
 mod format1;
-mod links;
 mod maintenance;
 mod malformed;
 mod node;
 mod offline;
-mod pki;
 mod registryctl_security;
 mod released;
 mod requests;
@@ -66,3 +64,5 @@ mod registryctl;
 mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;
+
+use testkit::pki;

@@ -1,11 +1,8 @@
 //! Maintenance lasts until the instance is set to up or deregistered.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use super::node::{Cluster, TEST_TIMEOUT};
+use super::node::{Cluster, until};
 use super::wire::call;
 
 const FLAGS: [&str; 1] = ["--ttl-min-ms=100"];
@@ -30,11 +27,8 @@ async fn expire_in_maintenance(node: &str, id: &str) {
     register(node, id, 600_000).await;
     set_status(node, id, "MAINTENANCE").await;
     assert_eq!(register(node, id, 100).await, "MAINTENANCE", "a restart ended the maintenance");
-    let began = Instant::now();
-    while call("GET", &format!("{node}/v1/instances/{id}"), "").await.status != 404 {
-        assert!(began.elapsed() < TEST_TIMEOUT, "{id} did not expire");
-        sleep(Duration::from_millis(20)).await;
-    }
+    let url = format!("{node}/v1/instances/{id}");
+    until(&format!("{id} expires"), async || call("GET", &url, "").await.status == 404).await;
 }
 
 #[tokio::test]

@@ -1,15 +1,12 @@
 //! Membership changes, following the node replacement procedure in the documentation and the error messages.
 
-use std::time::{Duration, Instant};
-
 use prost::Message;
 use proto::raft::v1 as raft;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT, until};
+use super::node::{Cluster, Node, until};
 use super::wire::{call, grpc, try_call};
 
 async fn roles(node: &str) -> Vec<(String, String)> {
@@ -33,11 +30,7 @@ async fn node_joins_is_promoted_and_cannot_rejoin_after_a_wipe() {
 
     let fourth = cluster.join(4);
     let node = &cluster.nodes[fourth];
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !node.log().contains("joined cluster") {
-        assert!(Instant::now() < deadline, "{}", node.log());
-        sleep(Duration::from_millis(20)).await;
-    }
+    node.until_logged("joined cluster").await;
     let member =
         json!({ "id": 4, "name": "node-4", "peer": node.peer(), "grpc": node.grpc, "rest": node.rest });
     let (status, added) = change(&cluster, "POST", "", &member.to_string()).await;
@@ -113,18 +106,17 @@ async fn failed_join_exits_with_a_restartable_code() {
 
 /// Sends a membership request to each running node until the leader handles it.
 async fn change(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until(&format!("the leader handles {method} {path}"), async || {
         for node in cluster.running() {
             if let Ok(reply) = try_call(method, &format!("{node}/v1/members{path}"), body).await
                 && reply.status != 503
             {
-                return (reply.status, reply.json());
+                return Some((reply.status, reply.json()));
             }
         }
-        assert!(Instant::now() < deadline, "{method} {path}");
-        sleep(Duration::from_millis(50)).await;
-    }
+        None
+    })
+    .await
 }
 
 /// Starts a node, adds it, and promotes it once it has caught up.
@@ -135,11 +127,8 @@ async fn grow(cluster: &mut Cluster, through: usize, id: u64) -> usize {
     let member = json!({ "id": id, "name": format!("node-{id}"), "peer": node.peer(), "grpc": node.grpc, "rest": node.rest });
     let (status, answer) = change(cluster, "POST", "", &member.to_string()).await;
     assert_eq!(status, 200, "{answer}");
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while change(cluster, "POST", &format!("/{id}/promote"), "").await.0 != 200 {
-        assert!(Instant::now() < deadline, "{}", cluster.nodes[index].log());
-        sleep(Duration::from_millis(50)).await;
-    }
+    let promote = format!("/{id}/promote");
+    until("the node is promoted", async || change(cluster, "POST", &promote, "").await.0 == 200).await;
     index
 }
 

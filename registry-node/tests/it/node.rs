@@ -1,26 +1,21 @@
 //! Starts node processes on free local ports, waits until they are ready, and kills them when the test ends.
 
 use std::fs::File;
-use std::io::{PipeReader, PipeWriter, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
 
-use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
+use testkit::middlebox::Middlebox;
+pub use testkit::ports::{free_ports, host};
+pub use testkit::wait::{TIMEOUT as TEST_TIMEOUT, until};
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::links::Link;
 use super::wire;
-
-/// Deadline for operations that have no guaranteed time bound. It allows for a heavily loaded machine.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serializes CPU-heavy tests, which would starve each other on two cores. Other tests mostly wait and run in parallel.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -61,15 +56,17 @@ impl Cluster {
         Self::start_with(data, count, |_, _| flags.iter().map(|flag| (*flag).to_owned()).collect()).await
     }
 
-    /// Like [`Cluster::start`], with a separate [`Link`] from each node to each peer.
-    pub async fn start_linked(count: usize) -> (Cluster, Vec<Link>) {
+    /// Like [`Cluster::start`], with a proxy from each node to each peer. Returns the proxies of each node.
+    pub async fn start_linked(count: usize) -> (Cluster, Vec<Vec<Middlebox>>) {
         let mut links = Vec::new();
         let cluster = Self::start_with(None, count, |from, peers| {
-            let others = (0..count).filter(|to| *to != from);
-            let mine: Vec<Link> = others.map(|to| Link::open(from, to, peers[to].clone())).collect();
-            let overrides: Vec<String> =
-                mine.iter().map(|link| format!("{}={}", link.to + 1, link.address)).collect();
-            links.extend(mine);
+            let link = |to: usize| {
+                let link =
+                    Middlebox::at((Ipv4Addr::LOCALHOST, 0).into(), peers[to].parse().expect("an address"));
+                (format!("{}={}", to + 1, link.address), link)
+            };
+            let (overrides, mine): (Vec<_>, Vec<_>) = (0..count).filter(|to| *to != from).map(link).unzip();
+            links.push(mine);
             vec!["--peer-override".to_owned(), overrides.join(",")]
         })
         .await;
@@ -175,22 +172,17 @@ impl Cluster {
 
     /// Returns the leader's index once all running nodes agree on a running leader.
     pub async fn leader(&mut self) -> usize {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        loop {
+        until("the nodes agree on a leader", async || {
             let mut leaders = Vec::new();
             for node in self.nodes.iter().filter(|node| node.process.is_some()) {
                 leaders.push(node.leader().await);
             }
-            if let Some(Some(leader)) = leaders.first().cloned()
-                && leaders.iter().all(|other| other.as_ref() == Some(&leader))
-                && let Some(index) =
-                    self.nodes.iter().position(|node| node.rest == leader && node.process.is_some())
-            {
-                return index;
-            }
-            assert!(Instant::now() < deadline, "no leader: {leaders:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            let leads = |node: &Node| {
+                node.process.is_some() && leaders.iter().all(|leader| leader.as_ref() == Some(&node.rest))
+            };
+            self.nodes.iter().position(leads).ok_or_else(|| format!("{leaders:?}"))
+        })
+        .await
     }
 
     /// Returns the index of a follower.
@@ -304,12 +296,8 @@ impl Node {
 
     /// Waits until the node serves linearizable reads. Panics with its log if it does not.
     pub async fn wait_ready(&mut self) {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        while !self.is_ready().await {
-            let exited = self.process.as_mut().and_then(|process| process.try_wait().ok()).flatten();
-            assert!(exited.is_none() && Instant::now() < deadline, "{exited:?}: {}", self.log());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let exited = self.ready_or_exit().await;
+        assert!(exited.is_none(), "exit code {exited:?}: {}", self.log());
     }
 
     /// Deletes the data directory. The node must be stopped.
@@ -319,29 +307,20 @@ impl Node {
 
     /// Waits until the node is ready and returns `None`, or until it exits and returns its exit code.
     pub async fn ready_or_exit(&mut self) -> Option<Option<i32>> {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        while !self.is_ready().await {
-            let process = self.process.as_mut().expect("the node should have been started");
-            if let Some(status) = process.try_wait().expect("the process is our child") {
-                return Some(status.code());
-            }
-            assert!(Instant::now() < deadline, "the node is neither ready nor stopped: {}", self.log());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        None
+        until("the node is ready or has exited", async || {
+            if self.is_ready().await { Some(None) } else { self.exited().map(Some) }
+        })
+        .await
     }
 
     /// Waits for the process to exit and returns its exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + TEST_TIMEOUT;
+        until("the node exits", async || self.exited()).await
+    }
+
+    fn exited(&mut self) -> Option<Option<i32>> {
         let process = self.process.as_mut().expect("the node should have been started");
-        loop {
-            if let Some(status) = process.try_wait().expect("the process is our child") {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "the node did not exit");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        Some(process.try_wait().expect("the process is our child")?.code())
     }
 
     /// Returns the contents of the log file.
@@ -390,51 +369,4 @@ impl Drop for Node {
         }
         self.kill();
     }
-}
-
-/// Waits until `holds` returns true. `what` describes the condition.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Returns a full pipe, so that writes block until it is read.
-pub fn full_pipe() -> (PipeReader, PipeWriter) {
-    let (reader, mut writer) = std::io::pipe().expect("a pipe");
-    let size = fcntl(&writer, FcntlArg::F_GETPIPE_SZ).expect("the descriptor is a pipe");
-    writer.write_all(&vec![b'\n'; size as usize]).expect("the bytes fit in the pipe");
-    (reader, writer)
-}
-
-/// Returns a loopback address that is unique to this test process. Outgoing connections use ports of 127.0.0.1 and
-/// other test processes use other addresses, so a stopped node's ports are still free when it restarts.
-pub fn host() -> Ipv4Addr {
-    let [_, high, middle, low] = std::process::id().to_be_bytes(); // a PID has at most 22 bits
-    Ipv4Addr::new(127, 64 + high, middle, low)
-}
-
-/// Returns ports on [`host`] that have not been returned before and have no listener.
-///
-/// # Why not bind port 0
-/// The kernel could return the port of another test's node that is stopped or starting, and that node would then fail
-/// to bind. The port also stays bound after the listener is dropped, because a child process that is being spawned
-/// holds a copy of every open socket until it calls exec.
-pub fn free_ports(count: usize) -> Vec<u16> {
-    static NEXT: AtomicU16 = AtomicU16::new(10_000); // below the ephemeral port range
-    let ports = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
-    ports.filter(|port| TcpStream::connect((host(), *port)).is_err()).take(count).collect()
-}
-
-#[test]
-fn ports_of_a_stopped_node_are_not_reused() {
-    let (first, second) = (free_ports(2), free_ports(2));
-    assert!(first.iter().all(|port| !second.contains(port)), "{first:?} {second:?}");
-    // An outgoing connection takes its source port on 127.0.0.1, not on `host()`.
-    let listener = TcpListener::bind((host(), 0)).expect("a free port");
-    let connection = TcpStream::connect(listener.local_addr().expect("the listener is bound"))
-        .expect("the connect should succeed");
-    assert_eq!(connection.local_addr().expect("a local address").ip(), Ipv4Addr::LOCALHOST);
 }

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::call;
@@ -128,11 +127,7 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
 
     let joined = cluster.join_through(2, 4);
     let node = &cluster.nodes[joined];
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !node.log().contains("joined cluster") {
-        assert!(Instant::now() < deadline, "{}", node.log());
-        sleep(Duration::from_millis(20)).await;
-    }
+    node.until_logged("joined cluster").await;
     let member =
         json!({ "id": 4, "name": "node-4", "peer": node.peer(), "grpc": node.grpc, "rest": node.rest });
     let added = call("POST", &format!("{survivor}/v1/members"), &member.to_string()).await;

@@ -1,16 +1,16 @@
 //! Reads during restarts and outages: no acknowledged write is missing, stale reads report their age, and only
 //! linearizable reads need a read-index round.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Code;
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT};
+use super::node::{Cluster, Node, TEST_TIMEOUT, until};
 use super::wire::{Reply, call, call_with_long_timeout, try_call};
 
 fn number(value: &Value) -> u64 {
@@ -20,17 +20,13 @@ fn number(value: &Value) -> u64 {
 /// Registers an instance, retrying until it succeeds, and returns the revision.
 async fn write(node: &str, id: usize) -> u64 {
     let body = json!({ "service": "web", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000 }).to_string();
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
-        let reply = try_call("PUT", &format!("{node}/v1/instances/i{id}"), &body).await;
-        if let Ok(reply) = &reply
-            && matches!(reply.status, 200 | 201)
-        {
-            return number(&reply.json()["instance"]["modRev"]);
+    until("the write is acknowledged", async || {
+        match try_call("PUT", &format!("{node}/v1/instances/i{id}"), &body).await {
+            Ok(reply) if matches!(reply.status, 200 | 201) => Ok(number(&reply.json()["instance"]["modRev"])),
+            other => Err(format!("{other:?}")),
         }
-        assert!(Instant::now() < deadline, "{reply:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    })
+    .await
 }
 
 /// Returns the revision and instance count of a list response, or of a watch's initial snapshot.
@@ -127,15 +123,11 @@ fn stale(min_revision: u64) -> pb::ListRequest {
 
 /// Waits until both reported ages satisfy `wanted`.
 async fn until_aged(node: &Node, wanted: impl Fn(u64) -> bool) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until("both ages are as wanted", async || {
         let ages = ages(node).await;
-        if ages.iter().all(|age| wanted(*age)) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{ages:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+        ages.iter().all(|age| wanted(*age)).then_some(()).ok_or(format!("{ages:?}"))
+    })
+    .await;
 }
 
 /// The age is small while the node is in contact with a leader, and grows with elapsed time otherwise.

@@ -11,7 +11,7 @@ use tokio::time::{interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::leases;
-use super::node::{Cluster, Node, TEST_TIMEOUT, turn};
+use super::node::{Cluster, Node, turn, until};
 use super::wire::{call, try_call};
 
 /// The result of one `registryctl` run.
@@ -138,25 +138,14 @@ async fn register_keep_runs_until_interrupted() {
     let stop = CancellationToken::new();
     let args = ["register", "web", "--id", "k", "--host", "h", "--port", "1", "--ttl", "3s", "--keep"];
     let meanwhile = async {
-        let deadline = Instant::now() + TEST_TIMEOUT;
-        let first = loop {
+        let registration = async || {
             let known = call("GET", &url, "").await;
-            if known.status == 200 {
-                break known.json()["instance"]["regRev"].clone();
-            }
-            assert!(Instant::now() < deadline, "never registered");
-            sleep(Duration::from_millis(20)).await;
+            (known.status == 200).then(|| known.json()["instance"]["regRev"].clone())
         };
+        let first = until("the instance is registered", &registration).await;
         // Deregister the instance externally. The command must register it again.
         assert_eq!(call("DELETE", &url, "").await.status, 200);
-        loop {
-            let known = call("GET", &url, "").await;
-            if known.status == 200 && known.json()["instance"]["regRev"] != first {
-                break;
-            }
-            assert!(Instant::now() < deadline, "never registered again");
-            sleep(Duration::from_millis(20)).await;
-        }
+        until("it is registered again", async || registration().await.is_some_and(|now| now != first)).await;
         stop.cancel();
     };
     let (output, ()) = tokio::join!(ctl_until(&node, &args, stop.clone()), meanwhile);
@@ -422,11 +411,8 @@ impl Load {
 
     /// Waits for `more` further writes to be acknowledged.
     async fn wait_for_writes(&self, more: usize) {
-        let (deadline, begun) = (Instant::now() + TEST_TIMEOUT, self.acknowledged.lock().await.len());
-        while self.acknowledged.lock().await.len() < begun + more {
-            assert!(Instant::now() < deadline, "writes have stalled");
-            sleep(Duration::from_millis(20)).await;
-        }
+        let wanted = self.acknowledged.lock().await.len() + more;
+        until("more writes are acknowledged", async || self.acknowledged.lock().await.len() >= wanted).await;
     }
 
     async fn end(self) -> Vec<String> {
@@ -522,24 +508,17 @@ async fn replacing_nodes_under_load_loses_no_writes() {
 
 /// Runs `cluster join`, retrying until the new node responds.
 async fn cluster_join(endpoints: &str, url: &str) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until("the node has joined", async || {
         let joined = ctl(endpoints, &["cluster", "join", url]).await;
-        if joined.code == 0 {
-            return;
-        }
-        assert!(joined.code == 4 && Instant::now() < deadline, "{joined:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+        assert!(matches!(joined.code, 0 | 4), "{joined:?}");
+        (joined.code == 0).then_some(()).ok_or(format!("{joined:?}"))
+    })
+    .await;
 }
 
 /// Waits until a node that is not yet a member serves its status.
 async fn wait_until_responding(url: &str) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while try_call("GET", &format!("{url}/v1/status"), "").await.is_err() {
-        assert!(Instant::now() < deadline, "{url} never answers");
-        sleep(Duration::from_millis(20)).await;
-    }
+    until("the node responds", async || try_call("GET", &format!("{url}/v1/status"), "").await).await;
 }
 
 /// Returns the members from `cluster status`, or `None` if it fails, as it does during an election.
@@ -559,26 +538,19 @@ async fn voters(endpoints: &str) -> Option<Vec<u64>> {
 
 /// Waits until `cluster status` reports exactly these voters.
 async fn wait_for_voters(endpoints: &str, wanted: &[u64]) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until(&format!("the voters are {wanted:?}"), async || {
         let voters = voters(endpoints).await;
-        if voters.as_deref() == Some(wanted) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "the voters are {voters:?}, expected {wanted:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+        (voters.as_deref() == Some(wanted)).then_some(()).ok_or(format!("{voters:?}"))
+    })
+    .await;
 }
 
 /// Returns the leader's id, waiting for an election if necessary.
 async fn leader_id(endpoints: &str) -> String {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
+    until("a node leads", async || {
         let members = members(endpoints).await;
-        if let Some(leader) = members.iter().flatten().find(|member| member["role"] == "leader") {
-            return leader["id"].to_string();
-        }
-        assert!(Instant::now() < deadline, "no leader: {members:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+        let leader = members.iter().flatten().find(|member| member["role"] == "leader");
+        leader.map(|leader| leader["id"].to_string()).ok_or(format!("{members:?}"))
+    })
+    .await
 }

@@ -1,13 +1,11 @@
 //! Requests as real clients write them: each is understood, or rejected without effect, but never misread.
 
-use std::time::{Duration, Instant};
-
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::node::{Cluster, TEST_TIMEOUT};
+use super::node::{Cluster, until};
 use super::wire::{Reply, call, call_with_headers, call_with_long_timeout, try_call};
 
 const PAY: &str = r#"{"service":"pay","url":"http://127.0.0.1:1"}"#;
@@ -283,12 +281,8 @@ async fn clients_are_told_to_retry_without_a_quorum() {
     // A restarted node serves no watch until it has a quorum.
     cluster.nodes[follower].kill();
     cluster.nodes[follower].spawn();
-    let deadline = Instant::now() + TEST_TIMEOUT;
     let watch = format!("{node}/v1/watch");
-    while try_call("GET", &format!("{node}/v1/status"), "").await.is_err() {
-        assert!(Instant::now() < deadline, "the node did not start");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the node responds", async || try_call("GET", &format!("{node}/v1/status"), "").await).await;
     let events = ("accept", "text/event-stream");
     let browser = [events, ("cache-control", "no-cache")];
     for (url, headers) in [(watch.clone(), &browser[..1]), (format!("{watch}?minRevision=1"), &browser[..])] {

@@ -4,13 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
-use hyper::Request;
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
+use testkit::http::{Client, request};
 use tokio::time::timeout;
 
 use super::node::{Cluster, TEST_TIMEOUT};
@@ -36,13 +33,9 @@ impl Events {
 
     /// Like [`Events::open`], with the `Last-Event-ID` header of a reconnecting browser.
     pub async fn open_after(url: &str, last_event_id: Option<&str>) -> Events {
-        let mut request = Request::builder().uri(url).header("accept", "text/event-stream");
-        if let Some(id) = last_event_id {
-            request = request.header("last-event-id", id);
-        }
-        let client = Client::builder(TokioExecutor::new()).build_http();
-        let request = client.request(request.body(Empty::<Bytes>::new()).expect("valid"));
-        let answer = timeout(TEST_TIMEOUT, request).await.expect("timed out").expect("a response");
+        let mut headers = vec![("accept", "text/event-stream")];
+        headers.extend(last_event_id.map(|id| ("last-event-id", id)));
+        let answer = Client::new(false).open(request("GET", url, &headers, "")).await;
         assert_eq!(answer.status(), 200, "{url}");
         assert_eq!(answer.headers()["content-type"], "text/event-stream", "{url}");
         Events { body: answer.into_body(), text: String::new() }

@@ -1,26 +1,21 @@
 //! Starting nodes: probes before a node is ready, environment variables, and flags that disagree with the data directory.
 
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
-use super::node::{Cluster, Node, TEST_TIMEOUT};
+use super::node::{Cluster, Node, until};
 use super::wire::{call, call_as, grpc, try_call};
 
 /// Polls `path` until its body contains `words`, and returns the status code and the body.
 async fn until_body_has(node: &Node, path: &str, words: &str) -> (u16, String) {
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    loop {
-        let reply = try_call("GET", &format!("{}{path}", node.rest), "").await;
-        let reply = reply.map(|reply| (reply.status, String::from_utf8_lossy(&reply.body).into_owned()));
-        match reply {
-            Ok((status, body)) if body.contains(words) => return (status, body),
-            other => assert!(Instant::now() < deadline, "{path} does not contain {words:?}: {other:?}"),
+    until(&format!("{path} contains {words:?}"), async || {
+        match try_call("GET", &format!("{}{path}", node.rest), "").await {
+            Ok(reply) if reply.text().contains(words) => Ok((reply.status, reply.text())),
+            other => Err(format!("{other:?}")),
         }
-        sleep(Duration::from_millis(20)).await;
-    }
+    })
+    .await
 }
 
 async fn status(node: &Node) -> Value {
@@ -32,11 +27,8 @@ async fn expect_alarm(node: &Node, words: &str) {
     until_body_has(node, "/metrics", "\nregistry_alarm 1\n").await;
     let alarm = status(node).await["alarm"].to_string();
     assert!(alarm.contains(words), "{alarm}");
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while !node.log().lines().any(|line| line.contains("ERROR") && line.contains(words)) {
-        assert!(Instant::now() < deadline, "the alarm is not logged");
-        sleep(Duration::from_millis(20)).await;
-    }
+    let is_logged = async || node.log().lines().any(|line| line.contains("ERROR") && line.contains(words));
+    until("the alarm is logged", is_logged).await;
 }
 
 fn members_flag(nodes: &[&Node]) -> String {

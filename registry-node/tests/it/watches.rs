@@ -13,8 +13,10 @@ use proto::registry::v1::pipeline_request::Call;
 use proto::registry::v1::registry_client::RegistryClient;
 use proto::registry::v1::watch_response::Kind;
 use socket2::{SockFilter, SockRef};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use testkit::http;
+use testkit::middlebox::{Middlebox, Mode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt;
 
-use super::node::{Cluster, TEST_TIMEOUT, turn};
+use super::node::{Cluster, TEST_TIMEOUT, turn, until};
 use super::server_sent::Events;
 use super::wire::call;
 
@@ -344,11 +346,10 @@ async fn interrupted_snapshot_is_resent(node: &str) {
 
 /// Opens a server-sent event stream for the service `busy`. Returns the status and the first body frame.
 async fn first_frame(node: &str) -> (u16, String) {
-    let request = Request::get(format!("{node}/v1/watch?service=busy")).header("accept", "text/event-stream");
-    let request = request.body(Empty::<Bytes>::new()).expect("valid");
-    let client = Client::builder(TokioExecutor::new()).build_http();
-    let answer =
-        timeout(TEST_TIMEOUT, client.request(request)).await.expect("timed out").expect("a response");
+    let url = format!("{node}/v1/watch?service=busy");
+    let answer = http::Client::new(false)
+        .open(http::request("GET", &url, &[("accept", "text/event-stream")], ""))
+        .await;
     let status = answer.status().as_u16();
     let piece = timeout(TEST_TIMEOUT, answer.into_body().frame()).await.expect("timed out");
     let piece = piece.and_then(|piece| piece.ok()?.into_data().ok()).unwrap_or_default();
@@ -420,11 +421,7 @@ async fn stalled_client_is_disconnected_and_gets_a_reset() {
     }
     let compacted = overfill(&mut client, &node.rest, begun.revision).await;
     progress.wait_for(|received| *received >= compacted).await.expect("the reader should still be running");
-    let begun_waiting = Instant::now();
-    while watchers(&node.rest).await > 1 {
-        assert!(begun_waiting.elapsed() < TEST_TIMEOUT, "the stalled watchers were not disconnected");
-        sleep(Duration::from_millis(100)).await;
-    }
+    until("the stalled watchers are disconnected", async || watchers(&node.rest).await <= 1).await;
     assert!(!reader.is_finished(), "the reading watcher should stay connected");
     reader.abort();
 
@@ -548,43 +545,15 @@ async fn idle_watchers_use_little_memory() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreachable_grpc_watcher_is_disconnected() {
     let cluster = Cluster::start(1, &[]).await;
-    let (stop, address) = middlebox(cluster.nodes[0].grpc.trim_start_matches("http://")).await;
-    let mut client = RegistryClient::connect(format!("http://{address}"))
-        .await
-        .expect("the node should accept the connection");
+    let node = cluster.nodes[0].grpc.trim_start_matches("http://").parse().expect("an address");
+    let network = Middlebox::before(node, Mode::Pass).await;
+    let mut client =
+        RegistryClient::connect(network.url.clone()).await.expect("the proxy should accept the connection");
     let (mut stream, _open) = open(&mut client, "w", "", 0).await.expect("a watch");
     message(&mut stream).await;
     assert_eq!(watchers(&cluster.nodes[0].rest).await, 1);
-    stop.send_replace(true);
-    let begun = Instant::now();
-    while watchers(&cluster.nodes[0].rest).await > 0 {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "the watcher was not disconnected");
-        sleep(Duration::from_millis(100)).await;
-    }
-}
-
-/// Starts a TCP proxy to `to` that can stop forwarding while both connections stay open.
-async fn middlebox(to: &str) -> (watch::Sender<bool>, std::net::SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("the listener is bound");
-    let (stop, stopped) = watch::channel(false);
-    let to = to.to_owned();
-    tokio::spawn(async move {
-        while let Ok((mut near, _)) = listener.accept().await {
-            let mut far = TcpStream::connect(&to).await.expect("the node should accept the connection");
-            let mut stopped = stopped.clone();
-            tokio::spawn(async move {
-                let stop = async { drop(stopped.wait_for(|stopped| *stopped).await) };
-                tokio::select! {
-                    _ = copy_bidirectional(&mut near, &mut far) => return,
-                    () = stop => {}
-                }
-                // Both connections are kept and neither is read any more.
-                std::future::pending::<()>().await;
-            });
-        }
-    });
-    (stop, address)
+    network.set(Mode::Blackhole);
+    until("the watcher is disconnected", async || watchers(&cluster.nodes[0].rest).await == 0).await;
 }
 
 /// HTTP/1.1 has no pings, so an unreachable client is disconnected when sent data stays unacknowledged for too long.
@@ -601,16 +570,9 @@ async fn unreachable_sse_watcher_is_disconnected() {
     assert_eq!(watchers(&node.rest).await, 1);
     // Make the kernel drop all packets for this socket without acknowledging them.
     SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).expect("a filter that returns 0");
-    let begun = Instant::now();
-    while watchers(&node.rest).await > 0 {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "the watcher was not disconnected");
-        sleep(Duration::from_millis(100)).await;
-    }
+    until("the watcher is disconnected", async || watchers(&node.rest).await == 0).await;
 }
 
 async fn watchers(node: &str) -> u64 {
-    let scrape = call("GET", &format!("{node}/metrics"), "").await;
-    let text = String::from_utf8_lossy(&scrape.body).into_owned();
-    let line = text.lines().find_map(|line| line.strip_prefix("registry_watchers "));
-    line.and_then(|count| count.trim().parse().ok()).expect("the watcher gauge should exist")
+    super::wire::metric(node, "registry_watchers").await
 }

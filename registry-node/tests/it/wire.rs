@@ -1,42 +1,16 @@
-//! Minimal HTTP/1.1 and gRPC clients. They frame gRPC messages themselves, so that tests check the wire format and not
-//! a client library.
+//! Shorthands for HTTP and gRPC calls to a node, each on a new connection, and a client that sends raw bytes.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::{HeaderMap, Request};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
-use serde_json::Value;
+pub use testkit::http::Reply;
+use testkit::http::{Client, GRPC_HEADERS, Request, grpc_request, request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::node::TEST_TIMEOUT;
-
 /// The call timeout of the original registry's clients.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A fully read response.
-#[derive(Debug)]
-pub struct Reply {
-    pub status: u16,
-    pub headers: HeaderMap,
-    pub body: Bytes,
-}
-
-impl Reply {
-    /// Returns the body as JSON, or null if it is not JSON.
-    pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
-    }
-
-    /// Returns a header's value, or an empty string.
-    pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-    }
-}
 
 /// Sends an HTTP/1.1 request on a new connection, with [`CALL_TIMEOUT`].
 pub async fn try_call(method: &str, url: &str, body: &str) -> anyhow::Result<Reply> {
@@ -50,20 +24,17 @@ pub async fn call(method: &str, url: &str, body: &str) -> Reply {
 
 /// Like [`call`], for requests that should hit the node's own timeout, which is only one second below [`CALL_TIMEOUT`].
 pub async fn call_with_long_timeout(method: &str, url: &str, body: &str) -> Reply {
-    let reply = try_call_within(TEST_TIMEOUT, method, url, body).await;
-    reply.unwrap_or_else(|error| panic!("{method} {url}: {error:#}"))
+    call_with_headers(method, url, &[], body.as_bytes(), false).await
 }
 
 pub async fn try_call_within(limit: Duration, method: &str, url: &str, body: &str) -> anyhow::Result<Reply> {
-    let request = Request::builder().method(method).uri(url).body(Full::new(Bytes::from(body.to_owned())))?;
-    send(request, false, limit).await
+    Client::new(false).try_send(request(method, url, &[], body), limit).await
 }
 
 /// Like [`call`], with an `Accept` header and optionally over HTTP/2.
 pub async fn call_as(method: &str, url: &str, accept: &str, http2: bool) -> Reply {
-    let request = Request::builder().method(method).uri(url).header("accept", accept);
-    let request = request.body(Full::new(Bytes::new())).expect("valid");
-    send(request, http2, CALL_TIMEOUT).await.expect("a response")
+    let request = request(method, url, &[("accept", accept)], "");
+    Client::new(http2).try_send(request, CALL_TIMEOUT).await.expect("a response")
 }
 
 /// Like [`call`], with `headers` and optionally over HTTP/2.
@@ -74,27 +45,22 @@ pub async fn call_with_headers(
     body: &[u8],
     http2: bool,
 ) -> Reply {
-    let request = Request::builder().method(method).uri(url);
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    let request = request.body(Full::new(Bytes::copy_from_slice(body))).expect("valid");
-    send(request, http2, TEST_TIMEOUT).await.expect("a response")
+    Client::new(http2).send(request(method, url, headers, body)).await
 }
 
 /// Makes a unary gRPC call with the encoded request `message`. Returns the gRPC status and the response message, which
 /// may be empty.
 pub async fn grpc(base: &str, path: &str, message: &[u8]) -> (i32, Bytes) {
-    let mut frame = vec![0];
-    frame.extend((message.len() as u32).to_be_bytes());
-    frame.extend(message);
-    grpc_frame(base, path, frame).await
+    send_grpc(grpc_request(&format!("{base}/{path}"), &[], message)).await
 }
 
 /// Like [`grpc`], but sends `frame` unchanged, even if it is malformed.
 pub async fn grpc_frame(base: &str, path: &str, frame: Vec<u8>) -> (i32, Bytes) {
-    let request = Request::builder().method("POST").uri(format!("{base}/{path}"));
-    let request = request.header("content-type", "application/grpc").header("te", "trailers");
-    let request = request.body(Full::new(Bytes::from(frame))).expect("valid");
-    let reply = send(request, true, CALL_TIMEOUT).await.expect("a response");
+    send_grpc(request("POST", &format!("{base}/{path}"), &GRPC_HEADERS, frame)).await
+}
+
+async fn send_grpc(request: Request) -> (i32, Bytes) {
+    let reply = Client::new(true).try_send(request, CALL_TIMEOUT).await.expect("a response");
     let status = reply.header("grpc-status").parse().unwrap_or(-1);
     let message = if reply.body.len() >= 5 { reply.body.slice(5..) } else { Bytes::new() };
     (status, message)
@@ -110,15 +76,8 @@ pub async fn raw(base: &str, bytes: &[u8]) -> Vec<u8> {
     answer
 }
 
-async fn send(request: Request<Full<Bytes>>, http2: bool, limit: Duration) -> anyhow::Result<Reply> {
-    let mut client = Client::builder(TokioExecutor::new());
-    let client = client.http2_only(http2).build_http::<Full<Bytes>>();
-    let reply = timeout(limit, async {
-        let (head, body) = client.request(request).await?.into_parts();
-        let body = body.collect().await?;
-        let mut headers = head.headers;
-        headers.extend(body.trailers().cloned().unwrap_or_default());
-        Ok::<Reply, anyhow::Error>(Reply { status: head.status.as_u16(), headers, body: body.to_bytes() })
-    });
-    reply.await?
+/// Returns the value of a metric series of the node at `rest`.
+pub async fn metric(rest: &str, series: &str) -> u64 {
+    let scrape = call("GET", &format!("{rest}/metrics"), "").await.text();
+    testkit::http::metric(&scrape, series).unwrap_or_else(|| panic!("no metric {series}"))
 }

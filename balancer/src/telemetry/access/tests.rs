@@ -1,8 +1,8 @@
 use std::io::Read;
 use std::os::fd::OwnedFd;
-use std::time::Instant;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use testkit::wait::{TIMEOUT, eventually_blocking};
 
 use super::*;
 
@@ -12,15 +12,6 @@ fn counter() -> IntCounter {
 
 fn content(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
-}
-
-/// Polls until the writer thread has made `holds` true.
-fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(15);
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
-    }
 }
 
 #[tokio::test]
@@ -34,11 +25,11 @@ async fn all_lines_are_written_across_rotation_and_close() {
         handle[i % 2].write(format!("{{\"n\":{i}}}\n").as_bytes());
     }
     handle.iter_mut().for_each(LogBuffer::flush);
-    eventually("the first lines are written", || content(&path).lines().count() == 1000);
+    eventually_blocking("the first lines are written", TIMEOUT, || content(&path).lines().count() == 1000);
     std::fs::rename(&path, &moved).unwrap();
     let reopen = log.reopener();
     reopen();
-    eventually("the file is recreated", || path.exists());
+    eventually_blocking("the file is recreated", TIMEOUT, || path.exists());
     handle[0].write(b"{\"n\":1000}\n");
     drop((handle, reopen));
     log.close(Duration::from_secs(15)).await;

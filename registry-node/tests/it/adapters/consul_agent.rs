@@ -2,22 +2,13 @@
 
 mod nodes;
 
-use std::net::IpAddr;
-
-use bytes::Bytes;
 use futures_util::future::join_all;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use testkit::http::{self, Client};
 
 use super::Adapters;
 use crate::{
-    node::{self, Cluster, TEST_TIMEOUT, free_ports, until},
+    node::{self, Cluster, free_ports, until},
     wire::Reply,
 };
 
@@ -39,19 +30,11 @@ impl Host {
     /// Sends `request`, such as `GET agent/services`. A `null` body is omitted.
     async fn send(&self, request: &str, body: Value) -> Reply {
         let (method, path) = request.split_once(' ').expect("a method and a path");
-        let mut connector = HttpConnector::new();
-        connector.set_local_address(Some(IpAddr::from([127, 0, 0, self.number])));
-        let mut builder = Request::builder().method(method).uri(format!("{}/v1/{path}", self.base));
-        if !self.token.is_empty() {
-            builder = builder.header("x-consul-token", &self.token);
-        }
+        let token =
+            Vec::from_iter((!self.token.is_empty()).then_some(("x-consul-token", self.token.as_str())));
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let message = builder.body(Full::new(Bytes::from(body))).expect("a valid request");
-        let response = Client::builder(TokioExecutor::new()).build(connector).request(message);
-        let (parts, body) =
-            timeout(TEST_TIMEOUT, response).await.expect(request).expect(request).into_parts();
-        let body = body.collect().await.expect("a complete body").to_bytes();
-        Reply { status: parts.status.as_u16(), headers: parts.headers, body }
+        let request = http::request(method, &format!("{}/v1/{path}", self.base), &token, body);
+        Client::from_address([127, 0, 0, self.number].into()).send(request).await
     }
 
     async fn status(&self, request: &str) -> u16 {

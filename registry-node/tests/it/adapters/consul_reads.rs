@@ -34,8 +34,7 @@ fn instance(service: &str, port: u16) -> Value {
 /// Returns a metric of the node at `rest` that has no labels.
 async fn metric(rest: &str, name: &str) -> f64 {
     let scrape = text(&call(rest, "GET /metrics", &[("authorization", &format!("Bearer {ROOT}"))], "").await);
-    let value = scrape.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-    value.unwrap_or_else(|| panic!("no metric {name}"))
+    testkit::http::metric(&scrape, name).unwrap_or_else(|| panic!("no metric {name}"))
 }
 
 /// Starts a blocking query on a node, and waits until the node holds it.

@@ -112,7 +112,7 @@ async fn a_follower_reports_rotation_and_barriers() {
         [("ready", "failed"), ("ready", "timed_out"), ("drained", "confirmed"), ("drained", "budget_not_met")]
     {
         let series = format!("registry_barriers_total{{barrier=\"{kind}\",result=\"{result}\"}}");
-        until(&series, async || metric(&cluster.nodes[leader].rest, &series).await == "1").await;
+        until(&series, async || metric(&cluster.nodes[leader].rest, &series).await == 1).await;
     }
 
     let mut overview =

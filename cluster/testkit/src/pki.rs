@@ -1,23 +1,19 @@
-//! A certificate authority for tests, and a TLS client that presents whatever certificate it is given.
+//! A certificate authority, and a TLS client that presents whatever certificate it is given.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use flux_tls::issue::{Authority, CA_LIFETIME, Overwrite, Request as Order};
 use flux_tls::rustls::{ClientConfig, sign::SingleCertAndKey};
-use flux_tls::{CertificateInfo, H2, HTTP1, Identity, KeyFiles, Roots};
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
-use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use flux_tls::{CertificateInfo, H2, HTTP1, Identity, KeyFiles, Roots, Server, ServerSettings};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::node::{TEST_TIMEOUT, host};
-use super::wire::Reply;
+use crate::http::{self, Reply};
+use crate::ports::host;
+use crate::wait::TIMEOUT;
 
 /// A CA in a temporary directory.
 pub struct Pki {
@@ -26,15 +22,19 @@ pub struct Pki {
 }
 
 impl Pki {
+    /// Creates the CA.
+    #[expect(clippy::new_without_default, reason = "it writes files")]
     pub fn new() -> Pki {
         let dir = tempfile::tempdir().expect("a temporary directory");
         Pki { authority: Authority::create(dir.path(), CA_LIFETIME).expect("a CA"), dir }
     }
 
+    /// Returns the directory of the CA and its certificates.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
+    /// Returns the path of the CA's certificate.
     pub fn ca(&self) -> PathBuf {
         self.dir().join("ca.pem")
     }
@@ -44,6 +44,15 @@ impl Pki {
         self.issue_into(self.dir(), order)
     }
 
+    /// Issues a certificate for `hosts`, or for a client if there are none.
+    pub fn issue_for(&self, name: &str, hosts: &[&str]) -> KeyFiles {
+        self.issue(&Order {
+            hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
+            ..Order::new(name)
+        })
+    }
+
+    /// Like [`Pki::issue`], but writes to `dir`.
     pub fn issue_into(&self, dir: &Path, order: &Order) -> KeyFiles {
         self.authority.issue(order).expect("a valid request").write(dir, Overwrite::Replace).expect("written")
     }
@@ -53,6 +62,11 @@ impl Pki {
         let KeyFiles { cert, key } = self.issue(&node(id));
         let flags = [("--tls-cert", cert), ("--tls-key", key), ("--tls-ca", self.ca())];
         flags.iter().map(|(flag, path)| format!("{flag}={}", path.display())).collect()
+    }
+
+    /// Returns a server for 127.0.0.1 that offers both HTTP versions, and requires a certificate from `client_ca` if set.
+    pub fn server(&self, name: &str, client_ca: Option<&Pki>) -> Server {
+        server(self.issue_for(name, &["127.0.0.1"]), client_ca, &[H2, HTTP1])
     }
 
     /// Returns a client that trusts this CA.
@@ -70,6 +84,12 @@ impl Pki {
     }
 }
 
+/// Returns a server that presents `identity` and offers the protocols `alpn`.
+pub fn server(identity: KeyFiles, client_ca: Option<&Pki>, alpn: &[&'static [u8]]) -> Server {
+    let settings = ServerSettings { identity, client_ca: client_ca.map(Pki::ca), alpn: alpn.to_vec() };
+    Server::load(settings).expect("usable files")
+}
+
 /// Returns the order for the certificate of node `id`.
 pub fn node(id: u64) -> Order {
     Order { hosts: vec![host().to_string()], node_id: Some(id), ..Order::new(format!("node-{id}")) }
@@ -85,16 +105,14 @@ pub fn expired(order: Order) -> Order {
 pub struct TlsClient(ClientConfig);
 
 impl TlsClient {
+    /// Sends a GET request with the protocol `alpn`.
     pub async fn get(&self, url: &str, alpn: &[u8]) -> anyhow::Result<Reply> {
-        let request = Request::get(url).header("host", host().to_string());
-        self.send(request.body(Full::default())?, alpn).await
+        self.send(http::request("GET", url, &[("host", &host().to_string())], ""), alpn).await
     }
 
     /// Makes a gRPC call with one message. Returns the status code and its message.
     pub async fn grpc(&self, base: &str, path: &str, message: &[u8]) -> anyhow::Result<(i32, String)> {
-        let frame = [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
-        let request = Request::post(format!("{base}/{path}")).header("content-type", "application/grpc");
-        let reply = self.send(request.header("te", "trailers").body(Full::new(frame.into()))?, H2).await?;
+        let reply = self.send(http::grpc_request(&format!("{base}/{path}"), &[], message), H2).await?;
         let why = percent_encoding::percent_decode_str(reply.header("grpc-message")).decode_utf8_lossy();
         Ok((reply.header("grpc-status").parse()?, why.into_owned()))
     }
@@ -106,7 +124,7 @@ impl TlsClient {
         CertificateInfo::parse(&chain[0]).expect("a certificate")
     }
 
-    async fn connect(&self, uri: &http::Uri, alpn: &[u8]) -> anyhow::Result<TlsStream<TcpStream>> {
+    async fn connect(&self, uri: &hyper::Uri, alpn: &[u8]) -> anyhow::Result<TlsStream<TcpStream>> {
         let mut config = self.0.clone();
         (config.alpn_protocols, config.resumption) =
             (vec![alpn.to_vec()], flux_tls::rustls::client::Resumption::disabled());
@@ -118,23 +136,16 @@ impl TlsClient {
         Ok(stream)
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>, alpn: &[u8]) -> anyhow::Result<Reply> {
-        let io = TokioIo::new(self.connect(request.uri(), alpn).await?);
+    async fn send(&self, request: http::Request, alpn: &[u8]) -> anyhow::Result<Reply> {
+        let stream = self.connect(request.uri(), alpn).await?;
         let exchange = Box::pin(async move {
             let response = if alpn == H2 {
-                let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await?;
-                tokio::spawn(connection);
-                sender.send_request(request).await?
+                http::http2_over(stream).await?.send_request(request).await?
             } else {
-                let (mut sender, connection) = http1::handshake(io).await?;
-                tokio::spawn(connection);
-                sender.send_request(request).await?
+                http::http1_over(stream).await?.send_request(request).await?
             };
-            let (head, body) = response.into_parts();
-            let (mut headers, body) = (head.headers, body.collect().await?);
-            headers.extend(body.trailers().cloned().unwrap_or_default());
-            anyhow::Ok(Reply { status: head.status.as_u16(), headers, body: body.to_bytes() })
+            Reply::read(response).await
         });
-        tokio::time::timeout(TEST_TIMEOUT, exchange).await.expect("a response or an error in time")
+        tokio::time::timeout(TIMEOUT, exchange).await.expect("a response or an error in time")
     }
 }
