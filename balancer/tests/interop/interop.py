@@ -15,18 +15,16 @@ import pathlib
 import queue
 import re
 import signal
-import socket
 import subprocess
 import sys
 import threading
-import time
 import urllib.parse
-import urllib.request
 from concurrent import futures
 
 import calls_pb2 as pb
 import calls_pb2_grpc as stubs
 import grpc
+import testkit
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from websockets.asyncio.server import serve
 from websockets.datastructures import Headers
@@ -47,27 +45,13 @@ def check(holds, *what):
 
 
 def until(what, condition):
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.05)
-    check(True)
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    check(testkit.wait_until(what, condition, PATIENCE_S))
 
 
 def request(url, method="GET", body=None):
     """Status and body; refusals are answers too."""
-    call = urllib.request.Request(url, method=method, data=body and json.dumps(body).encode())
-    try:
-        with urllib.request.urlopen(call, timeout=CALL_S) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
+    answer = testkit.request(method, url, body, timeout=CALL_S)
+    return answer.status, answer.text
 
 
 class Calls(stubs.CallsServicer):
@@ -245,7 +229,7 @@ class Pages:
     """Serves page.html, echoes at /echo, and keeps what the page says became of it."""
 
     def __init__(self):
-        self.port, self.verdicts, self.closed = free_port(), queue.Queue(), queue.Queue()
+        self.port, self.verdicts, self.closed = testkit.free_port(), queue.Queue(), queue.Queue()
         ready = threading.Event()
         threading.Thread(target=lambda: asyncio.run(self.run(ready)), daemon=True).start()
         assert ready.wait(PATIENCE_S)
@@ -397,11 +381,11 @@ def config(work, registry, plain, tls, admin):
 
 def main(cluster, work):
     work = pathlib.Path(work)
-    run = lambda *args: subprocess.run([cluster, "--dir", work / "system", *args], check=True, capture_output=True, timeout=60)
-    run("up", "--detach", "--free-ports", "--nodes", "1", "--backends", "2")
+    system = testkit.LocalCluster(cluster, work / "system")
+    system.run("up", "--detach", "--free-ports", "--nodes", "1", "--backends", "2")
     try:
-        registry = json.loads(run("status", "-o", "json").stdout)["nodes"][0]["rest"]
-        plain, tls, admin = free_port(), free_port(), free_port()
+        registry = system.status()["nodes"][0]["rest"]
+        plain, tls, admin = testkit.free_port(), testkit.free_port(), testkit.free_port()
         with open(work / "balancer.log", "w") as log:
             balancer = subprocess.Popen([cluster, "balancer", "--config", config(work, registry, plain, tls, admin)], stdout=log, stderr=log)
         try:
@@ -413,7 +397,7 @@ def main(cluster, work):
             balancer.terminate()
             check(balancer.wait(PATIENCE_S) == 0, "the balancer's end")
     finally:
-        run("down")
+        system.run("down")
 
 
 def meet(registry, plain, tls, admin, work):

@@ -2,11 +2,10 @@
 
     queries.py PATH/TO/cluster DEPLOY_DIRECTORY WORK_DIRECTORY
 
-Run by run.sh in network and process namespaces of its own. Uses the standard library alone.
+Run by run.sh in network and process namespaces of its own. Needs no virtual environment.
 """
 
 import fcntl
-import http.client
 import json
 import math
 import pathlib
@@ -15,8 +14,9 @@ import struct
 import subprocess
 import sys
 import threading
-import time
 import urllib.parse
+
+import testkit
 
 # One scrape a second and queries over a few of them: what takes minutes in operation takes seconds here.
 SCRAPE, WINDOW = "1s", "15s"
@@ -32,24 +32,16 @@ def loopback_up():
 
 
 def get(address, path, method="GET", timeout=5):
-    connection = http.client.HTTPConnection(*address, timeout=timeout)
-    try:
-        connection.request(method, path)
-        answer = connection.getresponse()
-        return answer.status, answer.read()
-    finally:
-        connection.close()
+    answer = testkit.request(method, f"http://{address[0]}:{address[1]}{path}", timeout=timeout)
+    return answer.status, answer.text
 
 
 def eventually(what, holds):
-    end = time.monotonic() + PATIENCE_S
-    while True:
-        last = holds()
-        if last is True:
-            return
-        if time.monotonic() > end:
-            sys.exit(f"dashboard: not within {PATIENCE_S} s: {what}: {last}")
-        time.sleep(0.5)
+    def check():
+        assert (last := holds()) is True, last
+        return True
+
+    testkit.wait_until(what, check, PATIENCE_S, ignore=(AssertionError,))
 
 
 def expressions(node):
@@ -78,17 +70,16 @@ def ask(expression):
 def main(cluster, deploy, work):
     deploy, work = pathlib.Path(deploy), pathlib.Path(work)
     loopback_up()
-    system = work / "system"
-    run = lambda *args: subprocess.run([cluster, "--dir", system, *args], check=True, capture_output=True, timeout=60)
-    subprocess.run([cluster, "--dir", system, "up", "--detach", "--strict-ports"], check=True, timeout=90)
+    system = testkit.LocalCluster(cluster, work / "system")
+    system.run("up", "--detach", "--strict-ports")
     try:
-        watch(run, deploy, work)
+        watch(system, deploy, work)
     finally:
-        run("down")
+        system.run("down")
 
 
-def watch(run, deploy, work):
-    status = json.loads(run("status", "-o", "json").stdout)
+def watch(system, deploy, work):
+    run, status = system.run, system.status()
     balancers = [urllib.parse.urlparse(b["http"]) for b in status["balancers"]]
     balancers = [(url.hostname, url.port) for url in balancers]
     config = (deploy / "prometheus" / "prometheus.yml").read_text().replace("scrape_interval: 5s", f"scrape_interval: {SCRAPE}")

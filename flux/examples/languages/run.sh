@@ -5,22 +5,18 @@
 #
 # Installs missing toolchains with apt-get, which needs root. The first run also compiles Go's standard library.
 set -euo pipefail
-cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster}")
-cd "$(dirname "$0")"
-[[ -x $cluster ]] || { echo "examples: $cluster is not executable; run: cargo build -p cluster" >&2; exit 1; }
+# shellcheck source=cluster/testkit/scripts/testkit.sh
+source "$(dirname "$0")/../../../cluster/testkit/scripts/testkit.sh"
+cd "$here"
 
-../../../.ci/need curl:curl go:golang-go gofmt:golang-go python3:python3 node:nodejs javac:default-jdk-headless
+need curl:curl go:golang-go gofmt:golang-go python3:python3 node:nodejs javac:default-jdk-headless
 
-work=$(mktemp -d)
+make_work
 declare -A pids=() urls=()
 languages=(go python node java)
-clean_up() {
-  ((${#pids[@]} == 0)) || kill -KILL "${pids[@]}" 2>/dev/null || true
-  "$cluster" down --dir "$work/cluster" >/dev/null 2>&1 || true
-  rm -rf "$work"
-}
-trap clean_up EXIT
+trap '((${#pids[@]} == 0)) || kill -KILL "${pids[@]}" 2>/dev/null || true; clean_up' EXIT
 
+# Replaces the shared function, to show the logs.
 fail() {
   tail -n 20 "$work"/*.log >&2 || true
   echo "examples: $1" >&2
@@ -55,8 +51,7 @@ javac -Xlint:all -Werror -d "$work" Service.java
 
 # An address of its own keeps the cluster's ports apart from those of other tests.
 host=127.$((RANDOM % 200 + 20)).$((RANDOM % 250 + 1)).$((RANDOM % 250 + 1))
-"$cluster" up --secure --detach --free-ports --host "$host" --balancers 1 --backends 0 --dir "$work/cluster" >"$work/cluster.log" 2>&1 ||
-  fail "the cluster did not start"
+cluster_up --secure --free-ports --host "$host" --balancers 1 --backends 0
 # shellcheck source=/dev/null
 source "$work/cluster/security/env"
 ca=$REGISTRY_CA_FILE
@@ -66,7 +61,7 @@ keytool -importcert -noprompt -file "$ca" -keystore "$work/ca.p12" -storepass ex
 token=$(api POST /v1/tokens '{"name": "example", "grants": ["register:example"]}' | grep -oP '"token":"\K[^"]+')
 
 # The examples must pass over the first endpoint.
-"$cluster" stop node-1 --dir "$work/cluster" >>"$work/cluster.log" 2>&1
+cluster_do stop node-1 >"$work/cluster.log" 2>&1
 await "the other nodes are ready" responds '' GET /readyz
 
 export ADDRESS=$host REGISTRY_TOKEN=$token SSL_CERT_FILE=$ca NODE_EXTRA_CA_CERTS=$ca

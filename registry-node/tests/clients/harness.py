@@ -2,17 +2,16 @@
 
 import json
 import os
-import random
 import signal
-import socket
 import subprocess
 import threading
-import time
-import urllib.parse
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException, HTTPMessage
+from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+import testkit
+from testkit import free_port, request
 
 HERE = Path(__file__).resolve().parent
 LOOPBACK = "127.0.0.1"
@@ -20,65 +19,10 @@ LOOPBACK = "127.0.0.1"
 DEADLINE_S = 60
 POLL_INTERVAL_S = 0.1
 
-_assigned_ports = set()
-
-
-def free_port():
-    """Returns a port that is free for TCP and UDP on every address. Outgoing connections use higher ports."""
-    first_ephemeral = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
-    while True:
-        port = random.randrange(first_ephemeral // 2, first_ephemeral)
-        if port in _assigned_ports:
-            continue
-        try:
-            for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
-                with socket.socket(socket.AF_INET, kind) as probe:
-                    probe.bind(("", port))
-        except OSError:
-            continue
-        _assigned_ports.add(port)
-        return port
-
 
 def wait_until(description, condition, timeout=DEADLINE_S):
     """Returns the first true result of `condition`. A failed assertion or connection counts as false."""
-    deadline = time.monotonic() + timeout
-    while True:
-        try:
-            if last := condition():
-                return last
-        except (AssertionError, OSError, HTTPException) as error:
-            last = error
-        if time.monotonic() > deadline:
-            raise AssertionError(f"timed out after {timeout} s waiting until {description}; last result: {last!r}")
-        time.sleep(POLL_INTERVAL_S)
-
-
-@dataclass
-class Response:
-    status: int
-    headers: HTTPMessage
-    text: str
-
-    def json(self):
-        assert 200 <= self.status < 300, f"status {self.status}: {self.text}"
-        return json.loads(self.text)
-
-
-def request(method, url, body=None, headers=None, timeout=15):
-    """Returns the response, whatever its status. A body that is not `str` or `bytes` is sent as JSON."""
-    headers = dict(headers or {})
-    if body is not None and not isinstance(body, str | bytes):
-        body = json.dumps(body)
-        headers.setdefault("Content-Type", "application/json")
-    address = urllib.parse.urlsplit(url).netloc
-    connection = HTTPConnection(address, timeout=timeout)
-    try:
-        connection.request(method, url.partition(address)[2] or "/", body, headers)
-        response = connection.getresponse()
-        return Response(response.status, response.headers, response.read().decode())
-    finally:
-        connection.close()
+    return testkit.wait_until(description, condition, timeout, ignore=(AssertionError, OSError, HTTPException))
 
 
 class Process:
@@ -123,26 +67,16 @@ class Node:
     dns: str
 
 
-class Cluster:
+class Cluster(testkit.LocalCluster):
     """Three nodes with all adapters, and one balancer."""
 
     def __init__(self, directory):
-        self.directory = directory
+        super().__init__(os.environ["CLUSTER"], directory)
         self.run("up", "--detach", "--adapters", "--free-ports", "--balancers", "1", "--backends", "0")
         status = self.status()
         self.nodes = [Node(*(node[key] for key in Node.__annotations__)) for node in status["nodes"]]
         self.balancer = status["balancers"][0]["http"]
         self.balancer_admin = status["balancers"][0]["admin"]
-
-    def run(self, *arguments):
-        """Runs a `cluster` command, such as `kill node-1`, and returns its output."""
-        argv = [os.environ["CLUSTER"], "--dir", self.directory, *arguments]
-        result = subprocess.run(argv, capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
-        assert result.returncode == 0, f"cluster {' '.join(arguments)} failed: {result.stdout}{result.stderr}"
-        return result.stdout
-
-    def status(self):
-        return json.loads(self.run("status", "-o", "json"))
 
     def leader(self):
         def find():

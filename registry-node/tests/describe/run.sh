@@ -7,30 +7,30 @@
 # EXAMPLES is the number of random requests per operation. The cluster runs in its own network namespace, so that a
 # generated address can reach only loopback. Installs the tools into a cached directory outside the checkout.
 set -euo pipefail
-cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [SEED [EXAMPLES]]}") seed=${2:-1} examples=${3:-5}
-here=$(cd "$(dirname "$0")" && pwd)
+usage='[SEED [EXAMPLES]]'
+# shellcheck source=cluster/testkit/scripts/testkit.sh
+source "$(dirname "$0")/../../../cluster/testkit/scripts/testkit.sh"
+seed=${2:-1} examples=${3:-5}
 
 if [[ -z ${DESCRIBE_WORK:-} ]]; then
-  "$here/../../../.ci/need" python3:python3-venv unshare:util-linux ip:iproute2
-  DESCRIBE_PYTHON=$("$here/../../../.ci/python-env" describe "$here/requirements.txt")
-  PATH=$("$here/../../../.ci/need" --conda grpcurl=1.9.3):$PATH
-  DESCRIBE_WORK=$(mktemp -d)
-  trap 'rm -rf "$DESCRIBE_WORK"' EXIT
-  export DESCRIBE_PYTHON DESCRIBE_WORK
+  need python3:python3-venv unshare:util-linux ip:iproute2
+  DESCRIBE_PYTHON=$(python_env)
+  PATH=$(need --conda grpcurl=1.9.3):$PATH
+  make_work
+  export DESCRIBE_PYTHON DESCRIBE_WORK=$work
   # The process namespace ends the cluster together with the script.
   timeout 600 unshare --map-root-user --net --pid --fork --kill-child --mount-proc "$here/run.sh" "$cluster" "$seed" "$examples"
   exit
 fi
 
-cd "$DESCRIBE_WORK"
+work=$DESCRIBE_WORK
+cd "$work"
 ip link set lo up
-unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
+unset_proxies
 # The only voter cannot be removed, so no generated request destroys a cluster of one node.
-"$cluster" --dir system up --secure --detach --nodes 1 --balancers 1 --backends 1 >up.log 2>&1 || { cat up.log >&2; exit 1; }
-"$cluster" --dir system status -o json >status.json
-first() { python3 -c 'import json, sys; print(json.load(open("status.json"))[sys.argv[1]][0][sys.argv[2]])' "$@"; }
-rest=$(first nodes rest) grpc=$(first nodes grpc) admin=$(first balancers admin)
-ca=system/security/ca.pem root=$(<system/security/root.token)
+cluster_up --secure --nodes 1 --balancers 1 --backends 1
+rest=$(cluster_urls nodes rest) grpc=$(cluster_urls nodes grpc) admin=$(cluster_urls balancers admin)
+ca=cluster/security/ca.pem root=$(<cluster/security/root.token)
 
 # Runs grpcurl with the given arguments, and fails unless its output contains the first.
 expect() {
@@ -53,7 +53,7 @@ echo "describe: grpcurl ok"
 # Runs Schemathesis against the server NAME at URL with TOKEN and further arguments.
 compare() {
   local name=$1 url=$2 secret=$3
-  PYTHONDONTWRITEBYTECODE=1 SCHEMATHESIS_HOOKS=$here/hooks.py "$DESCRIBE_PYTHON" -m schemathesis.cli run "$url/openapi.json" \
+  SCHEMATHESIS_HOOKS=$here/hooks.py "$DESCRIBE_PYTHON" -m schemathesis.cli run "$url/openapi.json" \
     --header "Authorization: Bearer $secret" --tls-verify "$ca" --seed "$seed" --max-examples "$examples" \
     --phases examples,coverage,fuzzing --generation-database none --suppress-health-check all --no-shrink \
     --continue-on-failure --request-timeout 20 --no-color "${@:4}" >"$name.log" 2>&1 || { cat "$name.log" >&2; return 1; }
@@ -61,6 +61,6 @@ compare() {
 }
 failed=0
 # This call would stop the balancer.
-compare balancer "$admin" "$(<system/security/balancer-admin.token)" --exclude-path /v1/drain || failed=1
+compare balancer "$admin" "$(<cluster/security/balancer-admin.token)" --exclude-path /v1/drain || failed=1
 compare registry "$rest" "$root" || failed=1
 exit "$failed"

@@ -12,6 +12,7 @@ import threading
 import time
 
 import grpc
+import testkit
 
 PATIENCE_S = 30
 CALL_S = 10
@@ -36,11 +37,7 @@ def refused(call, code, said):
 
 
 def until(what, condition):
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.05)
-    check(True)
+    check(testkit.wait_until(what, condition, PATIENCE_S))
 
 
 def channels(urls):

@@ -7,22 +7,14 @@
 # Starts a local cluster on free ports and stops it afterwards. Installs missing tools, and caches the Python packages
 # outside the checkout. Takes about 40 s, because it waits for 30 s legacy leases to expire.
 set -euo pipefail
-cluster=${1:?usage: $0 PATH/TO/cluster}
-here=$(cd "$(dirname "$0")" && pwd)
-protos=$(cd "$here/../../../proto/proto" && pwd)
+# shellcheck source=cluster/testkit/scripts/testkit.sh
+source "$(dirname "$0")/../../../cluster/testkit/scripts/testkit.sh"
+protos=$checkout/proto/proto
 
-[[ -x $cluster ]] || { echo "lifecycle: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
+need python3:python3-venv curl:curl
+python=$(python_env)
 
-"$here/../../../.ci/need" python3:python3-venv curl:curl
-python=$("$here/../../../.ci/python-env" lifecycle "$here/requirements.txt")
-
-work=$(mktemp -d)
-system=$work/system
-finish() {
-  "$cluster" --dir "$system" down >/dev/null 2>&1 || true
-  rm -rf "$work"
-}
-trap finish EXIT
+make_work
 
 # Generate three sets of stubs. Each is used in its own process, like three separate programs.
 stubs() { mkdir -p "$work/$1" && "$python" -m grpc_tools.protoc -I "$2" --python_out="$work/$1" --grpc_python_out="$work/$1" "$3"; }
@@ -34,11 +26,8 @@ sed 's/repeated GrpcServiceInstance services = 1;/repeated GrpcServiceInstance i
 grep -q 'GrpcServiceInstance instances = 1;' "$work/spelled/service_registry.proto"
 stubs instances "$work/spelled" service_registry.proto
 
-timeout 60 "$cluster" --dir "$system" up --detach --free-ports --balancers 1 --backends 1 >"$work/up.log" 2>&1 \
-  || { cat "$work/up.log" >&2; exit 1; }
-"$cluster" --dir "$system" status -o json >"$work/status.json"
-nodes() { python3 -c 'import json, sys; print(",".join(n[sys.argv[2]] for n in json.load(open(sys.argv[1]))["nodes"]))' "$work/status.json" "$1"; }
-rest=$(nodes rest) grpc=$(nodes grpc)
+cluster_up --free-ports --balancers 1 --backends 1
+rest=$(cluster_urls nodes rest) grpc=$(cluster_urls nodes grpc)
 
 # The clients use distinct IDs, so they can run in parallel.
 declare -A running

@@ -8,19 +8,18 @@
 # that is checked for accessibility is also saved to DIR. Installs missing tools with apt-get, which needs root, and
 # npm packages into a cached directory outside the checkout.
 set -euo pipefail
-cluster=$(realpath "${1:?usage: $0 PATH/TO/cluster [--benchmark | PLAYWRIGHT_ARGUMENT...]}")
+usage='[--benchmark | PLAYWRIGHT_ARGUMENT...]'
+# shellcheck source=cluster/testkit/scripts/testkit.sh
+source "$(dirname "$0")/../../../cluster/testkit/scripts/testkit.sh"
 shift
-here=$(cd "$(dirname "$0")" && pwd)
-[[ -x $cluster ]] || { echo "ui: $cluster is not executable; run: cargo build --release -p cluster" >&2; exit 1; }
 
-"$here/../../../.ci/need" chromium:chromium
+need chromium:chromium
 # Debian 12 has only Node.js 18.
 if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)'; then
-  PATH=$("$here/../../../.ci/need" --conda nodejs=20):$PATH
+  PATH=$(need --conda nodejs=20):$PATH
 fi
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+make_work
 
 packages=${XDG_CACHE_HOME:-$HOME/.cache}/flux-ui-$(sha256sum <"$here/package-lock.json" | cut -c1-16)
 # Install under a temporary name, so that an incomplete directory is never used.
@@ -33,7 +32,7 @@ fi
 
 # Node.js looks for packages beside the importing file, so the tools run on a copy of the sources.
 example=flux/examples/languages/service.mjs
-(cd "$here/../../.." && cp -r --parents registry-node/ui registry-node/tests/ui balancer/src/admin "$example" "$work")
+(cd "$checkout" && cp -r --parents registry-node/ui registry-node/tests/ui balancer/src/admin "$example" "$work")
 ln -s "$packages/node_modules" "$work/node_modules"
 [[ -z ${SCREENSHOTS:-} ]] || SCREENSHOTS=$(realpath -m "$SCREENSHOTS")
 cd "$work"
