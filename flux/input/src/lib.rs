@@ -1,5 +1,11 @@
-//! Readers for what users write: durations, sizes, token files and files that change.
+//! Readers for what users write: durations, sizes, token files and files that change. Also the files that users name
+//! for output, and the escaping of their text for display.
 
 mod decimal;
 pub mod duration;
+pub mod escape;
+pub mod file;
+pub mod output;
 pub mod size;
+pub mod token;
+pub mod watch;
