@@ -19,6 +19,14 @@
 const rendered = new WeakMap();
 
 /**
+ * Escapes the characters that are invisible or reorder the text around them, as the command line does.
+ * @param {string} text
+ */
+export function printable(text) {
+  return text.replace(/(?![\t\n\r])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (c) => `\\u{${c.charCodeAt(0).toString(16)}}`);
+}
+
+/**
  * Describes an element. Empty children are left out.
  * @param {string} tag
  * @param {Props} props
@@ -82,8 +90,9 @@ function patchChildren(parent, views) {
  */
 function patch(node, view) {
   if (typeof view === "string") {
-    if (node && node.nodeValue !== view) node.nodeValue = view;
-    return node ?? document.createTextNode(view);
+    const text = printable(view);
+    if (node && node.nodeValue !== text) node.nodeValue = text;
+    return node ?? document.createTextNode(text);
   }
   const element = node instanceof HTMLElement ? node : document.createElement(view.tag);
   const before = rendered.get(element)?.props ?? {};
@@ -111,6 +120,8 @@ function setProp(element, name, value) {
     element.style.setProperty(name, String(value ?? ""));
   } else if (value === undefined || value === false) {
     element.removeAttribute(name);
+  } else if (name === "title" || name === "aria-label" || name === "placeholder") {
+    element.setAttribute(name, printable(String(value)));
   } else {
     element.setAttribute(name, value === true ? "" : String(value));
   }

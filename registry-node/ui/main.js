@@ -5,7 +5,7 @@
 import { closeDialog, dialog, showDialog } from "./actions/dialog.js";
 import { notices } from "./actions/notices.js";
 import { session, startSession } from "./data/session.js";
-import { h, render } from "./dom.js";
+import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
 import { currentRoute, href } from "./router.js";
 import { clusterPage } from "./views/cluster.js";
@@ -44,7 +44,7 @@ function draw() {
   const route = currentRoute();
   const page = pageFor(route);
   const focused = document.activeElement;
-  document.title = `${page.title} · Registry`;
+  document.title = `${printable(page.title)} · Registry`;
   render(document.getElementById("app") ?? document.body, shell(route, page), notices(), session.phase === "active" && dialog());
   showDialog();
   if (focused && !focused.isConnected) focusPage();

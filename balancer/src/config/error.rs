@@ -59,7 +59,7 @@ pub fn shorten(message: &str) -> String {
         in_quotes ^= is_quote;
         length = if is_quote || c == ' ' && !in_quotes { 0 } else { length + 1 };
         match length.cmp(&if in_quotes { QUOTE_CHARS_MAX } else { WORD_CHARS_MAX }) {
-            Ordering::Less if c.is_control() => short.extend(c.escape_default()),
+            Ordering::Less if flux_input::escape::is_unsafe(c) => short.extend(c.escape_default()),
             Ordering::Less => short.push(c),
             Ordering::Equal => short += "...",
             Ordering::Greater => {}

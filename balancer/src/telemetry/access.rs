@@ -5,7 +5,7 @@
 //! counted in `balancer_access_log_dropped_total`. The writer returns empty batches to their worker, so a line needs no
 //! allocation.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -216,7 +216,7 @@ impl Write for Target {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).create(true).open(path)
+    flux_input::output::append(path, 0o666)
 }
 
 struct Writer {

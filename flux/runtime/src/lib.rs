@@ -14,6 +14,7 @@ pub use self::logging::{LogFormat, log_to_stderr};
 pub use self::signals::{ShutdownSignals, shutdown_signals};
 
 mod logging;
+mod printable;
 mod signals;
 pub mod systemd;
 #[cfg(test)]

@@ -10,6 +10,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
 
+use crate::printable::{PrintableFields, PrintableJson};
 use crate::{Lines, log_panics};
 
 /// The format of log lines.
@@ -40,10 +41,19 @@ impl FromStr for LogFormat {
 /// openraft is limited to `error`, because it logs every step at `info` and every missed heartbeat at `warn`.
 pub fn log_to_stderr(format: LogFormat) {
     let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::ERROR);
-    let lines = fmt::layer().with_writer(Mutex::new(Lines::new(io::stderr())));
+    let (lines, stderr) = (fmt::layer(), Lines::new(io::stderr()));
     let lines = match format {
-        LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
-        LogFormat::Json => lines.json().flatten_event(true).with_span_list(false).boxed(),
+        LogFormat::Text => lines
+            .fmt_fields(PrintableFields)
+            .with_ansi(io::stderr().is_terminal())
+            .with_writer(Mutex::new(stderr))
+            .boxed(),
+        LogFormat::Json => lines
+            .json()
+            .flatten_event(true)
+            .with_span_list(false)
+            .with_writer(Mutex::new(PrintableJson(stderr)))
+            .boxed(),
     };
     let _ = tracing_subscriber::registry().with(lines.with_filter(levels)).try_init();
     log_panics();

@@ -209,7 +209,7 @@ fn line(event: &str, mut fields: Value) -> Vec<u8> {
     if let Some(object) = fields.as_object_mut() {
         object.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
     }
-    let mut line = fields.to_string().into_bytes();
+    let mut line = flux_input::escape::printable_json(&fields.to_string()).into_owned().into_bytes();
     line.push(b'\n');
     line
 }

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use flux_input::escape::printable_json;
 use registry_catalog::{
     Applied, CheckKind, Command, Foreign, Health, Outcome, Proposal, Protocol, Record, Scope, Spec, Status,
     Token,
@@ -118,14 +119,14 @@ pub fn json(dir: &Path, found: &DirectoryReport) -> io::Result<()> {
         "notes": notes.collect::<Vec<_>>(),
         "sound": report.corruptions.is_empty(),
     });
-    writeln!(io::stdout().lock(), "{value:#}")
+    writeln!(io::stdout().lock(), "{}", printable_json(&format!("{value:#}")))
 }
 
 /// Prints the log as JSON Lines: one object per command, and one per entry without commands.
 pub fn log(report: &StoreReport) -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
     for line in log_lines(report) {
-        writeln!(out, "{line}")?;
+        writeln!(out, "{}", printable_json(&line.to_string()))?;
     }
     out.flush()
 }
@@ -271,7 +272,7 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
         "participants": participants.collect::<Vec<_>>(),
         "tokens": catalog.tokens().iter().map(|it| token(it)).collect::<Vec<_>>(),
     });
-    writeln!(io::stdout().lock(), "{value:#}")
+    writeln!(io::stdout().lock(), "{}", printable_json(&format!("{value:#}")))
 }
 
 fn record(record: &Record) -> Value {

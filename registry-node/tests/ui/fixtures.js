@@ -12,6 +12,9 @@ export { expect };
 /** Markup, quotes, URL syntax, an entity, a template, an emoji and a direction override. */
 export const HOSTILE = "<img src=x onerror=alert(1)></td>\"'`/../?a=%2F+b#c&amp;${x}\\ é😀\u202Eabc";
 
+/** Returns `text` as the pages show it, with the direction override escaped. */
+export const escaped = (text) => text.replaceAll("\u202E", "\\u{202e}");
+
 /** A worker's cluster with the given flags of `cluster up`. */
 const clusterFixture = (...flags) => [async ({}, use) => {
   const cluster = await Cluster.start(flags);

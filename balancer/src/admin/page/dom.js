@@ -7,6 +7,14 @@
 export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
 /**
+ * Escapes the characters that are invisible or reorder the text around them, as the command line does.
+ * @param {string} text
+ */
+export function printable(text) {
+  return text.replace(/(?![\t\n\r])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (c) => `\\u{${c.charCodeAt(0).toString(16)}}`);
+}
+
+/**
  * Creates an element.
  * @param {string} tag
  * @param {string} className
@@ -15,7 +23,7 @@ export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(
 export function element(tag, className = "", ...children) {
   const created = document.createElement(tag);
   if (className) created.className = className;
-  created.append(...children);
+  created.append(...children.map((child) => (typeof child === "string" ? printable(child) : child)));
   return created;
 }
 
@@ -25,7 +33,8 @@ export function element(tag, className = "", ...children) {
  * @param {string} text
  */
 export function setText(node, text) {
-  if (node.textContent !== text) node.textContent = text;
+  const shown = printable(text);
+  if (node.textContent !== shown) node.textContent = shown;
 }
 
 /**

@@ -1,7 +1,7 @@
 // The status page: polls the overview, and shows the header, the banner and the sign-in form.
 
 import { ApiError, fetchOverview, hasToken, setToken } from "./api.js";
-import { byId, duration, plural, setChildren, setText, span, timeOfDay } from "./dom.js";
+import { byId, duration, plural, printable, setChildren, setText, span, timeOfDay } from "./dom.js";
 import { clearEndpoints, logChanges, showEndpoints } from "./endpoints.js";
 import { clearExplanation } from "./explain.js";
 import { hasNoEndpoint, showRoutes } from "./routes.js";
@@ -75,7 +75,7 @@ function problem(overview) {
 /** @param {Overview} overview */
 function showHeader(overview) {
   const { name, registry, age_ms: age } = overview;
-  document.title = `${name} · balancer`;
+  document.title = `${printable(name)} · balancer`;
   setText(byId("name"), name);
   if (overview.draining) showState("draining", "warn");
   else showState(overview.ready ? "ready" : "not ready", overview.ready ? "good" : "bad");

@@ -1,7 +1,7 @@
 //! Encodes an access log line as a JSON object into a reused buffer.
 //!
-//! Client input cannot break out of its string or affect a terminal. Quotes, backslashes, U+2028, U+2029 and all
-//! control characters, including the C1 range from U+0080, are escaped. Invalid UTF-8 becomes U+FFFD.
+//! Client input cannot break out of its string or affect a terminal. Quotes, backslashes, U+2028, U+2029, bidirectional
+//! controls and all control characters, including the C1 range from U+0080, are escaped. Invalid UTF-8 becomes U+FFFD.
 //!
 //! # Why not serde_json
 //! It leaves DEL, the C1 controls, U+2028 and U+2029 unescaped, and does not write durations with three fixed decimals. It also takes about twice as long per line.
@@ -138,7 +138,7 @@ fn escape(text: &[u8], out: &mut Vec<u8>) {
         for c in chunk.valid().chars() {
             match c {
                 '"' | '\\' => out.extend_from_slice(&[b'\\', c as u8]),
-                c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => {
+                c if flux_input::escape::is_unsafe(c) => {
                     write(out, format_args!("\\u{:04x}", c as u32));
                 }
                 c => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),

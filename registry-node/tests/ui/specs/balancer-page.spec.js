@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { HOSTILE, button, checkAccessibility, expect, region, row, test as base } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, escaped, expect, region, row, test as base } from "../fixtures.js";
 
 const TOKEN = "admin-0123456789abcdef";
 
@@ -64,19 +64,19 @@ test("the balancer's page signs in, shows routes and endpoints, and explains a r
     await expect(row(routes, "canary")).toContainText("90 % to instances of hello3 of 3 in rotation10 % to instances of nextno endpoints");
     await expect(row(routes, "reports")).toContainText("method GET or POSTpath /reportsinstances of reportsno endpoints");
     await expect(row(routes, "hidden")).toContainText("path = /metricsresponds with 404");
-    await expect(row(routes, "flaky")).toContainText(`${HOSTILE}path /flakyquery q = ${HOSTILE}`);
+    await expect(row(routes, "flaky")).toContainText(escaped(`${HOSTILE}path /flakyquery q = ${HOSTILE}`));
     await expect(page.getByText("503 on 1 route without an endpoint")).toBeVisible();
   });
 
   await test.step("errors and latency", async () => {
-    await expect(row(endpoints, HOSTILE)).toContainText("probe passed");
+    await expect(row(endpoints, escaped(HOSTILE))).toContainText("probe passed");
     flaky.health = 500;
     for (let i = 0; i < 3; i++) {
       expect((await fetch(`${balancer.http}/flaky?q=${encodeURIComponent(HOSTILE)}`)).status).toBe(500);
       expect((await fetch(balancer.http)).status).toBe(200);
     }
-    await expect(row(endpoints, HOSTILE).locator("[data-label=Errors] > :first-child")).toHaveText("3");
-    await expect(row(endpoints, HOSTILE).locator("[data-label=Latency]")).toContainText(/\d ms/);
+    await expect(row(endpoints, escaped(HOSTILE)).locator("[data-label=Errors] > :first-child")).toHaveText("3");
+    await expect(row(endpoints, escaped(HOSTILE)).locator("[data-label=Latency]")).toContainText(/\d ms/);
     await expect(row(endpoints, "hello").locator("[data-label=Errors]")).toHaveText(["0", "0", "0"]);
     await endpoints.getByRole("searchbox").fill("flaky");
     await expect(endpoints.locator("tbody tr")).toHaveCount(1);
@@ -86,13 +86,13 @@ test("the balancer's page signs in, shows routes and endpoints, and explains a r
   await test.step("explain", async () => {
     await explain.getByLabel("Headers").fill(HOSTILE);
     await button(explain, "Explain").click();
-    await expect(explain.getByRole("status")).toContainText(`header=${HOSTILE} has no colon`);
+    await expect(explain.getByRole("status")).toContainText(`header=${escaped(HOSTILE)} has no colon`);
     await explain.getByLabel("Headers").fill("accept: */*\nx-beta: a b+c\n");
     await explain.getByLabel("Host").fill("shop.example");
     await page.keyboard.press("Enter");
     await expect(explain.getByRole("status")).toContainText(/forwarded.*Routecanary.*Endpointhello/);
     await expect(row(explain, "reports")).toContainText("it requires a path under /reports/");
-    await expect(row(explain, "not eligible")).toContainText(HOSTILE);
+    await expect(row(explain, "not eligible")).toContainText(escaped(HOSTILE));
     await expect(page.locator("img")).toHaveCount(0);
     await checkAccessibility(page, "balancer");
   });

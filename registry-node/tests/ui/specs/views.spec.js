@@ -1,6 +1,6 @@
 // The views of services and instances: their content, live updates, URLs and text from users.
 
-import { HOSTILE, button, checkAccessibility, confirm, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, confirm, escaped, expect, open, region, row, test } from "../fixtures.js";
 
 test("the root URL leads to the interface, under a strict content security policy", async ({ page, cluster, request }) => {
   const [{ url }] = cluster.nodes;
@@ -104,7 +104,8 @@ test("hostile text in every field stays text, in every view and across reloads",
   await acknowledge();
   const timer = setInterval(() => acknowledge().catch(() => {}), 500);
   const expectText = async (...texts) => {
-    for (const expected of texts) await expect(page.locator("main")).toContainText(expected);
+    for (const expected of texts) await expect(page.locator("main")).toContainText(escaped(expected));
+    await expect(page.locator("main")).not.toContainText("\u202E");
     await expect(page.locator("main img, dialog img")).toHaveCount(0);
   };
   try {
@@ -114,19 +115,19 @@ test("hostile text in every field stays text, in every view and across reloads",
     await checkAccessibility(page, "hostile-services");
     await page.getByRole("searchbox").fill(tag);
     await page.reload();
-    await expect(page.locator("td.id")).toHaveText([service]);
-    await page.getByRole("link", { name: service }).click();
+    await expect(page.locator("td.id")).toHaveText([escaped(service)]);
+    await page.getByRole("link", { name: escaped(service) }).click();
     await page.reload();
-    await expect(page).toHaveTitle(`${service} · Registry`);
+    await expect(page).toHaveTitle(`${escaped(service)} · Registry`);
     await expectText(instance.id, version, zone);
 
     await button(page, "Change traffic shares").click();
-    await page.getByLabel(version).fill("100");
+    await page.getByLabel(escaped(version)).fill("100");
     await confirm(page, text("shares"));
     await expect(region(page, "Versions and traffic")).toContainText("100%");
     await page.keyboard.press("Escape");
 
-    await page.getByRole("link", { name: instance.id }).click();
+    await page.getByRole("link", { name: escaped(instance.id) }).click();
     await page.reload();
     await expectText(...shown, ...["by", "why", "name", "reason"].map(text), "__proto__ = plain", "<b>host</b>", "/<b>health</b>", "/'onload=alert(1)");
     await checkAccessibility(page, "hostile-instance");
@@ -141,7 +142,7 @@ test("hostile text in every field stays text, in every view and across reloads",
   }
   await open(page, cluster.nodes[0], `instances/${encodeURIComponent(instance.id)}`);
   await button(page, "Deregister").click();
-  await expect(page.getByRole("dialog")).toContainText(instance.id);
+  await expect(page.getByRole("dialog")).toContainText(escaped(instance.id));
   await confirm(page, text("gone"));
   await expectText("not registered", text("gone"));
 });

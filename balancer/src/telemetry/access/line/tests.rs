@@ -41,6 +41,13 @@ fn timestamp_follows_clock_in_both_directions() {
     }
 }
 
+#[test]
+fn direction_overrides_are_escaped() {
+    let mut out = Vec::new();
+    JsonObject::begin(&mut out).text("a", "x\u{202e}y\u{2066}é".as_bytes(), usize::MAX).end();
+    assert_eq!(String::from_utf8(out).unwrap(), r#"{"a":"x\u202ey\u2066é"}"#);
+}
+
 proptest! {
     #[test]
     fn line_is_printable_and_round_trips(a in texts(), b in texts(), ms in any::<u32>()) {
