@@ -42,7 +42,7 @@ pub use args::Args;
 pub use error::Error;
 pub use file::Sections;
 pub use security::Credentials;
-pub use source::{FileStamp, Loaded, Source, Task};
+pub use source::{Loaded, Source, Task};
 // For the test modules, which import `super::*`.
 #[cfg(test)]
 use {

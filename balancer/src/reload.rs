@@ -2,17 +2,18 @@
 //!
 //! A reload is all or nothing. The whole file is validated as at startup, new addresses are bound, and then the routes are
 //! swapped atomically. An invalid or incomplete file or an address that cannot be bound changes nothing. Changed keys that need a
-//! restart are reported.
+//! restart are reported. The work is done off the control thread, so that health checks and barriers do not wait for it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use flux_input::watch::{Files, Poller};
 use serde::Serialize;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::listeners::Listener;
-use crate::config::{Config, Error, FileStamp, Limits, Loaded, Sections, Source};
+use crate::config::{Config, Error, Limits, Loaded, Sections, Source};
 use crate::input_file::Streams;
 use crate::picker::Strategy;
 use crate::preflight;
@@ -23,8 +24,7 @@ mod truncation;
 
 use truncation::Version;
 
-/// How often the file is checked for changes. Polling costs one system call. Unlike inotify, it keeps working when the
-/// file is renamed or a symlink is swapped, as editors and Kubernetes do.
+/// How often the file is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The cause of a reload.
@@ -61,7 +61,10 @@ pub struct Reloader {
     metrics: Arc<Metrics>,
     /// The startup values of the settings that need a restart.
     startup_settings: Vec<(&'static str, String)>,
-    stamp: Option<FileStamp>,
+    /// The state of the file at startup.
+    files: Files,
+    /// Kept apart from `state`, which is locked during a reload.
+    strategy: Mutex<Strategy>,
     state: Mutex<State>,
 }
 
@@ -86,20 +89,23 @@ impl Reloader {
         metrics.config_generation.set(1);
         let outcome =
             Outcome { changed: false, generation: 1, needs_restart: Vec::new(), warnings: Vec::new() };
-        let (sections, inode) = (loaded.sections, loaded.stamp.map(|(_, _, inode)| inode));
+        let (sections, inode) = (loaded.sections, loaded.inode);
         let state = Mutex::new(State { text, sections, inode, config: config.clone(), outcome });
         let startup_settings = restart_only_settings(config);
-        Reloader { source, routes, apply_listeners, metrics, startup_settings, stamp: loaded.stamp, state }
+        let (files, strategy) = (loaded.files.clone(), Mutex::new(config.load_balancing.strategy));
+        Reloader { source, routes, apply_listeners, metrics, startup_settings, files, strategy, state }
     }
 
     /// Returns the current default strategy, which applies to routes that set none.
     pub fn strategy(&self) -> Strategy {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).config.load_balancing.strategy
+        *self.strategy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reloads the configuration on request. On failure, logs the error and keeps the current configuration.
-    pub fn reload(&self) -> Result<Outcome, Error> {
-        self.reload_for(Trigger::Explicit)
+    pub async fn reload(self: &Arc<Self>) -> Result<Outcome, Error> {
+        let reloader = self.clone();
+        let reload = tokio::task::spawn_blocking(move || reloader.reload_for(Trigger::Explicit));
+        reload.await.unwrap_or_else(|error| Err(Error::Value(format!("the reload did not finish: {error}"))))
     }
 
     fn reload_for(&self, trigger: Trigger) -> Result<Outcome, Error> {
@@ -118,7 +124,7 @@ impl Reloader {
 
     fn try_reload(&self, trigger: Trigger) -> Result<Outcome, Error> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let inode = self.source.stamp().map(|(_, _, inode)| inode);
+        let inode = self.source.inode();
         let text = self.source.read(Streams::Refuse)?;
         if text == state.text {
             state.inode = inode;
@@ -142,6 +148,7 @@ impl Reloader {
         let needs_restart: Vec<&'static str> = changed.map(|(old, _)| old.0).collect();
         let generation = state.outcome.generation + 1;
         self.routes.send_replace(config.routes.clone());
+        *self.strategy.lock().unwrap_or_else(PoisonError::into_inner) = config.load_balancing.strategy;
         self.metrics.config_generation.set(generation as i64);
         info!(generation, routes = config.route_lines.len(), "configuration reloaded");
         if !needs_restart.is_empty() {
@@ -158,23 +165,17 @@ impl Reloader {
     }
 
     /// Polls the file, and reloads once it has changed and then stayed the same for one interval. Never returns.
-    pub async fn watch(&self) {
-        let mut ticks = tokio::time::interval(POLL_INTERVAL);
-        let (mut loaded, mut pending) = (self.stamp, None);
-        loop {
-            ticks.tick().await;
+    pub async fn watch(self: Arc<Self>) {
+        let (mut files, mut is_pending) = (self.files.clone(), false);
+        let _poller = Poller::start(POLL_INTERVAL, move || {
+            let was_pending = std::mem::replace(&mut is_pending, files.have_changed());
             // The file can be missing briefly while it is replaced.
-            let Some(current) = self.source.stamp() else { continue };
-            if loaded == Some(current) {
-                pending = None;
-            } else if pending == Some(current) {
-                (loaded, pending) = (Some(current), None);
+            if was_pending && !is_pending && self.source.inode().is_some() {
                 // `reload_for` logs its own errors.
                 let _ = self.reload_for(Trigger::Poll);
-            } else {
-                pending = Some(current);
             }
-        }
+        });
+        std::future::pending().await
     }
 }
 

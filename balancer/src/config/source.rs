@@ -2,7 +2,8 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+
+use flux_input::watch::Files;
 
 use super::Config;
 use super::args::{Args, Command, Flags};
@@ -16,9 +17,6 @@ const FILE_DEFAULT: &str = "config.yaml";
 
 /// Maximum size of the file. A thousand routes take about 100 KB.
 const FILE_MEBIBYTES_MAX: u64 = 16;
-
-/// A file's modification time, size and inode. A different stamp means that the file has changed.
-pub type FileStamp = (SystemTime, u64, u64);
 
 /// The action that the command line requests.
 pub enum Task {
@@ -36,7 +34,9 @@ pub struct Loaded {
     pub(crate) source: Source,
     pub(crate) text: String,
     pub(crate) sections: Sections,
-    pub(crate) stamp: Option<FileStamp>,
+    /// The state of the file before it was read.
+    pub(crate) files: Files,
+    pub(crate) inode: Option<u64>,
 }
 
 /// The flags and the file that a configuration is read from.
@@ -73,11 +73,11 @@ impl Args {
 impl Source {
     /// Reads and validates the configuration.
     pub fn load(self) -> Result<Loaded, Error> {
-        // Take the stamp first, so that a change during the read triggers a reload.
-        let stamp = self.stamp();
+        // Record the state first, so that a change during the read triggers a reload.
+        let (files, inode) = (Files::new(self.file.clone()), self.inode());
         let text = self.read(Streams::Allow)?;
         let (config, sections) = self.resolve(&text)?;
-        Ok(Loaded { config, source: self, text, sections, stamp })
+        Ok(Loaded { config, source: self, text, sections, files, inode })
     }
 
     /// Returns the path of the file for messages, or an empty string if no file is configured.
@@ -100,9 +100,8 @@ impl Source {
         Ok((resolve(self.flags.clone(), file)?, sections))
     }
 
-    /// Returns the file's current stamp, or `None` if there is no regular file.
-    pub(crate) fn stamp(&self) -> Option<FileStamp> {
-        let meta = std::fs::metadata(self.file.as_ref()?).ok().filter(std::fs::Metadata::is_file)?;
-        Some((meta.modified().ok()?, meta.len(), meta.ino()))
+    /// Returns the file's inode, or `None` if there is no regular file.
+    pub(crate) fn inode(&self) -> Option<u64> {
+        std::fs::metadata(self.file.as_ref()?).ok().filter(std::fs::Metadata::is_file).map(|file| file.ino())
     }
 }

@@ -11,9 +11,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_input::watch::Poller;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::dns::Answer;
@@ -62,8 +64,9 @@ pub struct AddressChange {
 
 /// Resolves host names in the background. Dropping it ends all lookups.
 pub struct Resolver {
-    files: SourceFiles,
-    poll: tokio::time::Interval,
+    settings: ResolverSettings,
+    /// Follows the files, from the time when the first name is added.
+    poller: Option<Poller>,
     shared: Arc<Shared>,
     changes: mpsc::Receiver<AddressChange>,
     tasks: JoinSet<()>,
@@ -83,8 +86,6 @@ impl Resolver {
     /// Creates a resolver without names.
     pub fn new(settings: ResolverSettings) -> Resolver {
         let (sender, changes) = mpsc::channel(CHANGES_QUEUED_MAX);
-        let mut poll = tokio::time::interval(FILE_POLL_INTERVAL);
-        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let shared = Shared {
             sources: watch::Sender::new(None),
             changes: sender,
@@ -92,43 +93,42 @@ impl Resolver {
             later_lookups: Semaphore::new(LOOKUPS_MAX),
             system_lookups: Arc::new(Semaphore::new(SYSTEM_LOOKUPS_MAX)),
         };
-        Resolver {
-            files: SourceFiles::new(settings),
-            poll,
-            shared: Arc::new(shared),
-            changes,
-            tasks: JoinSet::new(),
-        }
+        Resolver { settings, poller: None, shared: Arc::new(shared), changes, tasks: JoinSet::new() }
     }
 
     /// Resolves each of `hosts` until it becomes unused.
     pub fn add(&mut self, hosts: Vec<Arc<Host>>) {
-        if !hosts.is_empty() {
-            // A new name may have been added to the hosts file just now.
-            self.read_files();
+        if hosts.is_empty() {
+            return;
         }
+        let poller = self.poller.get_or_insert_with(|| {
+            let (mut files, sources) = (SourceFiles::new(self.settings.clone()), self.shared.sources.clone());
+            Poller::start(FILE_POLL_INTERVAL, move || {
+                if let Some(read) = files.read_if_changed() {
+                    sources.send_replace(Some(Arc::new(read)));
+                }
+            })
+        });
+        // A new name may have been added to the hosts file just now.
+        let checked = CancellationToken::new();
+        let guard = checked.clone().drop_guard();
+        poller.poll_then(move || drop(guard));
         for host in hosts {
-            let shared = self.shared.clone();
+            let (shared, checked) = (self.shared.clone(), checked.clone());
             self.tasks.spawn(async move {
+                let _ = timeout(FILE_POLL_INTERVAL, checked.cancelled()).await;
                 host.unused.run_until_cancelled(follow(&host, &shared)).await;
             });
         }
     }
 
-    /// Waits for the next change, and watches the files meanwhile. Cancel-safe.
+    /// Waits for the next change. Cancel-safe.
     pub async fn next(&mut self) -> AddressChange {
         loop {
             tokio::select! {
                 Some(change) = self.changes.recv() => return change,
                 Some(_) = self.tasks.join_next() => {}
-                _ = self.poll.tick(), if !self.tasks.is_empty() => self.read_files(),
             }
-        }
-    }
-
-    fn read_files(&mut self) {
-        if let Some(sources) = self.files.read_if_changed() {
-            self.shared.sources.send_replace(Some(Arc::new(sources)));
         }
     }
 }
@@ -136,10 +136,11 @@ impl Resolver {
 /// Keeps the addresses of `host` current. Never returns.
 async fn follow(host: &Host, shared: &Shared) {
     let mut updates = shared.sources.subscribe();
+    drop(updates.wait_for(Option::is_some).await);
     let mut limit = &shared.first_lookups;
     let mut retry_delay = None;
     loop {
-        let sources = updates.borrow_and_update().clone().expect("the files are read before a name is added");
+        let sources = updates.borrow_and_update().clone().expect("the files have been read");
         let before = host.addresses().unwrap_or_default();
         let result = match sources.hosts.get(host.name.trim_end_matches('.')) {
             Some(addresses) => Ok(Answer { addresses: addresses.clone(), ttl: TTL_MAX }),

@@ -5,12 +5,12 @@
 //! Host names are read from each certificate and need no configuration.
 
 use std::collections::HashMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
+use flux_input::watch::Files;
 use tokio_rustls::rustls;
 use tracing::warn;
 
@@ -31,16 +31,11 @@ pub use flux_tls::Error as CertificateError;
 /// ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
 
-/// The ctime (seconds and nanoseconds) and size of each file, used to detect changes. The ctime also covers ownership
-/// and permissions, which tools often set last.
-type FileStamps = Vec<Option<(i64, i64, u64)>>;
-
 /// The certificates of one listener. They can be reloaded while it is serving.
 pub struct Certificates {
     settings: Tls,
     resolver: Arc<Resolver>,
-    /// The file metadata at the last check.
-    stamp: Mutex<FileStamps>,
+    files: Mutex<Files>,
     /// When to load the files again, because a certificate in them was held back for its dates.
     retry_at: Mutex<Option<SystemTime>>,
 }
@@ -63,24 +58,21 @@ impl Certificates {
     /// Loads and validates all certificates.
     pub fn load(settings: &Tls) -> Result<Certificates, CertificateError> {
         // Read the metadata first, so that a file that changes during loading is loaded again.
-        let stamp = Mutex::new(stamp(settings));
+        let files = Mutex::new(Files::new(
+            settings.certificates.iter().flat_map(|c| [c.cert.clone(), c.key.clone()]),
+        ));
         let names = Names::load(&settings.certificates)?;
         let resolver = Arc::new(Resolver(ArcSwap::from_pointee(names)));
-        Ok(Certificates { settings: settings.clone(), resolver, stamp, retry_at: Mutex::default() })
+        Ok(Certificates { settings: settings.clone(), resolver, files, retry_at: Mutex::default() })
     }
 
     /// Calls [`Certificates::reload`] if a file has changed since the last check, or a certificate that was held back is due.
     pub fn reload_if_changed(&self) -> Option<Result<(), CertificateError>> {
-        let now = stamp(&self.settings);
-        let mut seen = self.stamp.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_changed = self.files.lock().unwrap_or_else(PoisonError::into_inner).have_changed();
         let mut retry_at = self.retry_at.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = retry_at.take_if(|at| *at <= SystemTime::now()).is_some();
         drop(retry_at);
-        if *seen == now && !is_due {
-            return None;
-        }
-        *seen = now;
-        Some(self.reload())
+        (has_changed || is_due).then(|| self.reload())
     }
 
     /// Reloads all certificates. If any is unusable, the previous set stays in use.
@@ -146,11 +138,6 @@ impl Certificates {
         config.alpn_protocols = PROTOCOLS.iter().map(|p| p.to_vec()).collect();
         tokio_rustls::TlsAcceptor::from(Arc::new(config))
     }
-}
-
-fn stamp(settings: &Tls) -> FileStamps {
-    let files = settings.certificates.iter().flat_map(|c| [&c.cert, &c.key]);
-    files.map(|file| std::fs::metadata(file).ok().map(|m| (m.ctime(), m.ctime_nsec(), m.len()))).collect()
 }
 
 impl ResolvesServerCert for Resolver {

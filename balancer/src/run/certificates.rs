@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use flux_input::watch::Poller;
 use flux_tls::rustls::ClientConfig;
 use tracing::{info, warn};
 
@@ -39,17 +40,16 @@ pub async fn watch(listeners: Arc<Listeners>, clients: Vec<Arc<flux_tls::Client>
         .into_iter()
         .map(|client| ClientFiles { config: client.config(), failure: None, client })
         .collect();
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    let warnings =
-        || -> BTreeSet<String> { listeners.certificates().iter().flat_map(|set| set.warnings()).collect() };
+    let warnings = |listeners: &Listeners| -> BTreeSet<String> {
+        listeners.certificates().iter().flat_map(|set| set.warnings()).collect()
+    };
     // Startup has logged the initial warnings.
-    let (mut logged, mut exported) = (warnings(), BTreeMap::new());
-    loop {
-        ticks.tick().await;
+    let (mut logged, mut exported) = (warnings(&listeners), BTreeMap::new());
+    let poller = Poller::start(POLL_INTERVAL, move || {
         for result in reload(&listeners).into_iter().chain(clients.iter_mut().filter_map(ClientFiles::poll)) {
             metrics.tls_reloads.with_label_values(&[result]).inc();
         }
-        let current = warnings();
+        let current = warnings(&listeners);
         current.difference(&logged).for_each(|warning| warn!("{warning}"));
         logged = current;
         let mut expiries: BTreeMap<PathBuf, SystemTime> =
@@ -62,7 +62,9 @@ pub async fn watch(listeners: Arc<Listeners>, clients: Vec<Arc<flux_tls::Client>
             export(&expiries, &metrics);
             exported = expiries;
         }
-    }
+    });
+    poller.poll_then(|| ());
+    std::future::pending().await
 }
 
 /// Reloads the listeners' certificates that have changed, and returns the result for each listener.

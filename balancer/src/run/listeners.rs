@@ -29,11 +29,12 @@ impl ReloadGate {
     }
 
     /// Allows reloads again, and repeats one that was refused.
-    pub fn resume(&self, reloader: &Reloader) {
+    pub fn resume(&self, reloader: &Arc<Reloader>) {
         let before = std::mem::take(&mut *self.state());
         if before == GateState::Pending {
+            let reloader = reloader.clone();
             // `reload` logs its own errors.
-            let _ = reloader.reload();
+            tokio::spawn(async move { reloader.reload().await });
         }
     }
 

@@ -96,7 +96,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let (control, reporter) = build_control(config, routes, upstream_tls, &common)?;
     let admin = build_admin(config, control.discovery_status(), reloader, &common)?;
     let for_signal = admin.clone();
-    tasks.spawn(on_hangup(move || systemd::reload(&for_signal))?);
+    tasks.spawn(on_hangup(move || systemd::reload(for_signal.clone()))?);
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
     if !is_upgrade {
         let opened = open_when_ready(admin.discovery.clone(), admin.open.clone());
@@ -163,8 +163,7 @@ fn start_reloader(
 ) -> (Arc<Reloader>, watch::Receiver<Arc<Routes>>) {
     let (sender, routes) = watch::channel(loaded.config.routes.clone());
     let reloader = Arc::new(Reloader::new(loaded, sender, apply_listeners, common.metrics.clone()));
-    let for_file = reloader.clone();
-    tasks.spawn(async move { for_file.watch().await });
+    tasks.spawn(reloader.clone().watch());
     (reloader, routes)
 }
 

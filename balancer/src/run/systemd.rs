@@ -18,17 +18,18 @@ pub async fn feed_watchdog(admin: Arc<Admin>, workers: Liveness) {
 }
 
 /// Reloads the configuration for a SIGHUP. systemd is told when that has ended, whatever the result.
-pub fn reload(admin: &Admin) {
+pub async fn reload(admin: Arc<Admin>) {
     // At any other time, READY=1 would be wrong.
-    let is_running = admin.open.is_cancelled()
-        && !admin.replaced.is_cancelled()
-        && !admin.draining.load(Ordering::Relaxed);
-    if is_running {
+    let is_running = || {
+        admin.open.is_cancelled() && !admin.replaced.is_cancelled() && !admin.draining.load(Ordering::Relaxed)
+    };
+    let was_running = is_running();
+    if was_running {
         systemd::reloading();
     }
     // `reload` logs its own errors.
-    let _ = admin.reloader.reload();
-    if is_running {
+    let _ = admin.reloader.reload().await;
+    if was_running && is_running() {
         systemd::ready();
     }
 }

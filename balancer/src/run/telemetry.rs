@@ -30,7 +30,11 @@ impl Exporters {
         if let Some(sink) = &config.access_log {
             let log = AccessLog::start(sink, metrics.access_log_dropped.clone());
             let log = log.context("cannot open the access log")?;
-            let reopen = tasks.spawn(on_hangup(log.reopener())?);
+            let reopener = log.reopener();
+            let reopen = tasks.spawn(on_hangup(move || {
+                reopener();
+                std::future::ready(())
+            })?);
             access_log = Some((log, reopen));
         }
         let stop_tracing = CancellationToken::new();

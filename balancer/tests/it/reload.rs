@@ -332,3 +332,22 @@ async fn draining_balancer_opens_no_new_listener() {
     system.backend.release();
     assert_eq!(held.await.unwrap().expect("the request should complete").status, 200);
 }
+
+/// The admin API runs on the control thread, with the health checks and the barriers.
+#[tokio::test(flavor = "multi_thread")]
+async fn reload_that_waits_for_a_file_does_not_stall_the_control_thread() {
+    let system = system().await;
+    let pipe = system.file.with_extension("token");
+    nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    system.replace(&config(&system.registry, "b", &format!("adminTokenFile: {}\n", pipe.display())));
+    // This succeeds once the reload has opened the pipe. The reload then waits until the pipe is closed.
+    let mut writer = None;
+    eventually("the reload reads the pipe", async || {
+        writer = tokio::net::unix::pipe::OpenOptions::new().open_sender(&pipe).ok();
+        writer.is_some()
+    })
+    .await;
+    let status = tokio::time::timeout(Duration::from_secs(20), system.lb.endpoints()).await;
+    assert!(status.expect("the admin API responds")["strategy"].is_string());
+    eventually("the new route is used", async || system.served_by().await == "b").await;
+}

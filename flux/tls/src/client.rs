@@ -39,11 +39,13 @@ impl Settings for ClientSettings {
     fn build(&self) -> Result<(ClientConfig, Vec<Expiry>), Error> {
         let roots = Roots::load(self.ca.as_deref())?;
         let identity = self.identity.as_ref().map(Identity::load_valid).transpose()?;
+        let verifier = roots.server_verifier();
         let expiries = identity.iter().map(Identity::expiry).chain(roots.expiry).collect();
         let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")
-            .with_root_certificates(roots.store);
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         let mut config = match identity {
             Some(identity) => {
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key)))
@@ -64,7 +66,9 @@ impl Client {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        Box::pin(TlsConnector::from(self.config()).connect(server_name(host)?, io)).await.map_err(explained)
+        Box::pin(TlsConnector::from(self.fresh_config().await).connect(server_name(host)?, io))
+            .await
+            .map_err(explained)
     }
 }
 

@@ -81,22 +81,35 @@ fn describe_certificate(error: &CertificateError) -> String {
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is not valid before {}; check the clocks of both hosts", date(not_before))
         }
+        CertificateError::NotValidForNameContext { expected, presented } if presented.is_empty() => format!(
+            "is valid for no host, because it has no subjectAltName and a common name does not count; issue it again \
+             with the subjectAltName {}",
+            expected.to_str()
+        ),
         CertificateError::NotValidForNameContext { expected, presented } => {
             // Each name is rendered like `DnsName("example.com")`.
             let bare = |name: &String| {
                 name.split_once('(').map_or(name.as_str(), |(_, rest)| rest).trim_matches(['"', ')']).to_owned()
             };
             let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
-            let (expected, names) = (expected.to_str(), if names.is_empty() { "no host" } else { &names });
+            let expected = expected.to_str();
             format!("is valid for {names}, not for {expected}; use one of its names, or issue it for this host")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "is not meant for this use; a server needs the extended key usage serverAuth, and a client clientAuth"
                 .into()
         }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "is signed with an unsupported algorithm, such as SHA-1; issue it again with SHA-256".into()
+        }
         CertificateError::Other(other) => match other.0.downcast_ref::<webpki::Error>() {
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                "is a CA certificate; present a certificate that the CA has issued".into()
+                "is a CA certificate, as a self-signed one usually is, and is not in the CA file; add it to the CA file, \
+                 or present a certificate that a trusted CA has issued"
+                    .into()
+            }
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                "is not of X.509 version 3; issue it again with a subjectAltName".into()
             }
             Some(error) => format!("cannot be used ({error}); issue a new one"),
             None => other.0.to_string(),

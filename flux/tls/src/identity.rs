@@ -11,7 +11,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-use crate::{Error, Expiry, node_id, pem, provider};
+use crate::{Error, Expiry, key_flaw, node_id, pem, provider};
 
 /// The paths of a certificate chain and its private key. They may name the same file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,10 +102,9 @@ impl Identity {
     /// not checked.
     pub fn load(KeyFiles { cert, key }: &KeyFiles) -> Result<Identity, Error> {
         let chain = pem::certificates(cert)?;
-        let signer = provider().key_provider.load_private_key(pem::private_key(key)?).map_err(|_| {
-            let supported = "RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519";
-            Error::new(key, format!("the key is damaged or of an unsupported type; use {supported}"))
-        })?;
+        let private = pem::private_key(key)?;
+        let signer = provider().key_provider.load_private_key(private.clone_key());
+        let signer = signer.map_err(|_| Error::new(key, key_flaw::describe(&private)))?;
         let parsed = parse_all(cert, &chain)?;
         let public = signer.public_key();
         let matches_key = |one: &X509Certificate<'_>| {

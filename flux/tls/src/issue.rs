@@ -1,13 +1,14 @@
 //! A small certificate authority. Keys are ECDSA P-256, which every TLS client accepts.
 
+use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
-use std::{fmt, process};
 
+use flux_input::output::{Destination, Replacement};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
@@ -179,12 +180,18 @@ impl Issued {
         }
         let failed = |path: &Path, error: io::Error| Error::new(path, format!("cannot write: {error}"));
         fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
-        for (path, text, mode) in [(&files.key, &self.key_pem, 0o600), (&files.cert, &self.cert_pem, 0o644)] {
-            let written = match overwrite {
-                Overwrite::Refuse => create(path, text, mode),
-                Overwrite::Replace => replace(path, text, mode),
-            };
-            written.map_err(|error| failed(path, error))?;
+        let parts = [(&files.key, &self.key_pem, 0o600), (&files.cert, &self.cert_pem, 0o644)];
+        if matches!(overwrite, Overwrite::Refuse) {
+            for (path, text, mode) in parts {
+                create(path, text, mode).map_err(|error| failed(path, error))?;
+            }
+            return Ok(files);
+        }
+        // Both are prepared first, so that a refusal cannot leave a new key beside the old certificate.
+        let [key, cert] =
+            parts.map(|(path, _, mode)| prepare(path, mode).map_err(|error| failed(path, error)));
+        for (file, (path, text, _)) in [key?, cert?].into_iter().zip(parts) {
+            file.commit(text.as_bytes()).map_err(|error| failed(path, error))?;
         }
         Ok(files)
     }
@@ -208,14 +215,11 @@ fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
         .inspect_err(|_| drop(fs::remove_file(path)))
 }
 
-fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let temporary = path.with_extension(format!("{}.tmp", process::id()));
-    create(&temporary, text, mode)?;
-    if let Ok(old) = fs::metadata(path) {
-        // When root renews a key, the service must still be able to read it. Other users cannot change owners.
-        let _ = std::os::unix::fs::chown(&temporary, Some(old.uid()), Some(old.gid()));
+fn prepare(path: &Path, mode: u32) -> io::Result<Replacement> {
+    match Destination::of(path)? {
+        Destination::File(file) => Replacement::prepare(&file, mode),
+        _ => Err(io::Error::other("it is a pipe or device; remove it, or use another name")),
     }
-    fs::rename(&temporary, path).inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 fn describe(params: &mut CertificateParams, name: &str, issued_at: SystemTime, not_after: SystemTime) {

@@ -9,6 +9,7 @@ mod explain;
 mod identity;
 #[cfg(feature = "issue")]
 pub mod issue;
+mod key_flaw;
 mod node_id;
 pub mod pem;
 mod reloading;
@@ -16,6 +17,7 @@ mod roots;
 mod server;
 #[cfg(test)]
 mod tests;
+mod verifier;
 
 pub use tokio_rustls::{self, rustls};
 

@@ -1,9 +1,9 @@
 //! Reads certificates and private keys from PEM or DER files, and names the cause if a file holds something else.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
+use flux_input::file::{self, Streams};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -84,34 +84,15 @@ fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     }
 }
 
-fn read(path: &Path, mebibytes_max: u64) -> io::Result<Vec<u8>> {
-    // Checked before opening, because opening a FIFO waits for a writer.
-    let metadata = std::fs::metadata(path)?;
-    if metadata.is_dir() {
-        return Err(io::Error::other("it is a directory; give the path of a file"));
-    }
-    if !metadata.is_file() {
-        return Err(io::Error::other("it is a pipe or device; give the path of a regular file"));
-    }
-    let (mut bytes, bytes_max) = (Vec::new(), mebibytes_max << 20);
-    File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(io::Error::other(format!("it is larger than the limit of {mebibytes_max} MiB")));
-    }
-    Ok(bytes)
-}
-
 fn contents(path: &Path, what: &str, mebibytes_max: u64) -> Result<Contents, String> {
-    let bytes = read(path, mebibytes_max).map_err(|error| {
+    let bytes = file::read(path, mebibytes_max, Streams::AllowSlow).map_err(|error| {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let remedy = if is_denied { "; make this process's user the owner of the file" } else { "" };
         format!("cannot read {what} in PEM: {error}{remedy}")
     })?;
-    // The blocks are ASCII, and the text around them may be in any encoding. Windows PowerShell writes UTF-16.
-    let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let text = String::from_utf8_lossy(&bytes);
-    let text = if is_utf16 { text.replace('\0', "") } else { text.into_owned() };
-    let blocks = blocks(&text)?;
+    // The blocks are ASCII, and the text around them may be in any encoding. Without its NUL bytes, the UTF-16 that Windows
+    // PowerShell writes is ASCII too, even where it has been appended to another file.
+    let blocks = blocks(&String::from_utf8_lossy(&bytes).replace('\0', ""))?;
     let is_der = blocks.is_empty() && bytes.first() == Some(&DER_SEQUENCE);
     Ok(if is_der { Contents::Der(bytes) } else { Contents::Pem(blocks) })
 }

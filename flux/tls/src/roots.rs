@@ -5,8 +5,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 
-use crate::{CertificateInfo, Error, Expiry, pem};
+use crate::verifier::Verifier;
+use crate::{CertificateInfo, Error, Expiry, pem, provider};
 
 /// Where Debian, Red Hat (two paths), SUSE, and Alpine or macOS keep their bundles.
 const SYSTEM_BUNDLES: [&str; 5] = [
@@ -37,6 +43,8 @@ pub struct Roots {
     pub store: Arc<RootCertStore>,
     /// When the first of them expires. `None` for the system's bundle, which its vendor maintains.
     pub expiry: Option<Expiry>,
+    /// The certificates that `store` was made from.
+    listed: Arc<[CertificateDer<'static>]>,
 }
 
 impl Roots {
@@ -45,11 +53,14 @@ impl Roots {
         let is_system = path.is_none();
         let path = path.map_or_else(system_bundle, |path| Ok(path.to_owned()))?;
         let (mut store, mut ends, mut expired) = (RootCertStore::empty(), Vec::new(), None);
-        let now = SystemTime::now();
+        let (now, mut listed) = (SystemTime::now(), Vec::new());
         for (index, certificate) in pem::bundle(&path)?.into_iter().enumerate() {
             match CertificateInfo::parse(&certificate) {
                 Some(info) if info.not_after < now => expired = info.problem(now),
-                Some(info) if store.add(certificate).is_ok() => ends.push(info.not_after),
+                Some(info) if store.add(certificate.clone()).is_ok() => {
+                    ends.push(info.not_after);
+                    listed.push(certificate);
+                }
                 _ if is_system => {}
                 _ => {
                     let why = format!("certificate {} in it is damaged; copy the file again", index + 1);
@@ -64,6 +75,22 @@ impl Roots {
             ));
         };
         let expiry = (!is_system).then_some(Expiry { path, is_ca: true, not_after });
-        Ok(Roots { store: Arc::new(store), expiry })
+        Ok(Roots { store: Arc::new(store), expiry, listed: listed.into() })
+    }
+
+    /// Returns the verifier that accepts a server whose certificate is one of these, or is issued by one.
+    pub fn server_verifier(&self) -> Arc<dyn ServerCertVerifier> {
+        let builder = WebPkiServerVerifier::builder_with_provider(self.store.clone(), Arc::new(provider()));
+        let chains: Arc<dyn ServerCertVerifier> = builder.build().expect("the store is not empty");
+        Arc::new(Verifier { listed: self.listed.clone(), chains })
+    }
+
+    /// Returns the verifier that requires such a certificate of a client.
+    pub fn client_verifier(&self) -> Arc<dyn ClientCertVerifier> {
+        let builder = WebPkiClientVerifier::builder_with_provider(self.store.clone(), Arc::new(provider()));
+        Arc::new(Verifier {
+            listed: self.listed.clone(),
+            chains: builder.build().expect("the store is not empty"),
+        })
     }
 }

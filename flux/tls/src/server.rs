@@ -42,9 +42,8 @@ impl Settings for ServerSettings {
         let verifier = match &self.client_ca {
             Some(path) => {
                 let roots = Roots::load(Some(path))?;
-                expiries.extend(roots.expiry);
-                let builder = WebPkiClientVerifier::builder_with_provider(roots.store, provider.clone());
-                builder.build().map_err(|error| Error::new(path, error))?
+                expiries.extend(roots.expiry.clone());
+                roots.client_verifier()
             }
             None => WebPkiClientVerifier::no_client_auth(),
         };
@@ -66,6 +65,6 @@ impl Settings for ServerSettings {
 impl Server {
     /// Performs the handshake on `io`. The caller bounds the time. The message of an error includes its remedy.
     pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> io::Result<TlsStream<IO>> {
-        Box::pin(TlsAcceptor::from(self.config()).accept(io)).await.map_err(explained)
+        Box::pin(TlsAcceptor::from(self.fresh_config().await).accept(io)).await.map_err(explained)
     }
 }

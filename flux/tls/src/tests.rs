@@ -1,5 +1,7 @@
 //! Tests with real files and handshakes.
 
+mod openssl;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

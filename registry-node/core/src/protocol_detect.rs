@@ -51,15 +51,19 @@ trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 impl DetectedConnection {
-    /// Performs the handshake if the connection starts with one and `tls` returns a configuration. Then reads until the
+    /// Performs the handshake if the connection starts with one and `tls` yields a configuration. Then reads until the
     /// whole HTTP/2 preface has arrived or a byte differs from it. A failed handshake is logged.
     pub async fn new(
         tcp: TcpStream,
-        tls: Option<impl FnOnce() -> Option<Arc<ServerConfig>>>,
+        tls: Option<impl Future<Output = Option<Arc<ServerConfig>>>>,
     ) -> io::Result<DetectedConnection> {
         let mut first = [0];
         let is_tls = tls.is_some() && tcp.peek(&mut first).await? == 1 && first[0] == TLS_HANDSHAKE;
-        let stream = match tls.filter(|_| is_tls).and_then(|config| config()) {
+        let config = match tls {
+            Some(config) if is_tls => config.await,
+            _ => None,
+        };
+        let stream = match config {
             Some(config) => Stream::Tls(Box::new(Box::pin(handshake(tcp, config)).await?)),
             None => Stream::Plain(tcp),
         };

@@ -145,7 +145,7 @@ async fn serve_client(
     // HTTP/1.1 has no pings, so close the connection when sent data stays unacknowledged. A failure only delays that.
     let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout));
     let requires_tls = tls.as_ref().is_some_and(|tls| tls.client_mode == TlsMode::Require);
-    let acceptor = tls.map(|tls| move || Some(tls.certificates.config().clients.clone()));
+    let acceptor = tls.map(|tls| async move { Some(tls.certificates.fresh_config().await.clients.clone()) });
     let begun = stop
         .run_until_cancelled(timeout(limits.head_timeout, DetectedConnection::new(stream, acceptor)))
         .await;

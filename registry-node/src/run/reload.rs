@@ -1,4 +1,4 @@
-//! Applies a changed configuration on SIGHUP, and keeps the certificates and their metric current.
+//! Applies a changed configuration on SIGHUP, and keeps the certificates' metric current.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,8 +14,8 @@ use crate::{
     config::{Setup, changed_keys},
 };
 
-/// Interval between checks of the certificate files. Every handshake checks them too.
-const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between updates of the certificates' metric.
+const EXPIRY_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 const TLS_KEYS: [&str; 4] = ["tlsCert", "tlsKey", "tlsCa", "tlsClientCa"];
 const ACCESS_KEYS: [&str; 3] = ["rootTokenFile", "anonymous", "auditLog"];
@@ -83,18 +83,13 @@ impl Reloader {
     }
 }
 
-/// Follows the certificate files and reports their expiry, until `stop` is cancelled.
+/// Reports the expiry of the certificates in use, until `stop` is cancelled.
 pub async fn watch_certificates(tls: Arc<Tls>, metrics: Arc<Metrics>, stop: CancellationToken) {
     while !stop.is_cancelled() {
-        let (tls, metrics) = (tls.clone(), metrics.clone());
-        let report = move || {
-            for (name, seconds) in
-                ["node", "ca", "client_ca"].into_iter().zip(tls.certificates.config().expiries)
-            {
-                metrics.certificate_expiry(name, seconds);
-            }
-        };
-        let _ = tokio::task::spawn_blocking(report).await; // a slow disk must not block a worker
-        let _ = tokio::time::timeout(CERTIFICATE_CHECK_INTERVAL, stop.cancelled()).await;
+        for (name, seconds) in ["node", "ca", "client_ca"].into_iter().zip(tls.certificates.config().expiries)
+        {
+            metrics.certificate_expiry(name, seconds);
+        }
+        let _ = tokio::time::timeout(EXPIRY_REPORT_INTERVAL, stop.cancelled()).await;
     }
 }

@@ -1,19 +1,17 @@
 //! Reads the hosts file and resolv.conf, and detects changes to them.
 
 use std::collections::HashMap;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+
+use flux_input::file::{self, Streams};
+use flux_input::watch::Files;
 
 use super::dns::Dns;
 
-/// Maximum bytes that are read from a file. Hosts files that block advertising have a few megabytes.
-const FILE_BYTES_MAX: u64 = 16 << 20;
-
-/// File times are coarse, so a file that was modified this recently may change again and keep its time.
-const MODIFIED_RESOLUTION: Duration = Duration::from_secs(2);
+/// Maximum size of a file. Hosts files that block advertising have a few megabytes.
+const FILE_MEBIBYTES_MAX: u64 = 64;
 
 /// Where host names are looked up.
 #[derive(Clone, Debug)]
@@ -49,14 +47,14 @@ pub struct Sources {
 
 /// The files from which [`Sources`] are built.
 pub struct SourceFiles {
-    hosts: WatchedFile,
-    resolv_conf: WatchedFile,
+    hosts: TextFile,
+    resolv_conf: TextFile,
     name_servers: Vec<SocketAddr>,
 }
 
 impl SourceFiles {
     pub fn new(settings: ResolverSettings) -> SourceFiles {
-        let file = |path| WatchedFile { path, stamp: None, text: None };
+        let file = |path| TextFile { path, seen: None, text: None };
         SourceFiles {
             hosts: file(settings.hosts_file),
             resolv_conf: file(settings.resolv_conf),
@@ -74,37 +72,29 @@ impl SourceFiles {
     }
 }
 
-struct WatchedFile {
+struct TextFile {
     path: PathBuf,
-    /// The inode, length and modification time that `text` belongs to, if they are reliable.
-    stamp: Option<(u64, u64, SystemTime)>,
+    /// The state of the file that `text` belongs to, unless the last read failed.
+    seen: Option<Files>,
     /// `None` before the first read. A missing file is empty.
     text: Option<String>,
 }
 
-impl WatchedFile {
+impl TextFile {
     /// Reads the file if it may have changed. Returns whether its text has.
     fn refresh(&mut self) -> bool {
-        let stamp = std::fs::metadata(&self.path).ok().and_then(|metadata| {
-            let modified = metadata.modified().ok()?;
-            let is_recent = modified.elapsed().is_ok_and(|age| age < MODIFIED_RESOLUTION);
-            (!is_recent).then_some((metadata.ino(), metadata.len(), modified))
-        });
-        if stamp.is_some() && stamp == self.stamp {
+        if self.seen.as_mut().is_some_and(|seen| !seen.have_changed()) {
             return false;
         }
-        let mut bytes = Vec::new();
-        let read = std::fs::File::open(&self.path)
-            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-        match read {
-            Ok(_) => self.stamp = stamp,
-            // The process may be out of file descriptors. Keep the text and try again at the next poll.
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound && self.text.is_some() => {
-                return false;
-            }
-            Err(_) => self.stamp = None,
+        let seen = Files::new([self.path.clone()]);
+        let read = file::read(&self.path, FILE_MEBIBYTES_MAX, Streams::Refuse);
+        // The process may be out of file descriptors. Keep the text and try again at the next poll.
+        let has_failed = read.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound);
+        self.seen = (!has_failed).then_some(seen);
+        if has_failed && self.text.is_some() {
+            return false;
         }
-        let text = Some(String::from_utf8_lossy(&bytes).into_owned());
+        let text = Some(file::text_lossy(&read.unwrap_or_default()));
         std::mem::replace(&mut self.text, text) != self.text
     }
 }

@@ -3,19 +3,19 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, Read},
+    io,
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     str::FromStr,
 };
 
+use flux_input::{output, token};
 use ipnet::{IpNet, Ipv4Net};
 use registry_catalog::{GRANTS_MAX, Grant, Grants, TokenHash};
 use tracing::warn;
 
-/// Maximum size of the root token file.
-const FILE_BYTES_MAX: u64 = 4_096;
+/// Maximum length of a root token.
+const TOKEN_BYTES_MAX: usize = 4_096;
 /// Maximum tokens in the root token file. A rotation needs two.
 const ROOT_TOKENS_MAX: usize = 2;
 /// A shorter root token causes a warning. This many hexadecimal digits hold 128 bits.
@@ -90,10 +90,10 @@ impl AccessConfig {
         Ok(())
     }
 
-    /// Opens the audit log for appending. A new file is readable only by its owner.
+    /// Opens the audit log for appending. `-` is standard output. A new file is readable only by its owner.
     pub(super) fn open_audit_log(&self) -> Result<Option<File>, ConfigError> {
-        let open = |path| File::options().create(true).append(true).mode(0o600).open(path);
-        self.audit_log.as_ref().map(open).transpose().map_err(|error| self.audit_log_error(&error))
+        let open = |path| output::append(path, 0o600);
+        self.audit_log.as_deref().map(open).transpose().map_err(|error| self.audit_log_error(&error))
     }
 
     pub(super) fn audit_log_error(&self, why: &dyn fmt::Display) -> ConfigError {
@@ -105,33 +105,28 @@ impl AccessConfig {
 }
 
 fn read_root_tokens(path: &Path) -> Result<Vec<TokenHash>, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.map_err(|error| match error.kind() {
+    let lines = token::read(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => format!("the file does not exist; {GENERATE}"),
         _ => format!("cannot read the file: {error}; name a file that this user can read"),
     })?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("the file is larger than {FILE_BYTES_MAX} bytes; it must hold only the token"));
-    }
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
     let mut hashes = Vec::new();
-    for (token, number) in lines.filter(|(line, _)| !line.is_empty()) {
-        // Without this check, a `#` comment in the token file would become a valid token.
-        if token.starts_with(b"#") || !token.iter().all(u8::is_ascii_graphic) {
+    for line in lines {
+        let number = line.number;
+        let token = line
+            .token()
+            .map_err(|flaw| format!("line {number} is not a token, because it {flaw}; {GENERATE}"))?;
+        if token.len() > TOKEN_BYTES_MAX {
             return Err(format!(
-                "line {number} is not a token, which is printable ASCII without spaces and does not start with #; \
-                 {GENERATE}"
+                "line {number} is larger than {TOKEN_BYTES_MAX} bytes; it must hold only the token"
             ));
         }
         if token.len() < STRONG_BYTES_MIN {
             warn!(file = %path.display(), line = number, "the root token is short enough to be guessed: {GENERATE}");
         }
-        hashes.push(TokenHash::of(token));
+        hashes.push(TokenHash::of(token.as_bytes()));
     }
     match hashes.len() {
-        0 => Err(format!("the file is empty; {GENERATE}")),
+        0 => Err(format!("the file is empty, or has only # comments; {GENERATE}")),
         1..=ROOT_TOKENS_MAX => Ok(hashes),
         lines => Err(format!("the file has {lines} lines; it must hold one token, or two during a rotation")),
     }

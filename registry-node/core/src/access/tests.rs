@@ -23,12 +23,16 @@ fn open(root: &[u8], rules: &[&str]) -> Result<Access, ConfigError> {
 
 #[test]
 fn ordinary_variations_of_the_root_token_file_give_the_same_token() {
-    for text in [TOKEN.to_owned(), format!("\u{feff}{TOKEN}\r\n"), format!("\n  {TOKEN} \t\n\n")] {
-        let access = open(text.as_bytes(), &[]).expect("a valid file");
+    let commented = format!("\u{feff}#root\r\n{TOKEN} # since May\r\n");
+    let utf16 = commented.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let texts = [TOKEN.to_owned(), format!("\u{feff}{TOKEN}\r\n"), format!("\n  {TOKEN} \t\n\n"), commented];
+    for text in texts.map(String::into_bytes).into_iter().chain([utf16]) {
+        let access = open(&text, &[]).expect("a valid file");
         let identify =
             |token: &str| access.identify(Credential::token(token.as_bytes()), None, &Catalog::default(), 0);
         assert_eq!(identify(TOKEN), Ok(Identity::root()), "{text:?}");
         assert_eq!(identify(""), Err(Rejection::Unknown));
+        assert_eq!(identify("#root"), Err(Rejection::Unknown));
     }
 }
 
@@ -36,7 +40,7 @@ fn ordinary_variations_of_the_root_token_file_give_the_same_token() {
 fn an_invalid_root_token_file_is_explained_without_its_content() {
     for (text, expected) in [
         (" \n".to_owned(), "the file is empty"),
-        (format!("#root\n{TOKEN}"), "line 1 is not a token"),
+        (format!("#{TOKEN}"), "only # comments"),
         (format!("\ntoken: {TOKEN}"), "line 2 is not a token"),
         (format!("{TOKEN}\n").repeat(3), "has 3 lines"),
         (TOKEN.repeat(200), "larger than 4096 bytes"),

@@ -11,16 +11,15 @@ use std::{
 
 use flux_tls::{
     ClientSettings, Error, Expiry, H2, HTTP1, Identity, KeyFiles, Reloading, Roots, ServerSettings, Settings,
-    node_id, node_name, provider,
+    node_id, node_name,
     rustls::{
         self, CertificateError, ClientConfig, DigitallySignedStruct, OtherError, ServerConfig,
         SignatureScheme,
         client::{
-            Resumption, WebPkiServerVerifier,
+            Resumption,
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
         pki_types::{CertificateDer, ServerName, UnixTime},
-        server::WebPkiClientVerifier,
     },
 };
 
@@ -129,7 +128,7 @@ impl TlsFiles {
         roots: &Roots,
         ca: &Path,
     ) -> Result<NodeVerifier, Error> {
-        let (id, chain, provider) = (self.id, &identity.key.cert, Arc::new(provider()));
+        let (id, chain) = (self.id, &identity.key.cert);
         let invalid = |why: String| Error::new(&self.identity.cert, why);
         let bound = node_id(&chain[0]);
         if bound != Some(id) {
@@ -140,11 +139,7 @@ impl TlsFiles {
                 node_name(id)
             )));
         }
-        let as_server =
-            WebPkiServerVerifier::builder_with_provider(roots.store.clone(), provider.clone()).build();
-        let as_server = NodeVerifier(as_server.map_err(|error| Error::new(ca, error))?);
-        let as_client = WebPkiClientVerifier::builder_with_provider(roots.store.clone(), provider).build();
-        let as_client = as_client.map_err(|error| Error::new(ca, error))?;
+        let (as_server, as_client) = (NodeVerifier(roots.server_verifier()), roots.client_verifier());
         let now = UnixTime::now();
         let verified = as_server.verify(&chain[0], &chain[1..], now);
         match verified.and_then(|_| as_client.verify_client_cert(&chain[0], &chain[1..], now)) {
@@ -166,7 +161,7 @@ impl TlsFiles {
 
 /// Accepts a trusted certificate of any node. The dialer then compares the id with the one that it expects.
 #[derive(Debug)]
-struct NodeVerifier(Arc<WebPkiServerVerifier>);
+struct NodeVerifier(Arc<dyn ServerCertVerifier>);
 
 /// A peer presented a certificate without a node id.
 #[derive(Debug, thiserror::Error)]

@@ -114,7 +114,7 @@ async fn connect(tls: &Tls, id: Option<u64>, uri: &http::Uri) -> Result<TlsStrea
     let address = format!("{host}:{port}");
     let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await.map_err(io::Error::from)??;
     let _ = tcp.set_nodelay(true); // a failure only affects latency
-    let configs = tls.certificates.config();
+    let configs = tls.certificates.fresh_config().await;
     let (_, config) = configs.peers.clone().ok_or_else(|| io::Error::other("--tls-ca is not set"))?;
     let name = server_name(host).or_else(|_| server_name("localhost"))?; // only sent, never verified
     let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, tcp));

@@ -56,8 +56,9 @@ pub fn accept(
             tasks.spawn(async move {
                 let _ = stream.set_nodelay(true); // a failure only affects latency
                 let mode = tls.as_ref().and_then(|tls| tls.peer_mode);
-                let acceptor =
-                    tls.map(|tls| move || Some(tls.certificates.config().peers.as_ref()?.0.clone()));
+                let acceptor = tls.map(|tls| async move {
+                    Some(tls.certificates.fresh_config().await.peers.as_ref()?.0.clone())
+                });
                 let Ok(Ok(peer)) = timeout(patience, DetectedConnection::new(stream, acceptor)).await else {
                     return;
                 };
