@@ -12,11 +12,13 @@ mod doctor;
 mod error;
 mod instance_flags;
 mod leases;
+mod mix_up;
+mod out_file;
 mod output;
 mod process;
 mod read;
+mod repeat;
 mod run;
-mod secret_file;
 mod service;
 mod snapshot;
 mod tls;
@@ -278,7 +280,9 @@ async fn dispatch(
             .unwrap_or(Err(CliError::Interrupted)),
     };
     session.console.end_progress();
-    result
+    let Err(error) = result else { return Ok(()) };
+    let explained = stop.run_until_cancelled(Box::pin(mix_up::explain(session, &error))).await;
+    Err(explained.flatten().unwrap_or(error))
 }
 
 /// Runs a command that terminates without a signal.
@@ -313,6 +317,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
 fn client(endpoints: &[String], credentials: &Sources, timeout: Duration) -> Result<Client, Error> {
     let mut builder = Client::builder(endpoints).name(operator()).call_timeout(timeout);
     builder.credentials = credentials.clone();
+    builder.numbers_writes = true;
     builder.build()
 }
 
@@ -337,13 +342,26 @@ impl Session<'_> {
         client(&[endpoint.to_owned()], &self.credentials, timeout)
     }
 
-    /// Writes data to standard output.
+    /// Writes a result to standard output. If the reader has gone away, as `head` does, the command continues, because
+    /// its exit code must still tell whether it succeeded.
     fn print(&mut self, text: &str) -> Result<(), CliError> {
-        match self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()) {
-            Ok(()) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(CliError::OutputClosed),
-            Err(error) => Err(CliError::Other(format!("cannot write to stdout: {error}"))),
+        match self.print_while_read(text) {
+            Err(CliError::OutputClosed) => Ok(()),
+            result => result,
         }
+    }
+
+    /// Like [`Session::print`], for a command that only prints. It ends when the reader has gone away.
+    fn print_while_read(&mut self, text: &str) -> Result<(), CliError> {
+        self.write(text.as_bytes()).map_err(|error| match error.kind() {
+            io::ErrorKind::BrokenPipe => CliError::OutputClosed,
+            _ => CliError::Other(format!("cannot write to stdout: {error}")),
+        })
+    }
+
+    /// Writes data that must arrive to standard output.
+    fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        self.out.write_all(data).and_then(|()| self.out.flush())
     }
 
     /// Writes a message to standard error.

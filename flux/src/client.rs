@@ -158,7 +158,10 @@ impl Client {
     pub async fn put(&self, instance: &Instance, options: WriteOptions) -> Result<Answer<Instance>, Error> {
         instance.check()?;
         let request = self.dispatcher.register(instance, options, &self.why);
-        self.dispatcher.call(request).await?.instance(|reply| reply.instance)
+        self.dispatcher
+            .write(|client, seq| wire::RegisterRequest { client, seq, ..request })
+            .await?
+            .instance(|reply| reply.instance)
     }
 
     /// Removes the instance `id`. The value is `false` if it was not registered.
@@ -168,7 +171,8 @@ impl Client {
     /// [`Code::Superseded`] if `reg_rev` is given and differs from the current [`Instance::reg_rev`].
     pub async fn deregister(&self, id: &str, reg_rev: Option<u64>) -> Result<Answer<bool>, Error> {
         let request = self.dispatcher.deregister(id, reg_rev.unwrap_or(0), &self.why);
-        Ok(self.dispatcher.call(request).await?.map(|reply| reply.found))
+        let answer = self.dispatcher.write(|client, seq| wire::DeregisterRequest { client, seq, ..request });
+        Ok(answer.await?.map(|reply| reply.found))
     }
 
     /// Renews the lease of the instance `id`.
@@ -193,7 +197,10 @@ impl Client {
         reg_rev: Option<u64>,
     ) -> Result<Answer<Instance>, Error> {
         let request = self.dispatcher.set_status(id, status, reg_rev.unwrap_or(0), &self.why);
-        self.dispatcher.call(request).await?.instance(|reply| reply.instance)
+        self.dispatcher
+            .write(|client, seq| wire::SetStatusRequest { client, seq, ..request })
+            .await?
+            .instance(|reply| reply.instance)
     }
 
     /// Lists the nodes of the cluster, according to the responding node.

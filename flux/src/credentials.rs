@@ -9,6 +9,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use flux_input::token;
 use flux_tls::{ClientSettings, KeyFiles};
 use http::{HeaderMap, HeaderValue, header};
 
@@ -41,6 +42,8 @@ pub(crate) struct Secret(pub(crate) String);
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     token: Token,
+    /// Whether the token was given as a value, but looks like the path of a file.
+    token_is_like_file: bool,
     pub(crate) tls: Option<Tls>,
 }
 
@@ -74,11 +77,13 @@ impl Sources {
                         "the token {flaw}; use the secret from `registryctl token create`"
                     ))
                 };
-                Token::Fixed(Bearer::new(checked(token).map_err(invalid)?))
+                Token::Fixed(Bearer::new(checked(token::check(token)).map_err(invalid)?))
             }
         };
         let tls = (needs_tls || self.has_tls_files()).then(|| Tls::load(self)).transpose()?;
-        Ok(Credentials { token, tls })
+        let token_is_like_file =
+            matches!(&self.token, Some(TokenSource::Value(Secret(text))) if token::looks_like_file(text));
+        Ok(Credentials { token, token_is_like_file, tls })
     }
 }
 
@@ -109,19 +114,25 @@ impl Credentials {
         matches!(&self.token, Token::File(file) if file.bearer() != *used)
     }
 
-    /// Handles the registry's denial of a request that carried `used`. Reads the token file again, and returns its token
-    /// if that is another one. Otherwise returns the error to report.
+    /// Waits until the token file, if there is one, has been checked for a change.
+    pub(crate) async fn check_token_file(&self) {
+        if let Token::File(file) = &self.token {
+            Box::pin(file.check()).await;
+        }
+    }
+
+    /// Handles the registry's denial of a request that carried `used`, after [`Credentials::check_token_file`]. Returns the
+    /// file's token if that is another one, and otherwise the error to report.
     pub(crate) fn after_denial(&self, used: &Bearer, error: Error) -> Result<Bearer, Error> {
         match &self.token {
             Token::Fixed(Bearer(None)) if error.kind() == ErrorKind::Unauthenticated => {
                 Err(error.annotate("this client has no token"))
             }
+            Token::Fixed(_) if self.token_is_like_file && error.kind() == ErrorKind::Unauthenticated => Err(error.annotate(
+                "the token looks like a file name; give a file with --token-file, registryTokenFile or REGISTRY_TOKEN_FILE",
+            )),
             Token::Fixed(_) => Err(error),
-            Token::File(file) => match file.reread() {
-                Ok(bearer) if bearer != *used => Ok(bearer),
-                Ok(_) => Err(error.annotate(&format!("the token is from {}", file.path().display()))),
-                Err(unreadable) => Err(error.annotate(&unreadable.to_string())),
-            },
+            Token::File(file) => Some(file.bearer()).filter(|bearer| bearer != used).ok_or_else(|| error.annotate(&file.origin())),
         }
     }
 }
@@ -154,15 +165,10 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Returns a token without the white space around it, or describes its flaw without quoting it.
-fn checked(token: &str) -> Result<&str, String> {
-    match token.trim_start_matches('\u{feff}').trim() {
-        "" => Err("is empty".to_owned()),
+/// Adds the limit on a token's length to the result of its other checks. The error does not quote the token.
+fn checked(token: Result<&str, token::Flaw>) -> Result<&str, String> {
+    match token.map_err(|flaw| flaw.to_string())? {
         token if token.len() > TOKEN_BYTES_MAX => Err(format!("is longer than {TOKEN_BYTES_MAX} bytes")),
-        token if token.contains(char::is_whitespace) => Err("contains white space".to_owned()),
-        token if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Err("contains a character that is not printable ASCII".to_owned())
-        }
         token => Ok(token),
     }
 }

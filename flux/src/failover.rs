@@ -48,6 +48,8 @@ pub(crate) struct Dispatcher {
     pub(crate) name: String,
     /// The default timeout of a call.
     pub(crate) limit: Duration,
+    /// Whether the client's own changes to instances carry an idempotency key, and so are repeated.
+    pub(crate) numbers_writes: bool,
     nodes: Mutex<Nodes>,
     seen: Mutex<LastSeen>,
     /// A unique client id. Together with a `sequence` number, it forms the idempotency key of a write.
@@ -80,6 +82,7 @@ impl Dispatcher {
             identity: format!("{name}-{:016x}", fastrand::u64(..)),
             name,
             limit,
+            numbers_writes: false,
             nodes: Mutex::new(Nodes::new(nodes).with_trust(trust)),
             seen: Mutex::default(),
             sequence: AtomicU64::new(0),
@@ -175,6 +178,19 @@ impl Dispatcher {
         self.call_with_timeout(call, self.limit).await
     }
 
+    /// Sends a change to an instance, which `request` builds from an idempotency key. The key is empty unless the client
+    /// numbers its writes.
+    pub(crate) async fn write<C: Call>(
+        &self,
+        request: impl FnOnce(String, u64) -> C,
+    ) -> Result<Answer<C::Reply>, Error> {
+        let (client, seq) =
+            if self.numbers_writes { self.next_idempotency_key() } else { Default::default() };
+        // A longer timeout must also lengthen each attempt, or it could not help with a slow disk.
+        self.call_within(&mut self.credentials().bearer(), &request(client, seq), self.limit, self.limit / 2)
+            .await
+    }
+
     /// Sends `call` with failover, within `limit`.
     pub(crate) async fn call_with_timeout<C: Call>(
         &self,
@@ -192,6 +208,17 @@ impl Dispatcher {
         call: &C,
         limit: Duration,
     ) -> Result<Answer<C::Reply>, Error> {
+        self.call_within(bearer, call, limit, attempt_timeout(limit)).await
+    }
+
+    /// `per_attempt` is the timeout of each attempt, if the call is idempotent.
+    async fn call_within<C: Call>(
+        &self,
+        bearer: &mut Bearer,
+        call: &C,
+        limit: Duration,
+        per_attempt: Duration,
+    ) -> Result<Answer<C::Reply>, Error> {
         let deadline = Instant::now() + limit;
         let mut attempts = AttemptLog::default();
         loop {
@@ -203,13 +230,14 @@ impl Dispatcher {
                 sleep(wait).await;
                 continue;
             };
-            match self.attempt(&node, bearer, call, limit, deadline).await {
+            match self.attempt(&node, bearer, call, per_attempt, deadline).await {
                 Ok(reply) => {
                     let header = C::header(&reply).cloned().unwrap_or_default();
                     self.observe_revision(&header.cluster_id, header.revision);
                     return Ok(Answer::new(header, reply));
                 }
                 Err(failure) if failure.error.is_denial() => {
+                    self.credentials().check_token_file().await;
                     let replacement = self.credentials().after_denial(bearer, failure.error);
                     *bearer = replacement.map_err(|error| attempts.finish::<C>(error))?;
                 }
@@ -255,6 +283,7 @@ impl Dispatcher {
                 let bearer = self.credentials().bearer();
                 match self.connections.backup(&node, transport, &bearer).await {
                     Err(failure) if failure.error.is_denial() => {
+                        self.credentials().check_token_file().await;
                         let replacement = self.credentials().after_denial(&bearer, failure.error);
                         let bearer = replacement.map_err(Failure::response)?;
                         Box::pin(self.connections.backup(&node, transport, &bearer)).await
@@ -301,10 +330,10 @@ impl Dispatcher {
         node: &Node,
         bearer: &Bearer,
         call: &C,
-        limit: Duration,
+        per_attempt: Duration,
         deadline: Instant,
     ) -> Result<C::Reply, Failure> {
-        let result = self.send(node, bearer, call, limit, deadline).await;
+        let result = self.send(node, bearer, call, per_attempt, deadline).await;
         let now = Instant::now();
         let mut nodes = self.nodes();
         match &result {
@@ -326,13 +355,12 @@ impl Dispatcher {
         node: &Node,
         bearer: &Bearer,
         call: &C,
-        limit: Duration,
+        per_attempt: Duration,
         deadline: Instant,
     ) -> Result<C::Reply, Failure> {
-        let per_attempt = attempt_timeout(limit);
         let late = |_| Err(Failure::no_response(connect_timed_out()));
         // The call is not sent until the transport is known, so any call can still fail over at this point.
-        let reached_by = deadline.min(Instant::now() + per_attempt);
+        let reached_by = deadline.min(Instant::now() + per_attempt.min(ATTEMPT_MAX));
         let transport = timeout_at(reached_by, self.transport_for(node)).await.unwrap_or_else(late)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let left = if call.is_idempotent() { left.min(per_attempt) } else { left };

@@ -8,6 +8,7 @@ pub(crate) mod call;
 pub(crate) mod connector;
 pub(crate) mod grpc;
 pub(crate) mod grpc_channel;
+mod other_server;
 pub(crate) mod rest;
 pub(crate) mod rest_request;
 
@@ -47,6 +48,9 @@ const GRPC_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum response size. It fits a whole catalog, and limits what a misbehaving server can make the client buffer.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// The start of the message for a response from a proxy or from another kind of server.
+const NOT_A_REGISTRY: &str = "not a registry";
 
 /// A streamed response body.
 pub(crate) type ByteStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
@@ -224,8 +228,8 @@ impl Connections {
                 {
                     return Err(Failure::no_response(error));
                 }
-                let errors = [grpc, rest].into_iter().flatten().filter_map(Result::err);
-                return Err(Failure::no_response(unreachable(errors)));
+                let (grpc, rest) = (grpc.and_then(Result::err), rest.and_then(Result::err));
+                return Err(Failure::no_response(unreachable(node, grpc, rest)));
             }
         };
         self.lock().detected.insert(node.clone(), transport);
@@ -282,10 +286,20 @@ async fn run_probe(attempt: impl Future<Output = Result<wire::MembersResponse, F
 }
 
 /// Combines the probe errors. Only reads were sent, so the call had no effect.
-fn unreachable(errors: impl Iterator<Item = Failure>) -> Error {
-    let mut why: Vec<String> = errors.map(|failure| failure.error.to_string()).collect();
-    why.dedup();
-    Error::new(Code::Unavailable, why.join(" (over REST: ") + if why.len() > 1 { ")" } else { "" })
+fn unreachable(node: &Node, grpc: Option<Failure>, rest: Option<Failure>) -> Error {
+    let lacks_api = grpc.as_ref().is_some_and(|failure| failure.unknown_call);
+    let [grpc, rest] = [grpc, rest].map(|failure| failure.map(|failure| failure.error.to_string()));
+    let why = match (grpc, rest) {
+        // What another kind of server makes of gRPC would only distract from this.
+        (_, Some(rest)) if rest.starts_with(NOT_A_REGISTRY) && node.grpc == node.rest => rest,
+        _ if lacks_api => format!(
+            "{NOT_A_REGISTRY}: it serves gRPC, but not the client API (this looks like a node's peer port; {})",
+            other_server::USE_CLIENT_PORT
+        ),
+        (Some(grpc), Some(rest)) if grpc != rest => format!("{grpc} (over REST: {rest})"),
+        (grpc, rest) => grpc.or(rest).unwrap_or_default(),
+    };
+    Error::new(Code::Unavailable, why)
 }
 
 /// Probes gRPC on a REST-only node until it works, the cache entry changes, or the client is dropped.

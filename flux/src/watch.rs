@@ -193,6 +193,9 @@ impl WatchTask {
         loop {
             let node = self.choose(turn);
             let Err(why) = self.follow(&node).await;
+            if why.access_error.is_some() {
+                self.dispatcher.credentials().check_token_file().await;
+            }
             failures = if self.disconnected(&node, &why, failures) { 1 } else { failures + 1 };
             sleep(RECONNECT.wait(failures, &mut rng)).await;
         }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::output::MemberStatus;
-use super::{CliError, Session};
+use super::{CliError, Session, repeat};
 use crate::{Answer, Client, Code, Error, Member, NodeStatus, Role};
 
 /// A node that does not return its status within this time is shown as unreachable.
@@ -139,7 +139,16 @@ async fn join(session: &mut Session<'_>, url: &str) -> Result<Answer<Vec<Member>
         session.log(&format!("node {} is already a member", node.id));
         return Ok(members);
     }
-    session.client.add_learner(&node).await.map_err(|error| CliError::Call {
+    let add = async |is_repetition| {
+        if is_repetition
+            && let Ok(members) = session.client.members().await
+            && members.value.iter().any(is_same_node)
+        {
+            return Ok(members);
+        }
+        session.client.add_learner(&node).await
+    };
+    repeat::until_known(session, add).await.map_err(|error| CliError::Call {
         what: format!("cannot add node {}", node.id),
         hint: match error.code() {
             Code::Precondition => "if another membership change is in progress, retry shortly".to_owned(),
@@ -254,19 +263,29 @@ async fn transfer(session: &mut Session<'_>, to: Option<&str>) -> Result<Answer<
         session.log("the node is already the leader");
         return Ok(before);
     }
-    session.client.transfer_leadership(to).await.map_err(|error| CliError::Call {
+    let leader_of = |members: &[Member]| members.iter().find(|m| m.role == Role::Leader).map(|m| m.id);
+    let old = leader_of(&before.value);
+    let has_moved_to = |leader| to.map_or(Some(leader) != old, |to| to == leader);
+    let hand_over = async |is_repetition| {
+        if is_repetition
+            && let Ok(members) = session.client.members().await
+            && leader_of(&members.value).is_some_and(has_moved_to)
+        {
+            return Ok(());
+        }
+        session.client.transfer_leadership(to).await.map(|answer| answer.value)
+    };
+    repeat::until_known(session, hand_over).await.map_err(|error| CliError::Call {
         what: "cannot transfer leadership".to_owned(),
         error,
         hint: "check the leader with `registryctl cluster status`; the target must be a running voter"
             .to_owned(),
     })?;
     let deadline = Instant::now() + session.timeout;
-    let leader_of = |members: &[Member]| members.iter().find(|m| m.role == Role::Leader).map(|m| m.id);
-    let old = leader_of(&before.value);
     loop {
         let now = members(session).await?;
         match leader_of(&now.value) {
-            Some(leader) if to.is_none_or(|to| to == leader) && Some(leader) != old => return Ok(now),
+            Some(leader) if has_moved_to(leader) => return Ok(now),
             Some(leader) if Instant::now() >= deadline => {
                 return Err(CliError::TimedOut {
                     what: format!(

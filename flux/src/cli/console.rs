@@ -1,10 +1,10 @@
 //! Messages and progress on standard error, and the escaping of users' text for terminals.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
-use std::fmt::Write as _;
 use std::io::Write;
 use std::time::{Duration, Instant};
+
+pub(super) use flux_input::escape::{printable, printable_json};
 
 /// How often unchanged progress is repeated when it is written as lines.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -62,31 +62,4 @@ impl<'a> Console<'a> {
             let _ = state.err.write_all(b"\r\x1b[K");
         }
     }
-}
-
-/// Returns whether a character can move the cursor, change a terminal's state or reorder the text around it.
-fn is_unsafe(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Escapes control and bidirectional characters, as `\n` or `\u{1b}`.
-pub(super) fn printable(text: &str) -> Cow<'_, str> {
-    escape(text, |c, out| out.extend(c.escape_default()))
-}
-
-/// Escapes the same characters in compact JSON, which leaves its value unchanged.
-pub(super) fn printable_json(json: &str) -> Cow<'_, str> {
-    escape(json, |c, out| write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail"))
-}
-
-fn escape(text: &str, replace: impl Fn(char, &mut String)) -> Cow<'_, str> {
-    if !text.contains(is_unsafe) {
-        return text.into();
-    }
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        if is_unsafe(c) { replace(c, &mut out) } else { out.push(c) }
-    }
-    out.into()
 }

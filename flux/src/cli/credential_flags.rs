@@ -5,9 +5,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
+use flux_input::file::is_stream;
 
 use super::CliError;
-use crate::credentials::{Secret, Sources, TokenSource};
+use crate::credentials::{Secret, Sources, TokenFile, TokenSource};
 
 /// The variables that let a process act as this client.
 pub(super) const IDENTITY_VARIABLES: [&str; 4] =
@@ -19,7 +20,7 @@ pub(super) struct CredentialFlags {
     /// Token to authenticate with. Other users can see it in the process list [env: REGISTRY_TOKEN].
     #[arg(long, global = true, help_heading = HEADING, allow_hyphen_values = true, value_parser = secret)]
     token: Option<Secret>,
-    /// File that holds the token. It is read again when it changes [env: REGISTRY_TOKEN_FILE].
+    /// File that holds the token, or - for standard input. A file is read again when it changes [env: REGISTRY_TOKEN_FILE].
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// CA certificates that verify the nodes [env: REGISTRY_CA_FILE] [default: the system's].
@@ -61,21 +62,23 @@ impl CredentialFlags {
     }
 }
 
-/// Returns the environment variables that give another process the same credentials.
+/// Returns the environment variables that give another process the same credentials. A pipe has been read already, so its
+/// token is passed as a value, and its certificate not at all.
 pub(super) fn variables(sources: &Sources) -> Vec<(&'static str, OsString)> {
     // The process may change its directory.
     let path = |name, path: &PathBuf| {
         (name, std::path::absolute(path).unwrap_or_else(|_| path.clone()).into_os_string())
     };
-    let token = sources.token.iter().map(|token| match token {
-        TokenSource::Value(Secret(token)) => ("REGISTRY_TOKEN", OsString::from(token)),
-        TokenSource::File(file) => path("REGISTRY_TOKEN_FILE", file),
+    let token = sources.token.iter().filter_map(|token| match token {
+        TokenSource::Value(Secret(token)) => Some(("REGISTRY_TOKEN", OsString::from(token))),
+        TokenSource::File(file) if is_stream(file) => {
+            Some(("REGISTRY_TOKEN", OsString::from(&*TokenFile::open(file).ok()?.current())))
+        }
+        TokenSource::File(file) => Some(path("REGISTRY_TOKEN_FILE", file)),
     });
-    let certificate = sources.certificate.iter();
+    let ca = sources.ca_file.iter().filter(|file| !is_stream(file));
+    let certificate = sources.certificate.iter().filter(|(cert, key)| !is_stream(cert) && !is_stream(key));
     let certificate = certificate
         .flat_map(|(cert, key)| [path("REGISTRY_CERT_FILE", cert), path("REGISTRY_KEY_FILE", key)]);
-    token
-        .chain(sources.ca_file.iter().map(|file| path("REGISTRY_CA_FILE", file)))
-        .chain(certificate)
-        .collect()
+    token.chain(ca.map(|file| path("REGISTRY_CA_FILE", file))).chain(certificate).collect()
 }

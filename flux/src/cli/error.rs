@@ -10,6 +10,10 @@ pub(super) enum CliError {
     Usage { what: String, hint: String },
     /// The requested object does not exist.
     NotFound { what: String, hint: String },
+    /// No instance has the id.
+    NoInstance { id: String, what: String },
+    /// No instance has the service.
+    NoService { service: String, what: String },
     /// The operation is unsafe in the current state.
     Refused { what: String, hint: String },
     /// The operation timed out.
@@ -18,7 +22,7 @@ pub(super) enum CliError {
     NoLeader,
     /// A signal interrupted the command.
     Interrupted,
-    /// Standard output was closed, as by `| head`. This counts as success.
+    /// The standard output of `watch` was closed, as by `| head`. This counts as success.
     OutputClosed,
     /// `run` ends with this code, and has already logged why.
     Exit(u8),
@@ -50,6 +54,10 @@ impl CliError {
             }
             CliError::Usage { what, hint } => (2, what, hint),
             CliError::NotFound { what, hint } => (3, what, hint),
+            CliError::NoInstance { what, .. } => (3, what, explain(Code::NotFound, endpoints).1),
+            CliError::NoService { what, .. } => {
+                (3, what, "list the registered services with `registryctl services`".to_owned())
+            }
             CliError::TimedOut { what, hint } => (4, what, hint),
             CliError::Refused { what, hint } => (6, what, hint),
             CliError::NoLeader => {

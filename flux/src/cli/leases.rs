@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::{CliError, Session};
+use super::{CliError, Session, repeat};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -16,7 +16,7 @@ pub(super) enum Command {
 pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
     match command {
         Command::Release => {
-            let answer = session.client.release_leases().await;
+            let answer = repeat::until_known(session, async |_| session.client.release_leases().await).await;
             let answer = answer.map_err(|error| CliError::call("cannot release leases", error))?;
             session.print(&session.output.released(&answer))
         }

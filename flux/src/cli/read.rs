@@ -68,11 +68,10 @@ pub(super) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
     };
     let mut answer = answer.map_err(|error| CliError::call("cannot list instances", error))?;
     if let (Some(service), true) = (&what.service, answer.value.is_empty()) {
-        let hint = "list the registered services with `registryctl services`".to_owned();
         let when =
             what.at.map_or("is registered".to_owned(), |at| format!("was registered at revision {at}"));
         let what = format!("no instance of service {service:?} {when}");
-        return Err(CliError::NotFound { what, hint });
+        return Err(CliError::NoService { service: service.clone(), what });
     }
     answer.value.retain(|instance| what.selects(instance));
     session.print(&session.output.instances(&answer))
@@ -95,8 +94,7 @@ pub(super) async fn history(session: &mut Session<'_>, what: &History) -> Result
     if now.is_none() && changes.is_empty() {
         let what =
             format!("{instance:?} is not registered and has no history since revision {compact_revision}");
-        let hint = "list the registered instances with `registryctl instances`".to_owned();
-        return Err(CliError::NotFound { what, hint });
+        return Err(CliError::NoInstance { id: instance.clone(), what });
     }
     session.print(&session.output.history(&answer))?;
     match now {
@@ -119,7 +117,7 @@ pub(super) async fn watch(session: &mut Session<'_>, service: &str) -> Result<()
         let has_access = access_error.borrow().is_none();
         tokio::select! {
             update = watch.next() => {
-                session.print(&session.output.update(&update, first))?;
+                session.print_while_read(&session.output.update(&update, first))?;
                 first &= matches!(update, Update::Progress { .. });
             }
             Ok(()) = access_error.changed() => {

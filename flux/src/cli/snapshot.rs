@@ -1,10 +1,9 @@
 //! The `snapshot` commands, which save, inspect and restore backups in the `proto::backup` format.
 //!
-//! A backup is written to a temporary file, synced, verified and then renamed, so the destination is always complete. A
-//! file is fully verified before it is inspected or restored.
+//! A backup is downloaded whole and verified before any of it is written, so not even a pipe gets a damaged one. A file is
+//! fully verified before it is inspected or restored.
 
-use std::fs::{self, File};
-use std::io::{BufReader, Write};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -14,7 +13,8 @@ use proto::registry::v1 as wire;
 use tokio::time::{Duration, Instant};
 use wire::restore_request::Mode;
 
-use super::{CliError, Session};
+use super::out_file::{OutFile, blocking};
+use super::{CliError, Session, repeat};
 use crate::{Code, Instance, SettingsChange};
 
 /// The size limits of one restore request, well below the registry's own limits.
@@ -31,7 +31,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) enum Command {
     /// Save the whole catalog at one revision to a backup file. Writes are not blocked.
     Save {
-        /// Destination file. It is created only once the backup is complete and synced to disk.
+        /// Destination file, pipe, or - for standard output. A file is created only once the backup is complete and synced to disk.
         file: PathBuf,
         /// Overwrite an existing file.
         #[arg(long)]
@@ -39,7 +39,7 @@ pub(super) enum Command {
     },
     /// Verify a backup file and summarise it, without contacting a node. With -o json, print all records.
     Inspect {
-        /// Backup file.
+        /// Backup file, pipe, or - for standard input.
         file: PathBuf,
     },
     /// Register the instances in a backup file, and restore its service settings and tokens.
@@ -55,7 +55,7 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct Restore {
-    /// Backup file.
+    /// Backup file, pipe, or - for standard input.
     file: PathBuf,
     /// Add only the missing instances and settings, and leave existing ones unchanged. Use this to resume an interrupted restore.
     #[arg(long, conflicts_with = "replace")]
@@ -75,7 +75,7 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
     match command {
         Command::Save { file, force } => save(session, file, *force).await,
         Command::Inspect { file } => {
-            let (summary, records, extras) = read(file)?;
+            let (summary, records, extras) = read(file).await?;
             let names: Vec<&str> =
                 extras.tokens.iter().flat_map(|token| &token.info).map(|info| &*info.name).collect();
             if !names.is_empty() {
@@ -86,7 +86,7 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         }
         Command::Restore(restore) => self::restore(session, restore).await,
         Command::Take => {
-            let answer = session.client.take_snapshot().await;
+            let answer = repeat::until_known(session, async |_| session.client.take_snapshot().await).await;
             let answer = answer.map_err(|error| CliError::call("cannot take a snapshot", error))?;
             session.print(&session.output.taken(&answer))
         }
@@ -94,60 +94,52 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 }
 
 async fn save(session: &mut Session<'_>, file: &Path, force: bool) -> Result<(), CliError> {
-    if file.exists() && !force {
-        return Err(CliError::Refused {
-            what: format!("{} already exists", file.display()),
-            hint: "choose another name, or overwrite the file with --force".to_owned(),
+    let out = OutFile::prepare(file, force, 0o666).await?;
+    if out.is_terminal() {
+        return Err(CliError::Usage {
+            what: "a backup is binary, so it is not written to a terminal".to_owned(),
+            hint: "redirect the output, or give a file name, such as registry.snapshot".to_owned(),
         });
     }
-    let name = file.file_name().ok_or_else(|| CliError::Usage {
-        what: format!("{} is not a file name", file.display()),
-        hint: "give a file name, such as registry.snapshot".to_owned(),
-    })?;
-    let mut partial = name.to_owned();
-    partial.push(format!(".partial-{}", std::process::id()));
-    let partial = TempFile(file.with_file_name(partial));
-    let io =
-        |error: std::io::Error| CliError::Other(format!("cannot write {}: {error}", partial.0.display()));
-    let mut out = File::create(&partial.0).map_err(io)?;
     let hint = "nothing was saved; run the command again";
     let interrupted =
         |error| CliError::Call { what: "cannot save the backup".to_owned(), error, hint: hint.to_owned() };
     let mut chunks =
         session.client.backup().await.map_err(|error| CliError::call("cannot save the backup", error))?;
+    let mut bytes = Vec::new();
     while let Some(chunk) = chunks.next().await {
-        out.write_all(&chunk.map_err(interrupted)?).map_err(io)?;
+        bytes.extend_from_slice(&chunk.map_err(interrupted)?);
     }
-    out.sync_all().map_err(io)?;
-    drop(out);
-    // The stream can end early without an error, so verify the file.
-    let (summary, ..) = read(&partial.0).map_err(|failed| match failed {
-        CliError::Refused { what, .. } => CliError::TimedOut {
-            what: format!("the downloaded backup is incomplete or corrupt: {what}"),
-            hint: hint.to_owned(),
-        },
-        other => other,
+    // The stream can end early without an error.
+    let (summary, _) = backup::read_all(&bytes[..], drop).map_err(|damaged| CliError::TimedOut {
+        what: format!("the downloaded backup is incomplete or corrupt: {damaged}"),
+        hint: hint.to_owned(),
     })?;
-    fs::rename(&partial.0, file).map_err(io)?;
-    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(io)?;
-    session.print(&session.output.backup(&file.display().to_string(), &summary, None))
-}
-
-/// A temporary file that is deleted on drop.
-struct TempFile(PathBuf);
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0); // fails harmlessly if the file was renamed
+    let (name, is_stdout) = (file.display().to_string(), matches!(out, OutFile::Stdout));
+    out.write(session, bytes)
+        .await
+        .map_err(|error| CliError::Other(format!("cannot write the backup to {name}: {error}")))?;
+    if is_stdout {
+        let Summary { head, records, .. } = summary;
+        session.log(&format!(
+            "saved {records} instances of cluster {} at revision {}",
+            head.cluster_id, head.revision
+        ));
+        return Ok(());
     }
+    session.print(&session.output.backup(&name, &summary, None))
 }
 
-/// Reads and verifies a whole backup file.
-fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), CliError> {
+/// Reads and verifies a whole backup file, which may be a pipe.
+async fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), CliError> {
+    let file = file.to_owned();
+    blocking(move || read_blocking(&file)).await
+}
+
+fn read_blocking(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), CliError> {
     let cannot = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
     let hint = "the file is unusable; take a new backup or restore an older one".to_owned();
-    let input = match File::open(file) {
+    let input = match flux_input::file::open(file) {
         Ok(input) => BufReader::new(input),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let hint = "create a backup with `registryctl snapshot save FILE`".to_owned();
@@ -164,7 +156,7 @@ fn read(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), CliError>
 }
 
 async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliError> {
-    let (summary, records, Extras { settings, tokens, .. }) = read(&what.file)?;
+    let (summary, records, Extras { settings, tokens, .. }) = read(&what.file).await?;
     if what.replace && !what.yes {
         return Err(CliError::Usage {
             what: "--replace deregisters every instance that is not in the file".to_owned(),
@@ -189,7 +181,8 @@ async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliErr
     let (mut restored, mut kept, mut revision, mut last_progress) = (0, 0, 0, Instant::now());
     for (number, batch) in batches(records).into_iter().enumerate() {
         let mode = if number == 0 { first } else { others };
-        let answer = session.client.restore(batch, mode).await.map_err(|error| {
+        let send = async |_| session.client.restore(batch.clone(), mode).await;
+        let answer = repeat::until_known(session, send).await.map_err(|error| {
             let failed = format!("restore failed after {restored} of {total} instances");
             let resume = "run the command again with --keep to add the missing instances";
             let hint = match error.code() {

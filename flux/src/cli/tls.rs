@@ -54,6 +54,11 @@ pub(super) struct Issue {
 }
 
 pub(super) fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+    let (Command::Init { dir, .. } | Command::Issue(Issue { dir, .. })) = command;
+    if flux_input::file::is_dash(dir) && !dir.is_dir() {
+        let what = "--dir is a directory for several files, so it cannot be standard output".to_owned();
+        return Err(CliError::Usage { what, hint: "name a directory, such as certs".to_owned() });
+    }
     match command {
         Command::Init { dir, expires } => {
             let hint = "a new CA would invalidate every certificate of this one; use another --dir";

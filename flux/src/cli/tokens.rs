@@ -8,10 +8,10 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::instance_flags::Reason;
+use super::out_file::OutFile;
 use super::output::{line, table, time, unix_ms};
-use super::secret_file::SecretFile;
 use super::values::lifetime;
-use super::{CliError, Session};
+use super::{CliError, Session, repeat};
 use crate::{Code, Identity, NewToken, TokenInfo};
 
 /// The longest name of a token. A secret is longer.
@@ -58,7 +58,7 @@ pub(super) struct Create {
     /// Lifetime of the token, such as 90d [default: unlimited].
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     expires: Option<Duration>,
-    /// Write the secret to this file, with mode 0600, instead of printing it.
+    /// Write the secret to this file, with mode 0600, instead of printing it. It may be a pipe, or - for standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// With --out, replace an existing file. Clients that use the file switch to the new token.
@@ -78,41 +78,50 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 
 async fn create(session: &mut Session<'_>, what: &Create) -> Result<(), CliError> {
     let Create { name, grants, expires, out, force, reason } = what;
-    let file = out.as_deref().map(|path| SecretFile::prepare(path, *force)).transpose()?;
+    let file = match out {
+        Some(path) => OutFile::prepare(path, *force, 0o600).await?,
+        None => OutFile::Stdout,
+    };
     let start_over = format!("revoke it with `registryctl token revoke {name}`, and create it again");
+    let client = reason.apply(&session.client);
+    // If the first attempt took effect, a repetition finds the name taken and creates no second token.
     let answer =
-        reason.apply(&session.client).create_token(name, grants, *expires).await.map_err(|error| {
-            let hint = match error.code() {
-                _ if !error.had_no_effect() => {
-                    format!("if the token exists, its secret is lost; {start_over}")
-                }
-                Code::Precondition => {
-                    "`registryctl whoami` and `registryctl token list` show the current state".to_owned()
-                }
-                Code::InvalidArgument => "`registryctl token create --help` lists the grants".to_owned(),
-                _ => String::new(),
-            };
-            CliError::Call { what: format!("cannot create the token {name:?}"), error, hint }
-        })?;
+        repeat::until_known(session, async |_| client.create_token(name, grants, *expires).await).await;
+    let answer = answer.map_err(|error| {
+        let hint = match error.code() {
+            _ if !error.had_no_effect() => {
+                format!("if the token exists, its secret is lost; {start_over}")
+            }
+            Code::Precondition => {
+                "`registryctl whoami` and `registryctl token list` show the current state".to_owned()
+            }
+            Code::InvalidArgument => "`registryctl token create --help` lists the grants".to_owned(),
+            _ => String::new(),
+        };
+        CliError::Call { what: format!("cannot create the token {name:?}"), error, hint }
+    })?;
     let NewToken { secret, info } = answer.value;
     let mut value = json!(info);
-    let (text, place) = match file.zip(out.as_deref()) {
-        Some((file, path)) => {
+    let lost = |path: &str, error| {
+        CliError::Other(format!("the token was created, but writing {path} failed: {error}; {start_over}"))
+    };
+    let place = match out.as_ref().filter(|_| !matches!(file, OutFile::Stdout)) {
+        Some(path) => {
             let path = path.display().to_string();
-            file.write(&secret).map_err(|error| {
-                CliError::Other(format!(
-                    "the token was created, but writing {path} failed: {error}; {start_over}"
-                ))
-            })?;
+            file.write(session, format!("{secret}\n").into()).await.map_err(|error| lost(&path, error))?;
             value["file"] = json!(path);
-            (String::new(), format!("is in {path}"))
+            if session.output.json {
+                session.print(&line(&value))?;
+            }
+            format!("is in {path}")
         }
         None => {
             value["token"] = json!(secret);
-            (format!("{secret}\n"), "cannot be shown again".to_owned())
+            let text = if session.output.json { line(&value) } else { format!("{secret}\n") };
+            session.write(text.as_bytes()).map_err(|error| lost("to stdout", error))?;
+            "cannot be shown again".to_owned()
         }
     };
-    session.print(&if session.output.json { line(&value) } else { text })?;
     let until = info.expires_at_ms.map_or(String::new(), |at| format!(" until {}", time(at)));
     session
         .log(&format!("created the token {name} with {}{until}; its secret {place}", info.grants.join(", ")));
@@ -139,8 +148,13 @@ async fn revoke(session: &mut Session<'_>, name: &str, reason: &Reason) -> Resul
         return Err(CliError::Usage { what: "give the token's name, not its secret".to_owned(), hint });
     }
     let shown = if name.len() < SECRET_BYTES_MIN { format!("{name:?}") } else { "with this name".to_owned() };
-    let answer = reason.apply(&session.client).revoke_token(name).await;
-    if !answer.map_err(|error| CliError::call(format!("cannot revoke the token {shown}"), error))?.value {
+    let (client, failed) = (reason.apply(&session.client), |error| {
+        CliError::call(format!("cannot revoke the token {shown}"), error)
+    });
+    // A repetition cannot tell a token that the first attempt revoked from a misspelt name.
+    let existed = client.tokens().await.map_err(failed)?.value.iter().any(|token| token.name == name);
+    let revoke = async |is_repetition| Ok(client.revoke_token(name).await?.value || is_repetition && existed);
+    if !repeat::until_known(session, revoke).await.map_err(failed)? {
         return Err(CliError::NotFound { what: format!("there is no token {shown}"), hint });
     }
     if session.output.json {

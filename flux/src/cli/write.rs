@@ -190,8 +190,7 @@ pub(super) async fn set_status(
 }
 
 pub(super) fn not_registered(id: &str) -> CliError {
-    let hint = "list the registered instances with `registryctl instances`".to_owned();
-    CliError::NotFound { what: format!("{id:?} is not registered"), hint }
+    CliError::NoInstance { id: id.to_owned(), what: format!("{id:?} is not registered") }
 }
 
 fn failed(what: String, error: crate::Error) -> CliError {

@@ -33,6 +33,8 @@ pub struct Builder {
     pub(crate) credentials: Sources,
     /// Whether the environment supplies the credentials that are not set.
     reads_env: bool,
+    /// For a caller that makes one write at a time. See [`Dispatcher::write`].
+    pub(crate) numbers_writes: bool,
 }
 
 impl Builder {
@@ -45,6 +47,7 @@ impl Builder {
             metrics: None,
             credentials: Sources::default(),
             reads_env: false,
+            numbers_writes: false,
         }
     }
 
@@ -147,7 +150,8 @@ impl Builder {
             metrics.expose(registry)?;
         }
         let connections = Connections::new(self.transport, credentials, metrics);
-        let dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
+        let mut dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
+        dispatcher.numbers_writes = self.numbers_writes;
         Ok(Client { dispatcher: Arc::new(dispatcher), why: "".into() })
     }
 }

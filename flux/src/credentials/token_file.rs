@@ -1,40 +1,34 @@
 //! A token that is kept in a file and may be replaced while the process runs.
 
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
+use flux_input::token;
+use flux_input::watch::{Source, Watched};
+use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use super::{Bearer, checked};
 use crate::Error;
 
-/// The file is read again when the token is used and the last read is this old.
-const REREAD_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The maximum size of a token file.
-const FILE_BYTES_MAX: usize = 64 << 10;
+/// How long a denied request waits for the file to be checked. Only a stalled disk takes this long.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A token in a file that may be rotated.
 ///
 /// The token is the file's first line that is neither empty nor a `#` comment. White space around it and a byte order
-/// mark are ignored. While the file is missing or invalid, the last token stays in use. A pipe is read only once.
+/// mark are ignored, and the file may be in UTF-16. While the file is missing or invalid, the last token stays in use. A
+/// pipe is read only once, and `-` is standard input.
+///
+/// A background thread follows the file, so only [`TokenFile::open`] can block.
 pub struct TokenFile {
     path: PathBuf,
-    is_regular: bool,
-    state: Mutex<State>,
+    watched: Watched<TokenPath>,
 }
 
-struct State {
-    token: Arc<str>,
-    bearer: Bearer,
-    read_at: Instant,
-    /// Whether the last read failed.
-    is_failing: bool,
-}
+struct TokenPath(PathBuf);
 
 impl TokenFile {
     /// Reads the token in `path`.
@@ -45,59 +39,29 @@ impl TokenFile {
     /// never quotes the file's contents.
     pub fn open(path: impl Into<PathBuf>) -> Result<TokenFile, Error> {
         let path = path.into();
-        let token = read(&path)?;
-        let state = State { bearer: Bearer::new(&token), token, read_at: Instant::now(), is_failing: false };
-        Ok(TokenFile { is_regular: path.is_file(), path, state: Mutex::new(state) })
+        Ok(TokenFile { watched: Watched::load(TokenPath(path.clone()))?, path })
     }
 
-    /// Returns the token, as the file held it at most 100 ms ago.
+    /// Returns the token. A change to the file takes effect within 100 ms.
     pub fn current(&self) -> Arc<str> {
-        Arc::clone(&self.fresh().token)
+        Arc::clone(&self.watched.get().0)
     }
 
     pub(super) fn bearer(&self) -> Bearer {
-        self.fresh().bearer.clone()
+        self.watched.get().1.clone()
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
+    /// Says where the token is from, or why the file is not in use.
+    pub(super) fn origin(&self) -> String {
+        let from = || format!("the token is from {}", self.path.display());
+        self.watched.failure().map_or_else(from, |error| error.to_string())
     }
 
-    /// Reads the file at once.
-    pub(super) fn reread(&self) -> Result<Bearer, Error> {
-        let mut state = self.lock();
-        self.update(&mut state).map(|()| state.bearer.clone())
-    }
-
-    fn fresh(&self) -> MutexGuard<'_, State> {
-        let mut state = self.lock();
-        if state.read_at.elapsed() >= REREAD_INTERVAL {
-            let _ = self.update(&mut state); // `update` logs a failure
-        }
-        state
-    }
-
-    fn update(&self, state: &mut State) -> Result<(), Error> {
-        state.read_at = Instant::now();
-        if !self.is_regular {
-            return Ok(());
-        }
-        let result = read(&self.path);
-        let was_failing = std::mem::replace(&mut state.is_failing, result.is_err());
-        let token = result.inspect_err(|error| {
-            if !was_failing {
-                warn!(%error, "keeping the previous token");
-            }
-        })?;
-        if token != state.token {
-            info!(file = %self.path.display(), "loaded a new token");
-            (state.bearer, state.token) = (Bearer::new(&token), token);
-        }
-        Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Waits until the file has been checked for a change.
+    pub(super) async fn check(&self) {
+        let (done, checked) = oneshot::channel();
+        self.watched.poll_then(move || done.send(()).unwrap_or_default());
+        let _ = tokio::time::timeout(CHECK_TIMEOUT, checked).await;
     }
 }
 
@@ -107,26 +71,36 @@ impl fmt::Debug for TokenFile {
     }
 }
 
+impl Source for TokenPath {
+    type Value = (Arc<str>, Bearer);
+    type Error = Error;
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+    fn files(&self) -> Vec<PathBuf> {
+        vec![self.0.clone()]
+    }
+
+    fn load(&self) -> Result<Self::Value, Error> {
+        read(&self.0).map(|token| (Arc::clone(&token), Bearer::new(&token)))
+    }
+
+    fn report(&self, previous: &Self::Value, result: Result<&Self::Value, &Error>) {
+        match result {
+            Ok(new) if new == previous => {}
+            Ok(_) => info!(file = %self.0.display(), "loaded a new token"),
+            Err(error) => warn!(%error, "keeping the previous token"),
+        }
+    }
+}
+
 fn read(path: &Path) -> Result<Arc<str>, Error> {
-    let mut bytes = Vec::new();
-    File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(
-        |error| {
-            let fix = "check the path, and that this user may read the file";
-            Error::invalid(format!(
-                "cannot read the token file {}: {error}; {fix}",
-                flux_tls::shown_path(path)
-            ))
-        },
-    )?;
+    let lines = token::read(path).map_err(|error| {
+        let fix = "check the path, and that this user may read the file";
+        Error::invalid(format!("cannot read the token file {}: {error}; {fix}", flux_tls::shown_path(path)))
+    })?;
     let invalid = |flaw: String| {
         let fix = "the file must hold the secret from `registryctl token create` on one line";
         Error::invalid(format!("the token in {} {flaw}; {fix}", path.display()))
     };
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(invalid(format!("is larger than {} KiB", FILE_BYTES_MAX >> 10)));
-    }
-    let text = String::from_utf8_lossy(&bytes);
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let line = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
-    Ok(checked(line.unwrap_or_default()).map_err(invalid)?.into())
+    Ok(checked(lines.first().map_or(Err(token::Flaw::Empty), token::Line::token)).map_err(invalid)?.into())
 }

@@ -151,6 +151,7 @@ impl StreamTask {
             match opened {
                 Ok(stream) => return Some(stream),
                 Err(failure) if failure.error.is_denial() => {
+                    dispatcher.credentials().check_token_file().await;
                     if let Err(error) = dispatcher.credentials().after_denial(&bearer, failure.error) {
                         self.fail_pending(&error);
                     }
@@ -221,7 +222,12 @@ impl StreamTask {
                     }
                 }
                 response = stream.responses.message() => match response {
-                    Ok(Some(response)) => self.on_response(response, &mut stream),
+                    Ok(Some(response)) => {
+                        if matches!(&response.result, Some(Reply::Error(error)) if rejection(error.clone()).is_denial()) {
+                            self.dispatcher.credentials().check_token_file().await;
+                        }
+                        self.on_response(response, &mut stream);
+                    }
                     Ok(None) => return self.on_disconnect(&stream, "the stream ended"),
                     Err(status) => return self.on_disconnect(&stream, status.message()),
                 },

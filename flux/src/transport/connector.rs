@@ -14,10 +14,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tower::{BoxError, Service, ServiceExt};
 
 use super::CONNECT_TIMEOUT;
+use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
 use crate::credentials::Tls;
 
@@ -58,6 +59,11 @@ pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
         Err(error) => error,
     };
     let error = Error::certificate(format!("TLS with {url} failed: {}", flux_tls::explain(&*cause)?));
+    if flux_tls::find_tls_error(&*cause)
+        == Some(&rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol))
+    {
+        return Some(error.annotate(&format!("this may be a node's peer port; {USE_CLIENT_PORT}")));
+    }
     Some(match tls.0.failure() {
         Some(unusable) => error.annotate(&format!("the changed TLS files are not in use: {unusable}")),
         None => error,
@@ -78,7 +84,8 @@ impl Connector {
         if !is_https(&uri) {
             return Ok(Stream::Plain(tcp));
         }
-        let mut config = ClientConfig::clone(&self.tls.ok_or("this client has no TLS settings")?.0.config());
+        let tls = self.tls.ok_or("this client has no TLS settings")?;
+        let mut config = ClientConfig::clone(&*tls.0.fresh_config().await);
         config.alpn_protocols = match self.alpn {
             Alpn::Http1 => vec![flux_tls::HTTP1.to_vec()],
             Alpn::Http2 => vec![flux_tls::H2.to_vec()],

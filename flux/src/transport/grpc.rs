@@ -18,7 +18,7 @@ use tonic_types::StatusExt;
 use super::call::{self, Call};
 use super::connector::{Alpn, Connector};
 use super::grpc_channel::Channel;
-use super::{ByteStream, Failure};
+use super::{ByteStream, Failure, NOT_A_REGISTRY};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
@@ -134,7 +134,11 @@ pub(crate) fn failure(status: &Status) -> Failure {
     }
     let info = status.get_details_error_info().filter(|info| info.domain == "registry.v1");
     let reason = info.as_ref().map_or("", |info| &info.reason);
-    let error = Error::from_registry(reason, code_of(status.code()), status.message());
+    // tonic reads the body of any response as gRPC frames.
+    let error = match info.is_none() && status.message().contains("invalid compression flag") {
+        true => Error::new(Code::Internal, format!("{NOT_A_REGISTRY}: the response is not gRPC")),
+        false => Error::from_registry(reason, code_of(status.code()), status.message()),
+    };
     let Some(info) = info else {
         // A proxy cannot report whether the call took effect. It may still forward REST.
         let failure = Failure::no_response(error.retryable(Some(true)).no_effect(Some(false)));

@@ -18,7 +18,7 @@ use tokio_stream::StreamExt;
 use super::call::Call;
 use super::connector::{Alpn, Connector};
 use super::rest_request::Request;
-use super::{Failure, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT};
+use super::{Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT, other_server};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
@@ -79,12 +79,22 @@ impl Rest {
         bearer: &Bearer,
         call: &C,
     ) -> Result<C::Reply, Failure> {
-        let reply = self.send(node, bearer, call.rest()).await?;
-        // Unknown fields are ignored, so any JSON object would otherwise pass for an empty response.
-        if C::header(&reply).is_none_or(|header| header.node_id == 0 && header.cluster_id.is_empty()) {
-            return Err(not_a_registry("the response has no registry header"));
-        }
-        Ok(reply)
+        let mut response = self.open(node, bearer, call.rest()).await.map_err(Failure::no_response)?;
+        let headers = std::mem::take(response.headers_mut());
+        let (status, body) = read(response).await.map_err(Failure::no_response)?;
+        let reply = parse_response(status, &body).and_then(|reply| {
+            // Unknown fields are ignored, so any JSON object would otherwise pass for an empty response.
+            match C::header(&reply).is_none_or(|header| header.node_id == 0 && header.cluster_id.is_empty()) {
+                true => Err(not_a_registry("the response has no registry header")),
+                false => Ok(reply),
+            }
+        });
+        reply.map_err(|failure| match other_server::describe(&headers, &body) {
+            Some(server) if !failure.reached && !failure.error.is_access_error() => {
+                Failure { error: failure.error.annotate(&server), ..failure }
+            }
+            _ => failure,
+        })
     }
 
     /// Makes one long poll for changes after the position in `open`. `wait` is rounded down to whole seconds. A large
@@ -133,17 +143,6 @@ impl Rest {
         let request = Request { method: Method::GET, path_and_query: path.to_owned(), body: Bytes::new() };
         let (status, body) = read(self.open(node, bearer, request).await?).await?;
         if status.is_success() { Ok(body) } else { Err(parse_error(status, &body).error) }
-    }
-
-    async fn send<T: DeserializeOwned>(
-        &self,
-        node: &Node,
-        bearer: &Bearer,
-        request: Request,
-    ) -> Result<T, Failure> {
-        let response = self.open(node, bearer, request).await.map_err(Failure::no_response)?;
-        let (status, body) = read(response).await.map_err(Failure::no_response)?;
-        parse_response(status, &body)
     }
 
     /// Sends a request and returns once the response headers arrive.
@@ -205,7 +204,7 @@ fn parse_response<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Resul
 
 /// The failure for a response that came from a proxy or from another kind of server.
 fn not_a_registry(evidence: &str) -> Failure {
-    let error = Error::new(Code::Unavailable, format!("not a registry: {evidence}"));
+    let error = Error::new(Code::Unavailable, format!("{NOT_A_REGISTRY}: {evidence}"));
     Failure::no_response(error.no_effect(Some(false)))
 }
 

@@ -5,6 +5,7 @@ mod cli;
 mod credentials;
 mod fake;
 mod misreads;
+mod outcomes;
 mod pipeline;
 mod registration;
 mod transport;

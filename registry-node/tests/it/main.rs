@@ -13,6 +13,7 @@ mod describe;
 mod format1;
 mod maintenance;
 mod malformed;
+mod mistakes;
 mod node;
 mod offline;
 mod registryctl_security;
