@@ -1,5 +1,7 @@
 //! The HTTP and TCP checks that the leader runs. The unit tests in `src/checks` cover the rules for their targets.
 
+mod thresholds;
+
 use std::sync::{
     Arc,
     atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed},
