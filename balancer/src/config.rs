@@ -156,6 +156,8 @@ pub struct Limits {
     pub buffer_bytes_max: usize,
     /// Maximum number of fields in a request or response head.
     pub fields_max: usize,
+    /// Maximum concurrent streams on one client's HTTP/2 connection.
+    pub streams_max: u32,
     /// How long tunnels, event streams and gRPC calls may continue once their endpoint drains. `None` means no limit.
     pub stream_drain: Option<Duration>,
     /// The time that requests in flight get to finish during a shutdown.
@@ -175,6 +177,8 @@ impl Default for Limits {
             connections_max: 16_384,
             buffer_bytes_max: 64 * 1024,
             fields_max: balancer_http1::FIELDS_MAX,
+            // Browsers expect about 100.
+            streams_max: 128,
             stream_drain: None,
             drain_grace: Duration::from_secs(10),
             gateway_failures: false,

@@ -11,6 +11,12 @@ use balancer_http1::{Fields, Name};
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
+/// The trailers with which the balancer ends a call whose response has started: UNAVAILABLE twice, and DEADLINE_EXCEEDED.
+pub const BROKEN_TRAILERS: &[u8] =
+    b"grpc-status: 14\r\ngrpc-message: The connection to the backend was lost\r\n";
+pub const DRAINING_TRAILERS: &[u8] = b"grpc-status: 14\r\ngrpc-message: The backend is draining\r\n";
+pub const TIMEOUT_TRAILERS: &[u8] = b"grpc-status: 4\r\ngrpc-message: The call timed out in the balancer\r\n";
+
 /// Whether a request or response has a gRPC content type.
 pub fn is_call(fields: &Fields) -> bool {
     is_grpc_content_type(fields.first(Name::ContentType).unwrap_or_default())
@@ -20,6 +26,13 @@ pub fn is_call(fields: &Fields) -> bool {
 pub fn is_grpc_content_type(kind: &[u8]) -> bool {
     let rest = kind.strip_prefix(b"application/grpc");
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
+}
+
+/// Whether a request or response has the content type of gRPC-Web or of a Connect stream. These work over any HTTP version,
+/// and carry their status in the body.
+pub fn is_web_call(fields: &Fields) -> bool {
+    let kind = fields.first(Name::ContentType).unwrap_or_default();
+    kind.starts_with(b"application/grpc-web") || kind.starts_with(b"application/connect+")
 }
 
 /// Whether a call has a `grpc-timeout`. A call without one may be a stream that stays idle for a long time.
@@ -52,14 +65,16 @@ pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
     response
 }
 
-/// Maps the status of a local reply to a gRPC status. Unserved calls get the retryable UNAVAILABLE, and timeouts get
-/// DEADLINE_EXCEEDED.
+/// Maps the status of a local reply as gRPC's "HTTP to gRPC Status Code Mapping" does. The balancer knows more in two cases:
+/// timeouts get DEADLINE_EXCEEDED, and oversized heads RESOURCE_EXHAUSTED.
 fn status(status: StatusCode) -> u16 {
     const DEADLINE_EXCEEDED: u16 = 4;
+    const PERMISSION_DENIED: u16 = 7;
     const RESOURCE_EXHAUSTED: u16 = 8;
     const UNIMPLEMENTED: u16 = 12;
     const INTERNAL: u16 = 13;
     const UNAVAILABLE: u16 = 14;
+    const UNAUTHENTICATED: u16 = 16;
     const UNKNOWN: u16 = 2;
     match status {
         StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => DEADLINE_EXCEEDED,
@@ -67,6 +82,8 @@ fn status(status: StatusCode) -> u16 {
             UNAVAILABLE
         }
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => RESOURCE_EXHAUSTED,
+        StatusCode::UNAUTHORIZED => UNAUTHENTICATED,
+        StatusCode::FORBIDDEN => PERMISSION_DENIED,
         StatusCode::NOT_FOUND => UNIMPLEMENTED,
         StatusCode::BAD_REQUEST => INTERNAL,
         _ => UNKNOWN,

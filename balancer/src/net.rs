@@ -1,4 +1,4 @@
-//! Transport below HTTP: listeners, the PROXY protocol, TLS, sockets, buffers, pipes and timers.
+//! Transport below HTTP: listeners, the PROXY protocol, TLS, sockets, buffers, pipes, timers and HTTP/2 windows.
 
 pub(crate) mod acceptor;
 pub(crate) mod buffer;
@@ -10,3 +10,4 @@ pub(crate) mod socket;
 pub(crate) mod splice;
 pub(crate) mod stream;
 pub(crate) mod tls;
+pub(crate) mod window;

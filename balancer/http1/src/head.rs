@@ -239,7 +239,7 @@ impl Request {
         };
         self.authenticates_connection = summary.authenticates_connection;
         self.upgrade = None;
-        if summary.upgrade && self.is_http11 && self.method == Method::GET && self.framing == Framing::Empty {
+        if summary.upgrade && self.is_http11 && self.method == Method::GET && !self.has_body() {
             self.upgrade = self.protocol();
         }
         Ok(())

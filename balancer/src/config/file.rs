@@ -63,13 +63,14 @@ pub struct File {
     pub keep_alive_timeout: Option<GoDuration>,
     /// Time to connect to an endpoint, including the TLS handshake and the first HTTP/2 SETTINGS frame. Default: `2s`.
     pub connect_timeout: Option<GoDuration>,
-    /// Time from the end of the request to the response headers. Does not apply to gRPC calls. Default: `30s`.
+    /// Time from the end of the request to the response headers. Does not apply to gRPC and gRPC-Web calls, Connect
+    /// streams, or requests with `Accept: text/event-stream`. Default: `30s`.
     pub response_timeout: Option<GoDuration>,
     /// Longest pause while reading or writing a body, in either direction. Also applies to a tunnel whose endpoint has
     /// closed. Default: `60s`.
     pub body_idle_timeout: Option<GoDuration>,
-    /// Idle time for upgraded connections, `text/event-stream` responses and gRPC calls. An idle gRPC call is not an
-    /// endpoint failure. Default: `1h`.
+    /// Idle time for upgraded connections, server-sent events, gRPC and gRPC-Web calls, and Connect streams. An idle
+    /// stream is not an endpoint failure. Default: `1h`.
     pub tunnel_idle_timeout: Option<GoDuration>,
     /// Longest time that an [idle connection to an endpoint](proxy.md#idle-backend-connections) is kept. Default:
     /// `30s`.
@@ -82,6 +83,9 @@ pub struct File {
     pub max_header_bytes: Option<yaml::ByteSize>,
     /// Number of headers in a request or response, 16 to 4096. Default: `128`.
     pub max_headers: Option<usize>,
+    /// Concurrent streams on one client's HTTP/2 connection, 1 to 10000. The client holds further requests back until one
+    /// ends, so allow for all of its long-lived gRPC streams. Default: `128`.
+    pub max_concurrent_streams: Option<u32>,
     /// Time for the new process of an [upgrade](balancer.md#upgrade-in-place) to become ready. Default: `30s`.
     pub upgrade_timeout: Option<GoDuration>,
     /// Time for open requests to finish at shutdown. Default: `10s`.

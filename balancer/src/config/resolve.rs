@@ -125,6 +125,12 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
                 1 << 20,
             )?,
             fields_max: within("maxHeaders", file.max_headers.unwrap_or(defaults.fields_max), 16, 4096)?,
+            streams_max: within(
+                "maxConcurrentStreams",
+                file.max_concurrent_streams.unwrap_or(defaults.streams_max),
+                1,
+                10_000,
+            )?,
             gateway_failures,
             drain_grace: file.drain_grace.map_or(defaults.drain_grace, |s| s.0),
             connections_max: within(

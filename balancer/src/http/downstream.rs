@@ -2,7 +2,7 @@
 
 use std::task::{Context, Poll};
 
-use balancer_http1::{Request, Response};
+use balancer_http1::{Framing, Request, Response};
 
 use super::context::RequestContext;
 use super::headers::LocalReplyParts;
@@ -27,6 +27,8 @@ pub enum Outcome {
 pub struct UpstreamResponse<'a> {
     /// The parsed head.
     pub head: &'a Response,
+    /// How the body ends. An HTTP/2 stream whose trailers are awaited is [`Framing::UntilClose`], even if it has a length.
+    pub framing: Framing,
     /// Whether the whole body has been received, too.
     pub is_buffered: bool,
     /// Whether the whole request has been read from the client.
@@ -36,12 +38,22 @@ pub struct UpstreamResponse<'a> {
 /// The response head has a field that the client's protocol does not allow.
 pub struct InvalidField;
 
+/// How an HTTP/2 stream ends without a complete response.
+#[derive(Clone, Copy, Debug)]
+pub enum Abort {
+    /// RST_STREAM with this code.
+    Reset(h2::Reason),
+    /// These header lines as trailers, which report an error to a gRPC client.
+    Trailers(&'static [u8]),
+}
+
 /// The client's side of one request: an HTTP/1 connection or an HTTP/2 stream.
 ///
 /// Implementations only perform I/O and framing. Retries, timeouts and health reports belong to the attempt loop.
 pub trait Downstream {
-    /// Whether `101 Switching Protocols` is a valid final response, which is passed to [`Downstream::tunnel`].
-    const SUPPORTS_UPGRADE: bool;
+    /// Whether the request is an HTTP/2 stream. A stream can be reset, and can have trailers after any body, but cannot
+    /// switch protocols with [`Downstream::tunnel`].
+    const IS_HTTP2: bool;
 
     /// Returns the request head. The attempt loop has no other access to it.
     fn request(&self) -> &Request;
@@ -103,6 +115,9 @@ pub trait Downstream {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), DownloadError>>;
+
+    /// Chooses how the stream ends, before [`Outcome::Truncated`] is returned. An HTTP/1 connection can only be closed.
+    fn abort(&mut self, how: Abort);
 
     /// Returns whether the last write is in the worker's write batch, which is about to be sent.
     fn is_write_batched(&mut self) -> bool;

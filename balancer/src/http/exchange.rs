@@ -34,7 +34,6 @@ use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
 use super::{debug_headers, mirror};
-use crate::clock;
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -42,6 +41,10 @@ use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::pool::ConnectionPool;
 use crate::upstream::retry::{Fault, RequestBody};
 use crate::upstream::reuse::SentRequest;
+use crate::{clock, grpc};
+
+mod ending;
+mod upgrade;
 
 /// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
 const INTERIM_RESPONSES_MAX: u32 = 16;
@@ -128,6 +131,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     Some(reply) => Selection::LocalReply(reply),
                     None => return self.client_closed(),
                 },
+                Err(AttemptError::Reset(fault, code)) => return self.pass_on_reset(&endpoint, fault, code),
                 Err(AttemptError::Drained) => {
                     self.context.set_reason(Reason::Drained);
                     Selection::LocalReply(LocalReply::plain(
@@ -168,12 +172,32 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             true => Some(self.bind(endpoint)),
             false => self.downstream.bindings().pool(endpoint),
         };
+        if !D::IS_HTTP2
+            && self.downstream.request().upgrade().is_some()
+            && endpoint.protocol.is_http2()
+            && let Some(upstream) = Box::pin(self.attempt_upgrade(endpoint)).await?
+        {
+            self.context.metrics.response_received(self.response);
+            return Ok(upstream);
+        }
         let idle = if is_retry { None } else { self.take_idle(endpoint) };
         let mut upstream = match idle {
             Some(upstream) => upstream,
             // Rare paths are boxed, because a task occupies the memory of its largest state for its whole life.
             None => Box::pin(self.connect(endpoint)).await?,
         };
+        self.begin_request(endpoint);
+        poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
+        failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
+        self.context.metrics.response_received(self.response);
+        if self.response.challenges_connection() {
+            self.private_pool = Some(self.bind(endpoint));
+        }
+        Ok(upstream)
+    }
+
+    /// Prepares to send the request to `endpoint` from its start.
+    fn begin_request(&mut self, endpoint: &Endpoint) {
         self.interim_responses = 0;
         self.upload.restart();
         self.downstream.rewind_body(&mut self.upload);
@@ -183,13 +207,6 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             endpoint,
             self.head,
         );
-        poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
-        failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
-        self.context.metrics.response_received(self.response);
-        if self.response.challenges_connection() {
-            self.private_pool = Some(self.bind(endpoint));
-        }
-        Ok(upstream)
     }
 
     /// Binds the client's connection to `endpoint`, and returns its private pool.
@@ -230,7 +247,8 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     ) -> Poll<Result<(), AttemptError>> {
         if self.upload.is_active(upstream) {
             match self.downstream.poll_upload(cx, &mut self.upload, upstream, self.head) {
-                Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) => {
+                // HTTP/2 cannot pass on a half-close, so the endpoint would wait for the rest until it times out.
+                Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) if !upstream.is_http2() => {
                     self.upload.truncate(cx, upstream)
                 }
                 Poll::Ready(Err(UploadError::Client(error))) => {
@@ -296,16 +314,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 if self.upload.truncated {
                     return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
                 }
-                return Poll::Ready(Err(failure::no_response(
-                    &self.context,
-                    request,
-                    error,
-                    upstream.fault(),
-                )));
+                return Poll::Ready(Err(self.head_failed(error, upstream)));
             }
             match self.response.status {
                 status if !status.is_informational() => return Poll::Ready(Ok(())),
-                StatusCode::SWITCHING_PROTOCOLS if D::SUPPORTS_UPGRADE => return Poll::Ready(Ok(())),
+                StatusCode::SWITCHING_PROTOCOLS if !D::IS_HTTP2 => return Poll::Ready(Ok(())),
                 StatusCode::SWITCHING_PROTOCOLS => break UNREQUESTED_UPGRADE.to_owned(),
                 _ if self.interim_responses == INTERIM_RESPONSES_MAX => {
                     break format!("sent more than {INTERIM_RESPONSES_MAX} interim responses");
@@ -344,6 +357,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let is_grpc = self.downstream.is_grpc();
         if self.upload.is_blocked_on_client() {
             ready!(self.poll_upload_idle(cx, if is_grpc { limits.tunnel_idle } else { limits.body_idle }));
+            if grpc::is_web_call(&self.downstream.request().fields) {
+                ready!(self.poll_upload_idle(cx, limits.tunnel_idle));
+            }
             return Poll::Ready(AttemptError::Client(ClientError::Timeout));
         }
         // The response timeout starts when the endpoint has the whole request, so a slow client does not count against it.
@@ -353,6 +369,15 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             false => limits.response_timeout,
         };
         ready!(self.poll_upload_idle(cx, timeout));
+        // Other streams may also start with their first message. Checking only now keeps this off the usual path.
+        let fields = &self.downstream.request().fields;
+        if !self.upload.is_active(upstream)
+            && (grpc::is_web_call(fields) || headers::accepts_only_events(fields))
+        {
+            let timeout = timeout.max(limits.tunnel_idle);
+            ready!(self.poll_upload_idle(cx, timeout));
+            return Poll::Ready(failure::unreported_timeout(&self.context, timeout));
+        }
         Poll::Ready(match is_grpc {
             true => failure::unreported_timeout(&self.context, timeout),
             false => failure::response_timeout(&self.context, self.upload.last_progress, timeout),
@@ -366,7 +391,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
 
     /// Phase 6: forwards the response whose head has arrived on `upstream`.
     async fn respond(&mut self, endpoint: &Endpoint, mut upstream: UpstreamConnection) -> Outcome {
-        if D::SUPPORTS_UPGRADE && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
+        if !D::IS_HTTP2 && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
             return Box::pin(self.upgrade(endpoint, upstream)).await;
         }
         let Some(mut download) = self.start_response(&mut upstream) else {
@@ -374,12 +399,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return self.bad_gateway(endpoint, "sent a header field that is not valid in HTTP/2").await;
         };
         if let Err(reason) = poll_fn(|cx| self.poll_response_body(cx, &mut upstream, &mut download)).await {
-            self.context.set_reason(reason);
-            return Outcome::Truncated;
+            return self.abort_response(reason, &upstream);
         }
         let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
         if download.is_cut() {
             self.context.set_reason(Reason::Drained);
+        } else if self.upload_outlasts_response(&upstream) {
+            poll_fn(|cx| self.poll_rest_of_upload(cx, &mut upstream)).await;
+            self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
         } else if is_drained && download.decoder.is_done() {
             self.pool().release(upstream, SentRequest::of(self.downstream.request()), self.response);
         }
@@ -390,9 +417,17 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     fn start_response(&mut self, upstream: &mut UpstreamConnection) -> Option<Download> {
         let framing = self.response.framing.unwrap_or(Framing::UntilClose);
         let is_buffered = upstream.has_buffered_body(framing);
-        let response =
-            UpstreamResponse { head: self.response, is_buffered, request_complete: self.upload.complete };
-        let mut download = Download::new(framing);
+        // In HTTP/2, trailers may follow a body of known length. h2 enforces the length.
+        let awaits_trailers = matches!(framing, Framing::Length(_))
+            && upstream.is_http2()
+            && (D::IS_HTTP2 || headers::accepts_trailers(self.downstream.request()));
+        let response = UpstreamResponse {
+            head: self.response,
+            framing: if awaits_trailers { Framing::UntilClose } else { framing },
+            is_buffered,
+            request_complete: self.upload.complete,
+        };
+        let mut download = Download::new(response.framing);
         upstream.apply_stream_end(&mut download.decoder);
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
@@ -409,16 +444,18 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             {
                 let drain =
                     self.call_drain.take().map(|drain| *drain).or_else(|| StreamDrain::new(&self.context));
-                download.closer =
-                    drain.map(|drain| Box::new(BodyCloser::new(drain, self.downstream.is_grpc())));
+                let (is_grpc, can_close) =
+                    (self.downstream.is_grpc(), !grpc::is_web_call(&self.response.fields));
+                download.closer = drain.map(|drain| Box::new(BodyCloser::new(drain, is_grpc, can_close)));
             }
         }
         Some(download)
     }
 
-    /// Whether the response is an event stream or belongs to a gRPC call.
+    /// Whether the response is an event stream or belongs to a gRPC, gRPC-Web or Connect call.
     fn is_stream(&self) -> bool {
-        headers::is_event_stream(&self.response.fields) || self.downstream.is_grpc()
+        let fields = &self.response.fields;
+        self.downstream.is_grpc() || headers::is_event_stream(fields) || grpc::is_web_call(fields)
     }
 
     /// Sends the response and the rest of the request body. Fails with the reason for the access log.
@@ -431,7 +468,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if let Some(closer) = &mut download.closer {
             match closer.drain.phase(cx, &self.context) {
                 Phase::Open => {}
-                Phase::Closing => closer.is_closing = true,
+                Phase::Closing => closer.is_closing = closer.can_close,
                 Phase::Overdue => return Poll::Ready(Err(Reason::Drained)),
             }
         }
@@ -444,7 +481,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 return Poll::Ready(Err(Reason::ClientLeft));
             }
             Poll::Ready(Err(DownloadError::Upstream)) => {
-                self.context.metrics.report_failure(Failure::Aborted);
+                if !self.is_cancelled_call(upstream) {
+                    self.context.metrics.report_failure(Failure::Aborted);
+                }
                 return Poll::Ready(Err(Reason::UpstreamBroke));
             }
             // The write batch is about to send the end of the response, so skip the upload and the timeouts.
@@ -487,18 +526,6 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return Poll::Ready(Reason::UpstreamSilent);
         }
         Poll::Ready(Reason::Idle)
-    }
-
-    /// Phase 6 for a 101 response. The request stays in flight until the tunnel ends.
-    async fn upgrade(&mut self, endpoint: &Endpoint, mut upstream: UpstreamConnection) -> Outcome {
-        match self.downstream.request().upgrade() {
-            Some(protocol) if self.response.is_switch_to(protocol) => {
-                self.context.response_started(self.response.status);
-                self.downstream.tunnel(&mut self.context, self.response, &mut upstream, self.head).await
-            }
-            Some(_) => self.bad_gateway(endpoint, "switched to a protocol that was not requested").await,
-            None => self.bad_gateway(endpoint, UNREQUESTED_UPGRADE).await,
-        }
     }
 
     /// Replaces an unusable final response from `endpoint` with a 502.

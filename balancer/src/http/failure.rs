@@ -17,6 +17,8 @@ use crate::upstream::retry::{Fault, RequestBody, RetryState};
 pub enum AttemptError {
     /// The failure is on the upstream side. The text continues a sentence that starts with "backend ID".
     Upstream(Fault, String),
+    /// The failure is on the upstream side, and the client's HTTP/2 stream is reset with this code.
+    Reset(Fault, h2::Reason),
     /// The client closed the connection or failed to send its body. This never counts against the endpoint.
     Client(ClientError),
     /// The request is a gRPC call, and its endpoint has been draining for `streamDrainTimeout`.

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use h2::server::{Builder, Connection, SendResponse};
 use h2::{Ping, PingPong, RecvStream};
+use http::header::CONTENT_TYPE;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
@@ -31,10 +32,12 @@ use self::streams::{Piece, Stream, Streams};
 use self::wire::Monitored;
 use self::writer::Writer;
 use super::worker::Worker;
-use crate::clock;
+use crate::config::Limits;
 use crate::net::coalesce::Coalescing;
 use crate::net::deadline::Deadline;
+use crate::net::window;
 use crate::upstream::binding::Bindings;
+use crate::{clock, grpc};
 
 mod body;
 mod client;
@@ -51,12 +54,10 @@ mod tests;
 /// The start of the client connection preface, up to where an HTTP/1 parser sees the end of a head.
 pub const PREFACE_HEAD: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
 
-/// Maximum concurrent streams per connection. Browsers expect about 100.
-const STREAMS_MAX: u32 = 128;
-
-/// Receive windows. Dozens of request bodies can wait for slow endpoints without blocking the other streams.
-const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+/// The receive window of a connection, which bounds its buffered request bodies, with narrow and with wide stream
+/// [windows](window). 32 or 8 bodies must wait for slow endpoints before they block the other streams.
+const CONNECTION_WINDOW_BYTES: u32 = 32 * window::NARROW_BYTES;
+const WIDE_CONNECTION_WINDOW_BYTES: u32 = 8 * window::WIDE_BYTES;
 
 /// Budget for the overhead of unread small DATA frames, up to 256 bytes each. It allows a dozen waiting bodies that consist
 /// of 20-byte messages. Exceeding it closes the connection, which could otherwise use unbounded memory.
@@ -66,6 +67,7 @@ const SMALL_FRAMES_BYTES: usize = 32 << 20;
 const SEND_BYTES_MAX: usize = 128 * 1024;
 
 /// Maximum number of streams that the client resets before they are accepted (CVE-2023-44487). More close the connection.
+/// A high `maxConcurrentStreams` raises it to half of that limit.
 const RESETS_MAX: usize = 64;
 
 /// Maximum number of streams that are reset because of client errors. More close the connection.
@@ -88,7 +90,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let streams = Streams::new(clock::now());
-    let wire = Coalescing::new(Monitored::new(stream, already_read, streams.clone()));
+    let wire =
+        Coalescing::new(Monitored::new(stream, already_read, streams.clone(), worker.limits.streams_max));
     let timer = worker.deadlines.add();
     let client = Rc::new(Client { worker, peer, streams, bindings: Bindings::default() });
     let result = match handshake(&client.worker, &wire, &timer).await {
@@ -116,7 +119,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let since = clock::now();
-    let mut handshake = pin!(builder(worker.limits.buffer_bytes_max).handshake(wire.clone()));
+    let mut handshake = pin!(builder(&worker.limits).handshake(wire.clone()));
     poll_fn(|cx| {
         if let Poll::Ready(result) = handshake.as_mut().poll(cx) {
             return Poll::Ready(result.map(Some));
@@ -142,8 +145,16 @@ where
     let Client { worker, streams, .. } = &**client;
     let pings = connection.ping_pong().expect("the PING handle is taken only once");
     let mut ping_timeout = pin!(keep_alive(pings, streams));
-    let mut goaway_sent = None;
+    let (mut goaway_sent, mut is_wide) = (None, false);
     poll_fn(|cx| {
+        // This fails until the client has acknowledged the first SETTINGS.
+        if !is_wide
+            && streams.wants_wide_windows()
+            && connection.set_initial_window_size(window::WIDE_BYTES).is_ok()
+        {
+            connection.set_target_window_size(WIDE_CONNECTION_WINDOW_BYTES);
+            is_wide = true;
+        }
         loop {
             while let Poll::Ready(next) = pin!(connection.accept()).poll(cx) {
                 match next {
@@ -183,6 +194,12 @@ where
 fn spawn_stream(client: &Rc<Client>, request: http::Request<RecvStream>, response: SendResponse<Piece>) {
     let writer = Writer::new(response, client.streams.clone());
     let stream = Stream::open(&client.streams);
+    // A browser reaches the limit only briefly, but gRPC streams may never end.
+    if client.streams.active() == client.worker.limits.streams_max as usize
+        && request.headers().get(CONTENT_TYPE).is_some_and(|kind| grpc::is_grpc_content_type(kind.as_bytes()))
+    {
+        client.worker.warn_of_stream_limit(&client.peer.address);
+    }
     // The future takes several kilobytes, and spawning would copy it several times.
     let task = Box::pin(downstream::serve(client.clone(), stream, request, writer));
     client.worker.tasks.spawn_local(task);
@@ -209,16 +226,16 @@ async fn keep_alive(mut pings: PingPong, streams: &Streams) {
     }
 }
 
-fn builder(head_bytes_max: usize) -> Builder {
+fn builder(limits: &Limits) -> Builder {
     let mut builder = Builder::new();
     builder
-        .max_concurrent_streams(STREAMS_MAX)
-        .initial_window_size(STREAM_WINDOW_BYTES)
+        .max_concurrent_streams(limits.streams_max)
+        .initial_window_size(window::NARROW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .data_frame_budget(SMALL_FRAMES_BYTES)
         .max_send_buffer_size(SEND_BYTES_MAX)
-        .max_header_list_size(u32::try_from(head_bytes_max).unwrap_or(u32::MAX))
-        .max_pending_accept_reset_streams(RESETS_MAX)
+        .max_header_list_size(u32::try_from(limits.buffer_bytes_max).unwrap_or(u32::MAX))
+        .max_pending_accept_reset_streams(RESETS_MAX.max(limits.streams_max as usize / 2))
         .max_local_error_reset_streams(Some(ERRORS_MAX));
     builder
 }

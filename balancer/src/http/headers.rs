@@ -60,12 +60,16 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_any_spelling(name));
     let nominated = Nominated::by(&request.fields);
     let (mut named_host, mut named_proto) = (drops(b"x-forwarded-host"), drops(b"x-forwarded-proto"));
+    let mut has_te = false;
     for f in request.fields.iter() {
         match f.name {
             Name::Host | Name::Expect | Name::ContentLength | Name::XForwardedFor | Name::XRequestId => {
                 continue;
             }
-            name if name.is_hop_by_hop() => continue,
+            name if name.is_hop_by_hop() => {
+                has_te |= name == Name::Te;
+                continue;
+            }
             _ if drops(f.text) => continue,
             Name::XForwardedHost => named_host = true,
             Name::XForwardedProto => named_proto = true,
@@ -74,6 +78,10 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
             _ => {}
         }
         write_field(out, f.text, f.value);
+    }
+    // Some servers send trailers only after this offer.
+    if has_te && accepts_trailers(request) {
+        write_field(out, b"te", b"trailers");
     }
     if let Some(span) = parts.span {
         span.write(out);
@@ -108,6 +116,12 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     out.extend_from_slice(b"\r\n");
 }
 
+/// Whether the client has offered to take trailers (RFC 9110 §10.1.4).
+pub fn accepts_trailers(request: &Request) -> bool {
+    let mut offers = request.fields.all(Name::Te).flat_map(list_items);
+    request.is_http11 && offers.any(|offer| offer.eq_ignore_ascii_case(b"trailers"))
+}
+
 /// Returns the client's request ID if there is exactly one and it is safe to log.
 pub fn request_id(fields: &Fields) -> Option<&str> {
     let mut ids = fields.all(Name::XRequestId);
@@ -137,8 +151,10 @@ pub struct DownstreamResponseParts<'a> {
 pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out: &mut Vec<u8>) {
     write_status_line(out, to.is_http11, response.status, response.reason());
     let nominated = Nominated::by(&response.fields);
-    // 1xx and 204 responses must not have a Content-Length (RFC 9110 §8.6).
-    let has_length = !response.status.is_informational() && response.status != http::StatusCode::NO_CONTENT;
+    // 1xx, 204 and chunked responses must not have a Content-Length (RFC 9110 §8.6).
+    let has_length = !response.status.is_informational()
+        && response.status != http::StatusCode::NO_CONTENT
+        && to.framing != Framing::Chunked;
     let mut dated = false;
     let edits = (!to.edits.is_empty()).then_some(to.edits);
     for f in response.fields.iter() {
@@ -234,6 +250,11 @@ pub fn is_event_stream(fields: &Fields) -> bool {
     let kind = fields.first(Name::ContentType).unwrap_or_default();
     let essence = kind.split(|&b| b == b';').next().unwrap_or_default();
     essence.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
+}
+
+/// Whether a request asks for server-sent events and nothing else, as `EventSource` does.
+pub fn accepts_only_events(fields: &Fields) -> bool {
+    fields.get_all(b"accept").next().is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))
 }
 
 /// The client's cookie `name`, if it has a value. Cookies need not be valid UTF-8.

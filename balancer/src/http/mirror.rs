@@ -83,7 +83,7 @@ fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, 
 async fn run(worker: Rc<Worker>, slot: InFlight, copy: MirrorRequest, timeout: Duration) {
     // The copies of other clients' requests must not run on a connection that this one authenticates.
     let private = copy.authenticates_connection.then(|| worker.upstreams.private());
-    let pool = private.as_ref().unwrap_or(&worker.upstreams);
+    let pool = private.as_deref().unwrap_or(&worker.upstreams);
     let status = tokio::time::timeout(timeout, round_trip(pool, slot.endpoint(), &copy));
     worker.metrics.count_mirror(match status.await {
         Ok(Some(status)) if status.is_server_error() => MirrorResult::ServerError,

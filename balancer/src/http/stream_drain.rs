@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::context::RequestContext;
 use super::message_boundary::{Format, MessageBoundary};
-use crate::clock;
 use crate::net::deadline::Deadline;
+use crate::{clock, grpc};
 
 /// How long a stream may take to finish its current message and close. After that it is aborted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -63,6 +63,8 @@ pub struct BodyCloser {
     pub drain: StreamDrain,
     /// The position in the body.
     pub boundary: MessageBoundary,
+    /// Whether the body can end early without an error. If not, it continues until it is [overdue](Phase::Overdue).
+    pub can_close: bool,
     /// Whether the body ends at the next boundary.
     pub is_closing: bool,
     /// The trailer section of a body that is ended early.
@@ -72,11 +74,11 @@ pub struct BodyCloser {
 impl BodyCloser {
     /// Returns a closer for a gRPC response or an event stream. A client discards an incomplete event, so an event stream
     /// may end anywhere.
-    pub fn new(drain: StreamDrain, is_grpc: bool) -> BodyCloser {
+    pub fn new(drain: StreamDrain, is_grpc: bool, can_close: bool) -> BodyCloser {
         let (format, trailer): (_, &[u8]) = match is_grpc {
-            true => (Format::Grpc, b"grpc-status: 14\r\ngrpc-message: The backend is draining\r\n"),
+            true => (Format::Grpc, grpc::DRAINING_TRAILERS),
             false => (Format::Opaque, b""),
         };
-        BodyCloser { drain, boundary: MessageBoundary::new(format), is_closing: false, trailer }
+        BodyCloser { drain, boundary: MessageBoundary::new(format), can_close, is_closing: false, trailer }
     }
 }

@@ -12,6 +12,7 @@ use balancer_http1::{Request, Response};
 use foldhash::fast::RandomState;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::warn;
 
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
@@ -39,6 +40,9 @@ use crate::upstream::retry::RetryBudget;
 /// How long a draining worker waits for a request that may already be in transit on an open connection. It covers a round
 /// trip around the world and is short compared with the shutdown grace period.
 const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The least time between two of a worker's warnings about the stream limit.
+const STREAM_LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The inputs of every worker.
 #[derive(Clone)]
@@ -132,6 +136,8 @@ pub struct Worker {
     pub tasks: TaskTracker,
     /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
     retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
+    /// When a client at its stream limit was last logged.
+    stream_limit_logged: Cell<Option<Instant>>,
     is_draining: Cell<bool>,
     /// When idle connections started to be closed early.
     draining_since: Cell<Option<Instant>>,
@@ -169,6 +175,7 @@ impl Worker {
             date: DateCache::default(),
             tasks: TaskTracker::new(),
             retry_budgets: RefCell::default(),
+            stream_limit_logged: Cell::default(),
             is_draining: Cell::default(),
             draining_since: Cell::default(),
         }
@@ -239,6 +246,19 @@ impl Worker {
         let at = since + timeout;
         let shortened = |draining: Instant| at.min(draining.max(since) + DRAIN_REQUEST_TIMEOUT);
         deadline.poll(cx, self.draining_since.get().map_or(at, shortened))
+    }
+
+    /// Logs that `peer` has as many gRPC calls open as it may. It waits silently before it sends more.
+    pub fn warn_of_stream_limit(&self, peer: &str) {
+        if self.stream_limit_logged.get().is_none_or(|at| at.elapsed() >= STREAM_LIMIT_LOG_INTERVAL) {
+            self.stream_limit_logged.set(Some(Instant::now()));
+            let limit = self.limits.streams_max;
+            warn!(
+                peer,
+                limit,
+                "a gRPC client is at its stream limit, so its further calls wait; raise maxConcurrentStreams"
+            );
+        }
     }
 
     /// Counts a rejected request or connection.

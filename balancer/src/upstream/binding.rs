@@ -32,7 +32,7 @@ impl Bindings {
     /// Returns the private pool for `endpoint`. A missing one is created with the settings of `shared`.
     pub fn bind(&self, endpoint: &Arc<Endpoint>, shared: &ConnectionPool) -> Rc<ConnectionPool> {
         self.pool(endpoint).unwrap_or_else(|| {
-            let (pool, mut list) = (Rc::new(shared.private()), self.0.borrow_mut());
+            let (pool, mut list) = (shared.private(), self.0.borrow_mut());
             list.truncate(BINDINGS_MAX - 1);
             list.insert(0, (endpoint.clone(), pool.clone()));
             pool

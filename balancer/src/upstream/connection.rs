@@ -4,7 +4,7 @@ use std::io;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use balancer_http1::{BodyDecoder, Framing, HeadScanner, PIECES_MAX, Response, chunk_header};
+use balancer_http1::{BodyDecoder, Framing, HeadScanner, PIECES_MAX, Request, Response, chunk_header};
 use http::Method;
 use tokio_util::either::Either;
 
@@ -27,7 +27,7 @@ pub struct RequestPart<'a> {
     pub head: &'a [u8],
     /// Body data without framing, in at most [`PIECES_MAX`] slices.
     pub data: &'a [&'a [u8]],
-    /// Whether the head announces a chunked body. No other body has trailers.
+    /// Whether the head announces a chunked body. In HTTP/1, no other body has trailers.
     pub is_chunked: bool,
     /// Present in the last part: the trailers as header lines, if there are any.
     pub end: Option<&'a [u8]>,
@@ -74,12 +74,11 @@ impl RequestPart<'_> {
         output: &mut WriteBuffer,
     ) -> io::Result<()> {
         let len = self.data_len();
-        let end = self.end.map(|trailer| if self.is_chunked { trailer } else { &[] });
         if !self.head.is_empty() {
-            let has_body = len > 0 || !end.is_some_and(<[u8]>::is_empty);
+            let has_body = len > 0 || !self.end.is_some_and(<[u8]>::is_empty);
             stream.open(self.head, has_body)?;
         }
-        if let Some(trailer) = end {
+        if let Some(trailer) = self.end {
             stream.end_request_after(output.len() + len, trailer);
         }
         output.send(cx, stream, self.data).map(drop)
@@ -117,6 +116,33 @@ impl UpstreamConnection {
         match &self.stream {
             Either::Left(_) => None,
             Either::Right(stream) => stream.fault(),
+        }
+    }
+
+    /// Returns the code for the client if the HTTP/2 stream has been reset. It is `None` if the connection was lost.
+    pub fn reset_code(&self) -> Option<h2::Reason> {
+        match &self.stream {
+            Either::Left(_) => None,
+            Either::Right(stream) => stream.reset_code(),
+        }
+    }
+
+    /// Makes an unused HTTP/2 stream carry `request` as a WebSocket. Returns false if the request is not a WebSocket
+    /// handshake, or the endpoint does not offer that.
+    pub fn use_for_websocket(&mut self, request: &Request) -> bool {
+        let is_websocket = request.upgrade().is_some_and(|name| name.eq_ignore_ascii_case(b"websocket"));
+        match (&mut self.stream, request.fields.get_all(b"sec-websocket-key").next()) {
+            (Either::Right(stream), Some(key)) if is_websocket => stream.use_for_websocket(key),
+            _ => false,
+        }
+    }
+
+    /// Ready when an endpoint that has sent its whole response closes the connection or resets the stream.
+    pub fn poll_stopped_reading(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        match &mut self.stream {
+            Either::Left(_) if !self.input.is_empty() => Poll::Ready(()),
+            Either::Left(stream) => self.input.poll_fill(cx, stream).map(drop),
+            Either::Right(stream) => stream.poll_request_closed(cx),
         }
     }
 

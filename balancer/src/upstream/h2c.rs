@@ -8,9 +8,10 @@
 //! hyper sends a body from a separate task, which notices a cancelled request only when the endpoint accepts more data.
 //! An endpoint that stops reading would hold the stream for the lifetime of the connection.
 //!
-//! # Why not PING
+//! # Why not periodic PINGs
 //! gRPC servers treat periodic PINGs on a quiet connection as abuse (`too_many_pings`) and close it, failing its calls.
-//! TCP keepalive and `TCP_USER_TIMEOUT` detect dead endpoints instead.
+//! TCP keepalive and `TCP_USER_TIMEOUT` detect dead hosts instead. They cannot detect a frozen process, and neither can
+//! the client, whose PINGs end at the balancer. So an endpoint is sent a PING once it is down or has left the catalog.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -23,27 +24,33 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use h2::SendStream;
 use h2::client::{self, ResponseFuture, SendRequest};
+use h2::{Ping, PingPong, SendStream};
 use http::Request;
 use http::uri::Scheme;
+use tokio::task::AbortHandle;
 use tokio_util::either::Either;
 use tracing::debug;
 
 pub use self::stream::Stream;
 use super::error::ConnectError;
 use crate::net::coalesce::Coalescing;
+use crate::net::window;
 use crate::{clock, dial};
 
 mod convert;
 mod stream;
+mod websocket;
+
+#[cfg(test)]
+mod tests;
 
 /// Maximum concurrent requests per connection; an endpoint may allow fewer. Further requests open another connection.
 const STREAMS_MAX: usize = 100;
 
-/// Receive window per stream. The connection window covers all streams, so a slow client cannot stall the others.
-const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX as u32 * STREAM_WINDOW_BYTES;
+/// The receive window of a connection covers the [windows](window) of all streams, so a slow client cannot stall the others.
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX as u32 * window::NARROW_BYTES;
+const WIDE_CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX as u32 * window::WIDE_BYTES;
 
 /// Budget for the overhead of unread small DATA frames, which is up to 256 bytes each. With its default, h2 would close
 /// the connection when a single client stops reading a stream of small messages.
@@ -55,6 +62,13 @@ const SEND_BYTES_MAX: usize = 128 * 1024;
 /// How long sent data may stay unacknowledged, and the keepalive interval of an idle connection.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
+
+/// How long an endpoint that is down may take to acknowledge a PING before its streams fail. It outlasts the default
+/// timeouts of ordinary requests, so a server that only stalls loses none because of it.
+const PING_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The least time between PINGs on a connection. gRPC servers allow one in five minutes by default.
+const PING_INTERVAL: Duration = Duration::from_secs(6 * 60);
 
 /// The connections of one worker.
 pub struct Connections {
@@ -104,6 +118,12 @@ struct Connection {
     since: Cell<Instant>,
     /// Whether the connection is closed to new requests, after a GOAWAY or an error.
     retired: Cell<bool>,
+    has_wide_windows: Cell<bool>,
+    /// The task that polls `driver`.
+    task: AbortHandle,
+    /// Absent while a PING is outstanding.
+    pings: Cell<Option<PingPong>>,
+    pinged_at: Cell<Option<Instant>>,
 }
 
 /// A reservation for one stream on a connection.
@@ -141,18 +161,16 @@ impl Connections {
             return Ok(permit);
         }
         let stream = connect.await?;
-        let scheme = if matches!(stream, Either::Left(_)) { Scheme::HTTP } else { Scheme::HTTPS };
-        let (sender, driver) =
+        let connection =
             self.handshake(stream).await.map_err(|e| ConnectError::Other(io::Error::other(e)))?;
-        let (open, since, retired) = (Cell::new(0), Cell::new(clock::now()), Cell::new(false));
-        let sender = RefCell::new(sender);
-        let connection = Rc::new(Connection { sender, scheme, driver, open, since, retired });
+        let connection = Rc::new(connection);
         pool.list.borrow_mut().push(connection.clone());
         Ok(connection.permit())
     }
 
     /// Performs the HTTP/2 handshake.
-    async fn handshake(&self, stream: dial::Stream) -> Result<(SendRequest<Bytes>, SharedDriver), h2::Error> {
+    async fn handshake(&self, stream: dial::Stream) -> Result<Connection, h2::Error> {
+        let scheme = if matches!(stream, Either::Left(_)) { Scheme::HTTP } else { Scheme::HTTPS };
         let socket = socket2::SockRef::from(match &stream {
             Either::Left(tcp) => tcp,
             Either::Right(tls) => tls.get_ref().0,
@@ -164,7 +182,7 @@ impl Connections {
         let (sender, connection) = client::Builder::new()
             .enable_push(false)
             .initial_max_send_streams(0)
-            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_window_size(window::NARROW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .data_frame_budget(SMALL_FRAMES_BYTES)
             .max_send_buffer_size(SEND_BYTES_MAX)
@@ -182,9 +200,10 @@ impl Connections {
             }
         })
         .await;
+        let pings = Cell::new(driver.connection.ping_pong());
         let driver = Rc::new(RefCell::new(Some(driver)));
         let driven = driver.clone();
-        tokio::task::spawn_local(async move {
+        let task = tokio::task::spawn_local(async move {
             let ended = poll_fn(|cx| match driven.borrow_mut().as_mut() {
                 Some(driver) => driver.poll(cx),
                 None => Poll::Ready(Ok(())),
@@ -196,16 +215,31 @@ impl Connections {
                 debug!(%error, "upstream HTTP/2 connection failed");
             }
         });
-        Ok((sender, driver))
+        Ok(Connection {
+            sender: RefCell::new(sender),
+            scheme,
+            driver,
+            open: Cell::new(0),
+            since: Cell::new(clock::now()),
+            retired: Cell::new(false),
+            has_wide_windows: Cell::new(false),
+            task: task.abort_handle(),
+            pings,
+            pinged_at: Cell::new(None),
+        })
     }
 
-    /// Drops connections that are expired, closed or lead to endpoints not in `keys`. Requests in flight finish first.
-    pub fn sweep(&self, keys: &HashSet<u64>, now: Instant) {
+    /// Drops connections that are expired, closed or lead to endpoints not in `keys`. Requests in flight finish first,
+    /// unless their endpoint is in `down` or not in `keys`, and does not acknowledge a PING.
+    pub fn sweep(&self, keys: &HashSet<u64>, down: &HashSet<u64>, now: Instant) {
         self.pools.borrow_mut().retain(|key, pool| {
             let is_used = |c: &Rc<Connection>| {
                 c.open.get() > 0 || now.duration_since(c.since.get()) < self.idle && c.is_usable()
             };
             let mut list = pool.list.borrow_mut();
+            if down.contains(key) || !keys.contains(key) {
+                list.iter().filter(|c| c.open.get() > 0).for_each(|c| c.close_if_silent(now));
+            }
             list.retain(|c| keys.contains(key) && is_used(c));
             // Keep the pool while a request is connecting.
             !list.is_empty() || Rc::strong_count(pool) > 1
@@ -238,6 +272,35 @@ impl Connection {
         let driver = self.driver.borrow();
         let allowed = driver.as_ref().map_or(0, |driver| driver.connection.max_concurrent_send_streams());
         self.open.get() < allowed.min(STREAMS_MAX) && self.is_usable()
+    }
+
+    /// Sends a PING, unless one was sent recently, and closes the connection if it is not acknowledged.
+    fn close_if_silent(self: &Rc<Self>, now: Instant) {
+        if self.pinged_at.get().is_some_and(|at| now < at + PING_INTERVAL) {
+            return;
+        }
+        let Some(mut pings) = self.pings.take() else { return };
+        self.pinged_at.set(Some(now));
+        let connection = self.clone();
+        tokio::task::spawn_local(async move {
+            if tokio::time::timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await.is_ok() {
+                return connection.pings.set(Some(pings));
+            }
+            debug!("closing an upstream HTTP/2 connection that did not acknowledge a PING");
+            connection.task.abort();
+            *connection.driver.borrow_mut() = None;
+        });
+    }
+
+    /// Widens the receive windows. The connection's task announces that together with the next window update.
+    fn widen_windows(&self) {
+        if !self.has_wide_windows.get()
+            && let Some(Driver { connection, .. }) = &mut *self.driver.borrow_mut()
+            && connection.set_initial_window_size(window::WIDE_BYTES).is_ok()
+        {
+            connection.set_target_window_size(WIDE_CONNECTION_WINDOW_BYTES);
+            self.has_wide_windows.set(true);
+        }
     }
 
     /// Opens a stream and sends the request head. `is_over` means that no body follows.

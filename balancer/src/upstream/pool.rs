@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use balancer_http1::{HeadScanner, Response};
@@ -26,7 +26,7 @@ use super::tls::TlsSocket;
 use crate::config::Limits;
 use crate::net::buffer::{BufferPool, ReadBuffer, WriteBuffer};
 use crate::net::socket::{Socket, WriteBatch};
-use crate::pool::Endpoint;
+use crate::pool::{Endpoint, HealthStatus};
 use crate::table::Table;
 use crate::{clock, dial};
 
@@ -43,6 +43,9 @@ const PEEK_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// Maximum connections to one endpoint that wait out a [pause](Reuse::AfterPause). Beyond that the pause is cut short, so
 /// that a flood of HEAD requests does not need a connection each.
 const PAUSED_MAX: usize = 64;
+
+/// Maximum idle connections in a private pool. Only an HTTP/2 client uses several at once.
+const PRIVATE_IDLE_MAX: usize = 4;
 
 struct IdleConnection {
     stream: Http1Stream,
@@ -67,6 +70,8 @@ pub struct ConnectionPool {
     fields_max: usize,
     /// Whether all connections belong to one client. They hold its login, so they are kept as long as possible.
     is_private: bool,
+    /// The private pools made from this one, which are swept with it.
+    privates: RefCell<Vec<Weak<ConnectionPool>>>,
 }
 
 impl ConnectionPool {
@@ -83,19 +88,24 @@ impl ConnectionPool {
             idle_max: limits.upstream_idle_max,
             fields_max: limits.fields_max,
             is_private: false,
+            privates: RefCell::default(),
         }
     }
 
     /// Creates an empty pool with the same settings, for the connections of one client.
-    pub fn private(&self) -> ConnectionPool {
-        ConnectionPool {
+    pub fn private(&self) -> Rc<ConnectionPool> {
+        let pool = Rc::new(ConnectionPool {
             pooled: RefCell::default(),
             shared: h2c::Connections::new(self.idle, self.head_bytes_max),
             buffers: self.buffers.clone(),
             batch: self.batch.clone(),
+            idle_max: self.idle_max.min(PRIVATE_IDLE_MAX),
             is_private: true,
+            privates: RefCell::default(),
             ..*self
-        }
+        });
+        self.privates.borrow_mut().push(Rc::downgrade(&pool));
+        pool
     }
 
     /// Takes a pooled connection to the endpoint `key`, if there is one.
@@ -161,16 +171,34 @@ impl ConnectionPool {
     ) -> Result<UpstreamConnection, ConnectError> {
         let key = endpoint.key;
         if endpoint.protocol.is_http2() {
-            let permit = tokio::time::timeout(limit, self.shared.permit(key, open(endpoint))).await;
+            let permit = tokio::time::timeout(limit, self.shared.permit(key, open(endpoint, true))).await;
             let permit = permit.map_err(|_| ConnectError::Timeout(limit))??;
             return Ok(self.stream(key, permit, false));
         }
-        let opened = tokio::time::timeout(limit, open(endpoint)).await;
+        self.open_http1(endpoint, limit).await
+    }
+
+    /// Connects with HTTP/1.1, whatever the endpoint's protocol. The connection must not be released to the pool.
+    pub async fn connect_http1(
+        &self,
+        endpoint: &Endpoint,
+        until: Option<Instant>,
+    ) -> Result<UpstreamConnection, ConnectError> {
+        let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
+        self.open_http1(endpoint, left.min(self.connect_timeout)).await
+    }
+
+    async fn open_http1(
+        &self,
+        endpoint: &Endpoint,
+        limit: Duration,
+    ) -> Result<UpstreamConnection, ConnectError> {
+        let opened = tokio::time::timeout(limit, open(endpoint, false)).await;
         let stream = match opened.map_err(|_| ConnectError::Timeout(limit))?? {
             Either::Left(tcp) => Either::Left(Socket::new(tcp, self.batch.clone())),
             Either::Right(tls) => Either::Right(TlsSocket(tls)),
         };
-        Ok(self.link(key, Either::Left(stream), false))
+        Ok(self.link(endpoint.key, Either::Left(stream), false))
     }
 
     /// Returns `link` to the pool if it is safe to reuse and the pool has room. Both `request` and `response` must be
@@ -214,19 +242,32 @@ impl ConnectionPool {
     /// Drops connections that have been idle for long, are closed, or lead to endpoints not in `table`.
     pub fn sweep(&self, table: &Table) {
         let now = clock::now();
-        let keys: HashSet<u64> = table.entries().map(|e| e.endpoint.key).collect();
+        let (mut keys, mut down) = (HashSet::new(), HashSet::new());
+        for entry in table.entries() {
+            keys.insert(entry.endpoint.key);
+            if matches!(entry.health, HealthStatus::Failing | HealthStatus::Down) {
+                down.insert(entry.endpoint.key);
+            }
+        }
+        self.retain(&keys, &down, now);
+        let mut privates = self.privates.borrow_mut();
+        privates.retain(|pool| pool.upgrade().inspect(|pool| pool.retain(&keys, &down, now)).is_some());
+    }
+
+    fn retain(&self, keys: &HashSet<u64>, down: &HashSet<u64>, now: Instant) {
         self.pooled.borrow_mut().retain(|key, pooled| {
             let known = keys.contains(key);
             pooled.retain(|k| known && now.duration_since(k.since) < k.limit && with_tcp(&k.stream, is_idle));
             !pooled.is_empty()
         });
-        self.shared.sweep(&keys, now);
+        self.shared.sweep(keys, down, now);
     }
 
     /// Drops every idle connection.
     pub fn clear(&self) {
         self.pooled.borrow_mut().clear();
         self.shared.clear();
+        self.privates.borrow().iter().filter_map(Weak::upgrade).for_each(|pool| pool.clear());
     }
 
     fn stream(&self, key: u64, permit: h2c::StreamPermit, reused: bool) -> UpstreamConnection {
@@ -250,11 +291,11 @@ impl ConnectionPool {
 }
 
 /// Opens a connection, including its TLS handshake. The caller sets the timeout.
-async fn open(endpoint: &Endpoint) -> Result<dial::Stream, ConnectError> {
+async fn open(endpoint: &Endpoint, is_http2: bool) -> Result<dial::Stream, ConnectError> {
     let tcp = dial::connect(endpoint, endpoint.address.port).await.map_err(classify)?;
     // A failure to disable Nagle's algorithm only adds latency.
     let _ = tcp.set_nodelay(true);
-    let stream = dial::secure(endpoint, tcp, endpoint.protocol.is_http2()).await.map_err(|why| {
+    let stream = dial::secure(endpoint, tcp, is_http2).await.map_err(|why| {
         debug!(upstream = %endpoint.id, why, "a TLS handshake failed");
         ConnectError::Tls
     })?;

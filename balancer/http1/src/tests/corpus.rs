@@ -361,7 +361,7 @@ fn upgrades() {
         (&upgrade("Upgrade: websocket\r\nUpgrade: h2c"), r#"GET / @a """#),
         (&upgrade("Upgrade:"), r#"GET / @a """#),
         (&with("Upgrade: websocket"), r#"GET / @a """#),
-        (&upgrade("Upgrade: websocket\r\nContent-Length: 0"), r#"GET / @a 0 """#),
+        (&upgrade("Upgrade: websocket\r\nContent-Length: 0"), r#"GET / @a 0 upgrade=websocket """#),
         (
             "POST / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\nContent-Length: 0\r\n\r\n",
             r#"POST / @a 0 """#,

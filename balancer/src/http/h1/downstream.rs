@@ -12,7 +12,7 @@ use super::half_close::{HalfClose, NextByte};
 use super::splice::{SPLICE_BYTES_MIN, Splicer};
 use crate::clock;
 use crate::http::context::RequestContext;
-use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
+use crate::http::downstream::{Abort, Downstream, InvalidField, Outcome, UpstreamResponse};
 use crate::http::exchange::Exchange;
 use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
@@ -138,7 +138,7 @@ impl H1Downstream<'_> {
 }
 
 impl Downstream for H1Downstream<'_> {
-    const SUPPORTS_UPGRADE: bool = true;
+    const IS_HTTP2: bool = false;
 
     fn request(&self) -> &Request {
         self.request
@@ -226,8 +226,8 @@ impl Downstream for H1Downstream<'_> {
         _: &mut Download,
         head: &mut Vec<u8>,
     ) -> Result<(), InvalidField> {
-        let framing = match response.head.framing {
-            Some(known_length @ (Framing::Empty | Framing::Length(_))) => known_length,
+        let framing = match response.framing {
+            known_length @ (Framing::Empty | Framing::Length(_)) => known_length,
             _ if self.request.is_http11 => Framing::Chunked,
             _ => Framing::UntilClose,
         };
@@ -238,7 +238,7 @@ impl Downstream for H1Downstream<'_> {
         }
         self.write_response_head(context, response.head, framing, None, head);
         // A buffered response takes one write, which can be combined with other clients' writes or with the FIN.
-        if response.is_buffered {
+        if response.is_buffered && framing != Framing::Chunked {
             let socket = stream::socket(&mut self.client.stream);
             // With a request limit, the slot must be free before the client can send its next request.
             if context.route().load_balancing.requests_max == u32::MAX {
@@ -271,6 +271,8 @@ impl Downstream for H1Downstream<'_> {
         };
         polled
     }
+
+    fn abort(&mut self, _: Abort) {}
 
     fn is_write_batched(&mut self) -> bool {
         stream::socket(&mut self.client.stream).is_queued()

@@ -4,6 +4,7 @@
 
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use balancer_http1::{BodyRanges, Framing, Malformed, Request};
 use bytes::{Bytes, BytesMut};
@@ -12,6 +13,7 @@ use h2::RecvStream;
 use super::heads;
 use super::writer::Writer;
 use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
+use crate::net::window::WindowMeter;
 use crate::upstream::connection::{RequestPart, UpstreamConnection};
 use crate::{clock, header_map};
 
@@ -27,6 +29,8 @@ pub struct RequestReader {
     trailer: Vec<u8>,
     is_chunked: bool,
     ended: bool,
+    meter: WindowMeter,
+    needs_wide_window: bool,
 }
 
 impl RequestReader {
@@ -44,6 +48,8 @@ impl RequestReader {
             trailer: Vec::new(),
             is_chunked: request.framing == Framing::Chunked,
             ended: !request.has_body(),
+            meter: WindowMeter::default(),
+            needs_wide_window: false,
         }
     }
 
@@ -104,10 +110,19 @@ impl RequestReader {
         &self.trailer
     }
 
+    /// Whether the stream's window holds the body back.
+    pub fn needs_wide_window(&self) -> bool {
+        self.needs_wide_window
+    }
+
     /// Returns the next data, or `None` at the end of the body.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, ClientError>> {
         while !self.ended {
-            let Some(data) = ready!(self.stream.poll_data(cx)) else {
+            let Poll::Ready(next) = self.stream.poll_data(cx) else {
+                self.meter.record_wait(Instant::now);
+                return Poll::Pending;
+            };
+            let Some(data) = next else {
                 let trailers = ready!(pin!(self.stream.trailers()).poll(cx));
                 if let Some(trailers) = trailers.map_err(|_| ClientError::Closed)? {
                     self.trailer = heads::trailer(&trailers).map_err(ClientError::Malformed)?;
@@ -118,6 +133,7 @@ impl RequestReader {
             let data = data.map_err(|_| ClientError::Closed)?;
             // This fails only when releasing more than was received.
             let _ = self.stream.flow_control().release_capacity(data.len());
+            self.needs_wide_window |= self.meter.record_frame(data.len(), Instant::now);
             self.received_bytes += data.len() as u64;
             if self.expected_bytes.is_some_and(|expected| self.received_bytes > expected) {
                 return Poll::Ready(Err(ClientError::Malformed(Malformed::Length)));

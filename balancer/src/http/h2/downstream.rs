@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use balancer_http1::{Framing, Request, Response};
 use h2::RecvStream;
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, header};
 
 use super::body::{self, RequestReader};
 use super::client::Client;
@@ -15,7 +15,7 @@ use super::heads;
 use super::streams::Stream;
 use super::writer::Writer;
 use crate::http::context::RequestContext;
-use crate::http::downstream::{Downstream, InvalidField, Outcome, UpstreamResponse};
+use crate::http::downstream::{Abort, Downstream, InvalidField, Outcome, UpstreamResponse};
 use crate::http::exchange::Exchange;
 use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
@@ -27,7 +27,7 @@ use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
-use crate::{clock, grpc};
+use crate::{clock, grpc, header_map};
 
 /// Serves `request` and writes the response to `writer`.
 pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<RecvStream>, writer: Writer) {
@@ -117,7 +117,7 @@ struct H2Downstream<'a> {
 }
 
 impl Downstream for H2Downstream<'_> {
-    const SUPPORTS_UPGRADE: bool = false;
+    const IS_HTTP2: bool = true;
 
     fn request(&self) -> &Request {
         self.request
@@ -156,7 +156,11 @@ impl Downstream for H2Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
-        self.reader.poll_upload(cx, upload, self.request, upstream, head)
+        let polled = self.reader.poll_upload(cx, upload, self.request, upstream, head);
+        if self.reader.needs_wide_window() {
+            self.client.streams.request_wide_windows();
+        }
+        polled
     }
 
     fn request_trailer(&self) -> &[u8] {
@@ -196,8 +200,12 @@ impl Downstream for H2Downstream<'_> {
         head.clear();
         headers::to_downstream(response.head, &parts, head);
         response_head::finish(context, self.request, &self.client(), response.head, head);
-        let converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
+        let mut converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
         download.complete = download.decoder.is_done() && download.trailer().is_empty();
+        if download.complete && self.is_grpc() {
+            // The client would take the length for metadata of the call.
+            converted.headers_mut().remove(header::CONTENT_LENGTH);
+        }
         self.writer.head(converted, download.complete);
         Ok(())
     }
@@ -210,6 +218,17 @@ impl Downstream for H2Downstream<'_> {
         _: &[u8],
     ) -> Poll<Result<(), DownloadError>> {
         body::poll_download(cx, download, self.writer, upstream)
+    }
+
+    fn abort(&mut self, how: Abort) {
+        match how {
+            Abort::Reset(code) => self.writer.set_reset_code(code),
+            Abort::Trailers(lines) if self.writer.can_end() => {
+                self.writer
+                    .trailers(header_map::parse(lines).expect("the balancer's own trailers are valid"));
+            }
+            Abort::Trailers(_) => {}
+        }
     }
 
     fn is_write_batched(&mut self) -> bool {
@@ -233,6 +252,6 @@ impl Downstream for H2Downstream<'_> {
         _: &mut UpstreamConnection,
         _: &mut Vec<u8>,
     ) -> Outcome {
-        unreachable!("the attempt loop rejects a 101 response if `SUPPORTS_UPGRADE` is false")
+        unreachable!("the attempt loop rejects a 101 response to an HTTP/2 request")
     }
 }

@@ -78,6 +78,7 @@ pub struct Frames {
     part: [u8; HEAD_BYTES],
     have: usize,
     credits: f64,
+    credits_max: f64,
     at: Instant,
 }
 
@@ -85,7 +86,22 @@ impl Frames {
     /// Creates the state for a connection opened at `now`.
     pub fn new(now: Instant) -> Frames {
         let part = [0; HEAD_BYTES];
-        Frames { skip: PREFACE_BYTES, settings: 0, part, have: 0, credits: CREDITS_MAX, at: now }
+        Frames {
+            skip: PREFACE_BYTES,
+            settings: 0,
+            part,
+            have: 0,
+            credits: CREDITS_MAX,
+            credits_max: CREDITS_MAX,
+            at: now,
+        }
+    }
+
+    /// Raises the credits, if necessary, so that the client can open and cancel `streams` streams at once.
+    pub fn allow_streams(mut self, streams: u32) -> Frames {
+        self.credits_max = CREDITS_MAX.max(2.0 * f64::from(streams));
+        self.credits = self.credits_max;
+        self
     }
 
     /// Scans `bytes`, received at `now`. Fails if the connection must be closed.
@@ -116,7 +132,7 @@ impl Frames {
     }
 
     fn earn(&mut self, credits: f64) {
-        self.credits = (self.credits + credits).min(CREDITS_MAX);
+        self.credits = (self.credits + credits).min(self.credits_max);
     }
 
     /// Processes a complete frame header.

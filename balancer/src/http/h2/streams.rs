@@ -29,6 +29,7 @@ pub struct Streams {
     /// When bytes were last received from the client.
     heard: Cell<Instant>,
     any: Cell<bool>,
+    wants_wide_windows: Cell<bool>,
     connection_error: Cell<Option<ConnectionError>>,
 }
 
@@ -44,6 +45,7 @@ impl Streams {
             took: Cell::new(now),
             heard: Cell::new(now),
             any: Cell::new(false),
+            wants_wide_windows: Cell::new(false),
             connection_error: Cell::new(None),
         })
     }
@@ -56,6 +58,16 @@ impl Streams {
     /// Returns the number of streams that are being served.
     pub fn active(&self) -> usize {
         self.served.get()
+    }
+
+    /// Asks for wide receive windows. The connection's task sees this when it sends the stream's next window update.
+    pub fn request_wide_windows(&self) {
+        self.wants_wide_windows.set(true);
+    }
+
+    /// Whether any stream has asked for wide receive windows.
+    pub fn wants_wide_windows(&self) -> bool {
+        self.wants_wide_windows.get()
     }
 
     /// Records a protocol violation by the client, which stops further reads.

@@ -23,8 +23,9 @@ pub struct Monitored<S> {
 
 impl<S> Monitored<S> {
     /// Wraps `stream`. `early` holds the bytes already read from it.
-    pub fn new(stream: S, early: Vec<u8>, streams: Rc<Streams>) -> Monitored<S> {
-        Monitored { stream, early, given: 0, frames: Frames::new(clock::refresh()), streams }
+    pub fn new(stream: S, early: Vec<u8>, streams: Rc<Streams>, streams_max: u32) -> Monitored<S> {
+        let frames = Frames::new(clock::refresh()).allow_streams(streams_max);
+        Monitored { stream, early, given: 0, frames, streams }
     }
 
     fn record_write(&mut self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {

@@ -27,13 +27,21 @@ struct Inner {
     /// The piece that h2 has not accepted yet, and whether it is the last.
     piece: Option<(Piece, bool)>,
     is_over: bool,
+    reset_code: Reason,
     streams: Rc<Streams>,
 }
 
 impl Writer {
     /// Creates a writer for `response` on the connection tracked by `streams`.
     pub fn new(response: SendResponse<Piece>, streams: Rc<Streams>) -> Writer {
-        Writer(RefCell::new(Inner { response, body: None, piece: None, is_over: false, streams }))
+        Writer(RefCell::new(Inner {
+            response,
+            body: None,
+            piece: None,
+            is_over: false,
+            reset_code: Reason::INTERNAL_ERROR,
+            streams,
+        }))
     }
 
     /// Sends an interim (1xx) response. Must be called before the final head.
@@ -78,6 +86,17 @@ impl Writer {
         assert!(before.is_none(), "a piece was queued while the previous one was pending");
     }
 
+    /// Sets the code of the reset that dropping the writer sends.
+    pub fn set_reset_code(&self, code: Reason) {
+        self.0.borrow_mut().reset_code = code;
+    }
+
+    /// Whether the response is open and h2 has accepted all of its pieces.
+    pub fn can_end(&self) -> bool {
+        let inner = self.0.borrow();
+        !inner.is_over && inner.piece.is_none()
+    }
+
     /// Ends the response with trailers. The last piece must have been accepted.
     pub fn trailers(&self, trailers: HeaderMap) {
         let inner = &mut *self.0.borrow_mut();
@@ -106,7 +125,7 @@ impl Drop for Writer {
     fn drop(&mut self) {
         let inner = self.0.get_mut();
         if !inner.is_over {
-            inner.response.send_reset(Reason::INTERNAL_ERROR);
+            inner.response.send_reset(inner.reset_code);
         }
     }
 }

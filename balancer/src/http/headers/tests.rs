@@ -147,6 +147,7 @@ fn hop_by_hop_headers_are_dropped() {
             host: a
             X-Forwarded-Proto: https
             Trailer: x
+            te: trailers
             expect: 100-continue
             content-length: 5
             x-forwarded-for: 10.0.0.9

@@ -6,18 +6,20 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use balancer_http1::{Response, TRAILER_BYTES_MAX, check_trailer};
+use balancer_http1::{Name, Response, TRAILER_BYTES_MAX, check_trailer, write_field};
 use bytes::{Buf, Bytes};
 use h2::client::ResponseFuture;
-use h2::{RecvStream, SendStream};
+use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Method};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::debug;
 
+use super::websocket::Handshake;
 use super::{StreamPermit, convert};
 use crate::header_map;
+use crate::net::window::WindowMeter;
 use crate::upstream::error::HeadError;
 use crate::upstream::retry::Fault;
 
@@ -35,6 +37,9 @@ pub struct Stream {
     request: Option<RequestBody>,
     response: ResponseState,
     fault: Option<Fault>,
+    meter: WindowMeter,
+    /// Present if the stream carries a WebSocket. Its request then ends with a shutdown.
+    websocket: Option<Box<Handshake>>,
 }
 
 struct RequestBody {
@@ -45,8 +50,10 @@ struct RequestBody {
 }
 
 enum ResponseState {
-    /// The request has not been sent, or the stream has failed.
+    /// The request has not been sent, or the connection has failed.
     Closed,
+    /// The stream alone has failed. Holds the code to pass on.
+    Reset(Reason),
     Head(ResponseFuture),
     /// `unread` is the rest of the last DATA frame.
     Body {
@@ -57,10 +64,47 @@ enum ResponseState {
     Ended(Vec<u8>),
 }
 
+impl ResponseState {
+    fn failed(error: &h2::Error) -> ResponseState {
+        match error.reason().filter(|_| error.is_reset()) {
+            None => ResponseState::Closed,
+            // Some clients take NO_ERROR for the end of the body. An error that h2 detected is not the client's fault.
+            Some(code) if code == Reason::NO_ERROR || !error.is_remote() => {
+                ResponseState::Reset(Reason::INTERNAL_ERROR)
+            }
+            Some(code) => ResponseState::Reset(code),
+        }
+    }
+}
+
 impl Stream {
     /// Creates a stream on which nothing has been sent.
     pub fn new(permit: StreamPermit) -> Stream {
-        Stream { permit, request: None, response: ResponseState::Closed, fault: None }
+        Stream {
+            permit,
+            request: None,
+            response: ResponseState::Closed,
+            fault: None,
+            meter: WindowMeter::default(),
+            websocket: None,
+        }
+    }
+
+    /// Makes the stream carry a WebSocket with the client's `key`. Returns false if the endpoint does not offer that.
+    pub fn use_for_websocket(&mut self, key: &[u8]) -> bool {
+        let is_offered = self.permit.0.sender.borrow().is_extended_connect_protocol_enabled();
+        self.websocket = is_offered.then(|| Box::new(Handshake::new(key)));
+        is_offered
+    }
+
+    /// Returns the code to pass on, if the stream has been reset or its response was invalid.
+    pub fn reset_code(&self) -> Option<Reason> {
+        if let ResponseState::Reset(code) = self.response { Some(code) } else { None }
+    }
+
+    /// Ready when the request has ended, or the endpoint accepts no more of it.
+    pub fn poll_request_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.request.as_mut().map_or(Poll::Ready(()), |request| request.stream.poll_reset(cx).map(drop))
     }
 
     /// Returns the cause of a failure before the response, if it is known.
@@ -69,12 +113,16 @@ impl Stream {
     }
 
     /// Queues the request with the serialised `head`. If this fails, the endpoint receives nothing.
-    pub fn open(&mut self, head: &[u8], has_body: bool) -> io::Result<()> {
+    pub fn open(&mut self, head: &[u8], mut has_body: bool) -> io::Result<()> {
         let connection = &self.permit.0;
-        let Some(request) = convert::request(head, connection.scheme.clone()) else {
+        let Some(mut request) = convert::request(head, connection.scheme.clone()) else {
             self.fault = Some(Fault::InvalidForHttp2);
             return Err(ErrorKind::InvalidInput.into());
         };
+        if self.websocket.is_some() {
+            Handshake::convert_request(&mut request);
+            has_body = true;
+        }
         let (response, stream) = connection.send_request(request, !has_body).map_err(|error| {
             connection.retired.set(true);
             self.fault = Some(if is_declined(&error) { Fault::Declined } else { Fault::Unsent });
@@ -87,7 +135,7 @@ impl Stream {
 
     /// Ends the request, with the header lines in `trailer`, once `left` more bytes have been written.
     pub fn end_request_after(&mut self, left: usize, trailer: &[u8]) {
-        let Some(request) = &mut self.request else { return };
+        let (Some(request), None) = (&mut self.request, &self.websocket) else { return };
         let trailers = if trailer.is_empty() { None } else { header_map::parse(trailer).map(Box::new) };
         request.end = Some((left, trailers));
         if left == 0 {
@@ -143,13 +191,16 @@ impl Stream {
             };
             let is_end = stream.is_end_stream();
             self.response = ResponseState::Body { stream, unread: Bytes::new() };
-            convert::response(&head, method, is_end, response)
+            match &self.websocket {
+                Some(handshake) if head.status.is_success() => handshake.convert_response(&head, response),
+                _ => convert::response(&head, method, is_end, response),
+            }
         };
         Poll::Ready(converted.map_err(HeadError::Malformed))
     }
 
     fn record_failure(&mut self, error: &h2::Error) {
-        self.response = ResponseState::Closed;
+        self.response = ResponseState::failed(error);
         self.fault =
             if is_declined(error) { Some(Fault::Declined) } else { error.is_reset().then_some(Fault::Broke) };
         debug!(%error, fault = ?self.fault, "an HTTP/2 stream failed");
@@ -179,16 +230,19 @@ impl Stream {
 /// Whether the endpoint guarantees that it did not process the request: it sent REFUSED_STREAM, or a GOAWAY with a
 /// lower last stream ID (RFC 9113 §8.7).
 fn is_declined(error: &h2::Error) -> bool {
-    error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
+    error.is_remote() && (error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM))
 }
 
-/// Copies data into `buf` until it is full or no more has arrived. Returns the next state if the body has ended.
+/// Copies data into `buf` until it is full or no more has arrived. Returns the next state if the body has ended. Reports
+/// each frame's length, or `None` when it has to wait, to `observe`.
 fn read_body(
     cx: &mut Context<'_>,
     stream: &mut RecvStream,
     unread: &mut Bytes,
     buf: &mut ReadBuf<'_>,
+    mut observe: impl FnMut(Option<usize>),
 ) -> Option<ResponseState> {
+    let before = buf.filled().len();
     loop {
         let len = unread.len().min(buf.remaining());
         buf.put_slice(&unread[..len]);
@@ -197,20 +251,47 @@ fn read_body(
             return None;
         }
         match stream.poll_data(cx) {
-            Poll::Pending => return None,
-            Poll::Ready(Some(Err(_))) => return Some(ResponseState::Closed),
-            Poll::Ready(Some(Ok(data))) => *unread = data,
+            Poll::Pending => {
+                // With data in hand, the caller may turn to a slow client instead of waiting.
+                if buf.filled().len() == before {
+                    observe(None);
+                }
+                return None;
+            }
+            Poll::Ready(Some(Err(error))) => return Some(ResponseState::failed(&error)),
+            Poll::Ready(Some(Ok(data))) => {
+                observe(Some(data.len()));
+                *unread = data;
+            }
             Poll::Ready(None) => break,
         }
     }
-    let mut lines = Vec::new();
     match stream.poll_trailers(cx) {
-        Poll::Pending => return None,
-        Poll::Ready(Err(_)) => return Some(ResponseState::Closed),
-        Poll::Ready(Ok(trailers)) => trailers.iter().for_each(|map| header_map::write(map, &mut lines)),
+        Poll::Pending => None,
+        Poll::Ready(Err(error)) => Some(ResponseState::failed(&error)),
+        Poll::Ready(Ok(None)) => Some(ResponseState::Ended(Vec::new())),
+        Poll::Ready(Ok(Some(trailers))) => Some(
+            trailer_lines(&trailers)
+                .map_or(ResponseState::Reset(Reason::INTERNAL_ERROR), ResponseState::Ended),
+        ),
     }
-    let is_valid = lines.len() <= TRAILER_BYTES_MAX && check_trailer(&lines).is_ok();
-    Some(if is_valid { ResponseState::Ended(lines) } else { ResponseState::Closed })
+}
+
+/// Returns valid `trailers` as header lines. gRPC allows any metadata in them, so only the fields that describe the
+/// framing or the connection are invalid.
+fn trailer_lines(trailers: &HeaderMap) -> Option<Vec<u8>> {
+    let (mut lines, mut metadata) = (Vec::new(), Vec::new());
+    for (name, value) in trailers {
+        let name = name.as_str().as_bytes();
+        let is_metadata = matches!(
+            Name::of(name),
+            Name::ContentType | Name::SetCookie | Name::Cookie | Name::Authorization
+        );
+        write_field(if is_metadata { &mut metadata } else { &mut lines }, name, value.as_bytes());
+    }
+    check_trailer(&lines).ok()?;
+    lines.append(&mut metadata);
+    (lines.len() <= TRAILER_BYTES_MAX).then_some(lines)
 }
 
 impl AsyncRead for Stream {
@@ -221,8 +302,13 @@ impl AsyncRead for Stream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        if let ResponseState::Body { stream, unread } = &mut self.response {
-            let next = read_body(cx, stream, unread, buf);
+        let Stream { response, meter, permit, .. } = &mut *self;
+        if let ResponseState::Body { stream, unread } = response {
+            let next = read_body(cx, stream, unread, buf, |frame| match frame {
+                Some(len) if meter.record_frame(len, Instant::now) => permit.0.widen_windows(),
+                Some(_) => {}
+                None => meter.record_wait(Instant::now),
+            });
             if buf.filled().len() > before {
                 // This fails only when releasing more than was received.
                 let _ = stream.flow_control().release_capacity(buf.filled().len() - before);
@@ -235,7 +321,7 @@ impl AsyncRead for Stream {
             _ if buf.filled().len() > before => Poll::Ready(Ok(())),
             ResponseState::Ended(_) => Poll::Ready(Ok(())),
             ResponseState::Body { .. } => Poll::Pending,
-            ResponseState::Head(_) | ResponseState::Closed => {
+            ResponseState::Head(_) | ResponseState::Closed | ResponseState::Reset(_) => {
                 Poll::Ready(Err(ErrorKind::ConnectionReset.into()))
             }
         }
@@ -283,8 +369,12 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(()))
     }
 
-    /// Does nothing. HTTP/2 cannot express a half-close in the middle of a body: END_STREAM would make it look complete.
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Ends the sending side of a WebSocket. It does nothing in the middle of a body, which END_STREAM would make look
+    /// complete.
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.websocket.take().is_some() {
+            self.end_request_after(0, b"");
+        }
         Poll::Ready(Ok(()))
     }
 }

@@ -1,0 +1,106 @@
+//! The unusual ends of a request: resets, aborted responses, and uploads that outlast their response.
+//!
+//! Clients decide from the way a stream ends whether to retry, so it must end as it would on a direct connection.
+
+use std::task::{Context, Poll, ready};
+
+use balancer_http1::Framing;
+use http::StatusCode;
+
+use super::Exchange;
+use crate::grpc;
+use crate::http::downstream::{Abort, Downstream, Outcome};
+use crate::http::failure::{self, AttemptError};
+use crate::http::relay::UploadError;
+use crate::pool::Endpoint;
+use crate::telemetry::access::reason::Reason;
+use crate::upstream::connection::UpstreamConnection;
+use crate::upstream::error::HeadError;
+use crate::upstream::retry::{Fault, RequestBody};
+
+impl<D: Downstream> Exchange<'_, D> {
+    /// Classifies an attempt that ended without a response head.
+    pub(super) fn head_failed(&self, error: HeadError, upstream: &UpstreamConnection) -> AttemptError {
+        if self.is_cancelled_call(upstream) {
+            self.context.metrics.attempt_abandoned();
+            return AttemptError::Reset(Fault::Broke, h2::Reason::CANCEL);
+        }
+        let fault = upstream.fault();
+        let failed = failure::no_response(&self.context, self.downstream.request(), error, fault);
+        match (fault, upstream.reset_code()) {
+            // The balancer no longer has the body, but the client can safely send it again.
+            (Fault::Declined, _) if D::IS_HTTP2 && self.body_for_retry() == RequestBody::Consumed => {
+                AttemptError::Reset(fault, h2::Reason::REFUSED_STREAM)
+            }
+            // A local reply would be UNAVAILABLE, which invites the client to repeat a call that may have run.
+            (Fault::Broke, Some(code)) if self.downstream.is_grpc() => AttemptError::Reset(fault, code),
+            _ => failed,
+        }
+    }
+
+    /// Whether the endpoint has cancelled a gRPC call. Healthy servers do that when the client's deadline passes.
+    pub(super) fn is_cancelled_call(&self, upstream: &UpstreamConnection) -> bool {
+        upstream.reset_code() == Some(h2::Reason::CANCEL) && self.downstream.is_grpc()
+    }
+
+    /// Resets the client's stream in place of a response.
+    pub(super) fn pass_on_reset(&mut self, endpoint: &Endpoint, fault: Fault, code: h2::Reason) -> Outcome {
+        self.context.attempt_failed(endpoint, &format!("reset the stream with {code:?}"));
+        self.context.set_reason(fault.reason());
+        self.context.response_started(StatusCode::BAD_GATEWAY);
+        self.downstream.abort(Abort::Reset(code));
+        Outcome::Truncated
+    }
+
+    /// Ends a response that cannot be completed for `reason`.
+    pub(super) fn abort_response(&mut self, reason: Reason, upstream: &UpstreamConnection) -> Outcome {
+        self.context.set_reason(reason);
+        // A reset would mean INTERNAL to a gRPC client, which reconnects only on UNAVAILABLE.
+        let takes_status = self.downstream.is_grpc()
+            && grpc::is_call(&self.response.fields)
+            && !matches!(self.response.framing, Some(Framing::Length(_)));
+        match (reason, upstream.reset_code()) {
+            (Reason::UpstreamBroke, Some(code)) => self.downstream.abort(Abort::Reset(code)),
+            _ if !takes_status => {}
+            (Reason::UpstreamBroke, None) => self.downstream.abort(Abort::Trailers(grpc::BROKEN_TRAILERS)),
+            (Reason::Drained, _) => self.downstream.abort(Abort::Trailers(grpc::DRAINING_TRAILERS)),
+            (Reason::Idle, _) => self.downstream.abort(Abort::Trailers(grpc::TIMEOUT_TRAILERS)),
+            _ => {}
+        }
+        Outcome::Truncated
+    }
+
+    /// Whether the endpoint may still be reading the request after its complete response. The client has been told of a
+    /// success, so it would not notice that the rest was lost. A gRPC call ends with its response.
+    pub(super) fn upload_outlasts_response(&self, upstream: &UpstreamConnection) -> bool {
+        let request = self.downstream.request();
+        self.upload.is_active(upstream)
+            && self.response.status.is_success()
+            && request.is_http11
+            && !self.upload.needs_continue(request)
+            && !self.downstream.is_grpc()
+    }
+
+    /// Sends the rest of the request after the response. Ready when it has ended, either side has closed, or it is idle.
+    pub(super) fn poll_rest_of_upload(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+    ) -> Poll<()> {
+        let sent = self.downstream.poll_upload(cx, &mut self.upload, upstream, &[]);
+        match sent {
+            Poll::Ready(Ok(())) if self.upload.poll_flush(cx, upstream).is_ready() => return Poll::Ready(()),
+            Poll::Ready(Err(UploadError::Client(_))) => {
+                self.context.set_reason(Reason::ClientLeft);
+                return Poll::Ready(());
+            }
+            Poll::Ready(Err(_)) => return Poll::Ready(()),
+            Poll::Ready(Ok(())) | Poll::Pending => {}
+        }
+        if upstream.poll_stopped_reading(cx).is_pending() {
+            ready!(self.poll_upload_idle(cx, self.context.limits().body_idle));
+            self.context.set_reason(Reason::Idle);
+        }
+        Poll::Ready(())
+    }
+}
