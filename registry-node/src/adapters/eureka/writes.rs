@@ -19,7 +19,10 @@ const ATTEMPTS_MAX: usize = 8;
 const OVERRIDE_REASON: &str = "status override ";
 
 /// Registers an instance. A registration that is older than the stored one only renews the lease.
-pub async fn register(registry: &Registry, spec: Spec, caller: Caller) -> Result<(), Error> {
+pub async fn register(registry: &Registry, spec: Spec, mut caller: Caller) -> Result<(), Error> {
+    if spec.status == Status::Maintenance {
+        caller.why = format!("{OVERRIDE_REASON}in the registration");
+    }
     // Clients choose instances by virtual host name, so each name needs the same grant as a service.
     for name in aliases(&spec) {
         registry.require_register(&name)?;

@@ -37,10 +37,11 @@ async fn overrides_and_heartbeats_change_the_status() {
     assert_eq!(client.status("PUT apps/WEB/h1/status?value=OUT_OF_SERVICE").await, 200);
     let held = adapters.native("PUT /v1/instances/eureka:job:h1/status", r#"{"status":"MAINTENANCE"}"#).await;
     assert_eq!(held.status, 200, "{held:?}");
-    for app in ["WEB", "JOB"] {
+    assert_eq!(client.register("PAY", json!({ "overriddenStatus": "OUT_OF_SERVICE" })).await, 204);
+    for app in ["WEB", "PAY", "JOB"] {
         assert_eq!(client.register(app, json!({ "leaseInfo": { "durationInSecs": 1 } })).await, 204);
     }
-    for (app, expected) in [("WEB", "UP"), ("JOB", "OUT_OF_SERVICE")] {
+    for (app, expected) in [("WEB", "UP"), ("PAY", "UP"), ("JOB", "OUT_OF_SERVICE")] {
         until("the lease expires", async || client.status(&format!("GET apps/{app}")).await == 404).await;
         assert_eq!(client.register(app, json!({})).await, 204);
         assert_eq!(client.get(&format!("apps/{app}/h1"), "instance").await["status"], expected);
