@@ -85,7 +85,8 @@ pub struct ListenerFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct TlsFile {
-    /// List of certificates, selected by SNI. The first is the default. Default: required.
+    /// List of certificates, selected by SNI and by the key types that the client supports. The first is the default.
+    /// Default: required.
     certificates: Vec<Certificate>,
     /// `"1.2"` or `"1.3"`. Default: `"1.2"`.
     #[serde(default)]

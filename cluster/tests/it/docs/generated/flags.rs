@@ -74,20 +74,21 @@ fn row(arg: &Arg) -> [String; 4] {
     let syntax = match arg.get_long() {
         Some(long) if takes_value => format!("{short}`--{long} {value}`"),
         Some(long) => format!("{short}`--{long}`"),
+        None if arg.is_last_set() => format!("`-- {value}`"),
         None if arg.is_required_set() => code(&value),
         None => format!("`[{value}]`"),
     };
 
-    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let mut help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
     assert!(!help.is_empty(), "{syntax} needs a help text");
+    let variable = take_note(&mut help, "env");
+    let variable =
+        variable.unwrap_or_else(|| arg.get_env().unwrap_or_default().to_string_lossy().into_owned());
     let defaults = Vec::from_iter(arg.get_default_values().iter().map(|value| value.to_string_lossy()));
-    let (help, default) = match help.split_once(" [default: ") {
-        Some((before, rest)) => {
-            let (default, after) = rest.rsplit_once(']').expect("the bracket is closed");
-            let default = if default.contains(' ') { sentence(default) } else { code(default) };
-            (format!("{before}{after}"), default.trim_end_matches('.').to_owned())
-        }
-        None => (help, code(&defaults.join(","))),
+    let default = match take_note(&mut help, "default") {
+        Some(words) if words.contains(' ') => sentence(&words).trim_end_matches('.').to_owned(),
+        Some(value) => code(&value),
+        None => code(&defaults.join(",")),
     };
 
     let mut description = sentence(&help);
@@ -98,5 +99,14 @@ fn row(arg: &Arg) -> [String; 4] {
     }
     description
         .extend(arg.get_all_aliases().into_iter().flatten().map(|alias| format!(" Alias: `--{alias}`.")));
-    [syntax, code(&arg.get_env().unwrap_or_default().to_string_lossy()), default, description]
+    [syntax, code(&variable), default, description]
+}
+
+/// Removes `[LABEL: VALUE]` from a help text, and returns the value.
+fn take_note(help: &mut String, label: &str) -> Option<String> {
+    let (before, rest) = help.split_once(&format!(" [{label}: "))?;
+    let (value, after) = rest.split_once(']').expect("the bracket is closed");
+    let value = value.to_owned();
+    *help = format!("{before}{after}");
+    Some(value)
 }
