@@ -29,7 +29,8 @@ const LIMIT_MAX: u64 = 1 << 31;
 
 /// A registry node. Replicates service records with its peers and serves gRPC and REST on both client ports.
 ///
-/// Without a command, the node runs until SIGTERM. SIGHUP reloads the certificates and the access settings.
+/// Without a command, the node runs until SIGTERM. SIGHUP reloads the certificates and the access settings, and
+/// SIGUSR1 reopens the audit log.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "registry-node",

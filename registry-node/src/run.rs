@@ -23,17 +23,13 @@ use registry_core::{
     watch::WatchableStore,
 };
 use registry_storage::{self as storage, Recovered, Space, Store};
-use tokio::{
-    runtime,
-    signal::unix::{Signal, SignalKind, signal},
-    task::block_in_place,
-};
+use tokio::{runtime, task::block_in_place};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
 
 use self::{
     listeners::{Listeners, apply_file_limit, listen},
-    reload::{Reloader, watch_certificates},
+    reload::{Reloader, Signals, watch_certificates},
 };
 use crate::{
     adapters, checks,
@@ -139,11 +135,11 @@ fn exit_code(error: &anyhow::Error) -> u8 {
 }
 
 async fn run(given: Args, setup: Setup) -> anyhow::Result<()> {
-    let hangups = signal(SignalKind::hangup()).context("cannot handle SIGHUP")?;
+    let signals = Signals::install().context("cannot handle signals")?;
     let (config, metrics) = (setup.config.clone(), Arc::new(Metrics::new()));
     let access = block_in_place(|| Access::open(&setup.args.security.access(), metrics.clone()))?;
     let reloader = Reloader { given, started: setup, access: access.clone() };
-    let outcome = Box::pin(serve(config, metrics, reloader, hangups)).await;
+    let outcome = Box::pin(serve(config, metrics, reloader, signals)).await;
     block_in_place(|| access.flush());
     outcome
 }
@@ -152,7 +148,7 @@ async fn serve(
     config: Config,
     metrics: Arc<Metrics>,
     reloader: Reloader,
-    hangups: Signal,
+    signals: Signals,
 ) -> anyhow::Result<()> {
     let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
     tokio::spawn(stop_on_signal(stop.clone()));
@@ -183,7 +179,7 @@ async fn serve(
     let peers_stop = CancellationToken::new();
     server.serve(peer, &tracker, peers_stop.clone())?;
     let access = reloader.access.clone();
-    tracker.spawn(reloader.run(hangups, stop.clone()));
+    tracker.spawn(reloader.run(signals, stop.clone()));
     // A new cluster waits for all of its members, which an operator may start one after the other.
     if !is_initialised(&recovered)
         && matches!(&config.origin, Origin::Bootstrap(members) if members.len() > 1)

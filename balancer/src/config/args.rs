@@ -32,8 +32,8 @@ Status:
   curl http://127.0.0.1:8060/readyz          readiness
   curl http://127.0.0.1:8060/v1/endpoints    the state of each endpoint, with the reason
 
-SIGTERM finishes requests in flight, then exits with 0. A second SIGTERM exits immediately.
-SIGHUP reloads the configuration file.
+SIGTERM or SIGQUIT finishes requests in flight, then exits with 0. A second one exits immediately.
+SIGHUP reloads the configuration file. SIGUSR1 reopens the access log.
 SIGUSR2 replaces the process with a new one, from the same path, without dropping requests.
 Other exit codes: 78 invalid configuration, 2 invalid arguments, 1 any other error.";
 
@@ -109,7 +109,7 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_NAME")]
     pub name: Option<String>,
 
-    /// Write one JSON line per request to a stream or a file; SIGHUP reopens the file [default: off]
+    /// Write one JSON line per request to a stream or a file; SIGHUP or SIGUSR1 reopens the file [default: off]
     #[arg(long, env = "BALANCER_ACCESS_LOG", value_name = "off|stdout|stderr|FILE")]
     pub access_log: Option<String>,
 

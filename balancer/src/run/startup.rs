@@ -63,6 +63,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let config = &loaded.config;
     let signals = flux_runtime::shutdown_signals()?;
     let upgrade_requests = upgrade::requests()?;
+    flux_runtime::survive_signals()?;
     let limits = fit_open_file_limit(config.limits.clone());
     let (listeners, admin_listener, predecessor) = sockets::open(config).await?;
     let admin_address = admin_listener.local_addr()?;

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::signals::on_hangup;
+use super::signals::on_rotation;
 use crate::config::Config;
 use crate::tasks::Tasks;
 use crate::telemetry::access::{AccessLog, LogHandle};
@@ -17,7 +17,7 @@ use crate::telemetry::trace::{self, Tracer};
 
 /// The access log and the span exporter. Each is present only if it is configured.
 pub struct Exporters {
-    /// The log, and the task that reopens its file on SIGHUP.
+    /// The log, and the task that reopens its file on SIGHUP and SIGUSR1.
     access_log: Option<(AccessLog, JoinHandle<()>)>,
     /// The sending end of the span queue, and the task that exports from it.
     tracing: Option<(Tracer, JoinHandle<()>)>,
@@ -30,11 +30,7 @@ impl Exporters {
         if let Some(sink) = &config.access_log {
             let log = AccessLog::start(sink, metrics.access_log_dropped.clone());
             let log = log.context("cannot open the access log")?;
-            let reopener = log.reopener();
-            let reopen = tasks.spawn(on_hangup(move || {
-                reopener();
-                std::future::ready(())
-            })?);
+            let reopen = tasks.spawn(on_rotation(log.reopener())?);
             access_log = Some((log, reopen));
         }
         let stop_tracing = CancellationToken::new();

@@ -181,6 +181,20 @@ async fn access_log_is_reopened_on_sighup_and_flushed_on_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn access_log_is_reopened_on_sigusr1_and_no_signal_skips_the_drain() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("access.log");
+    let (_registry, _backends, mut lb) = system(1, &["--access-log", log.to_str().unwrap()]).await;
+    std::fs::rename(&log, dir.path().join("access.log.1")).unwrap();
+    for signal in [Signal::SIGALRM, Signal::SIGPWR, Signal::SIGUSR1] {
+        lb.signal(signal);
+    }
+    eventually("the log file is recreated", async || log.exists()).await;
+    lb.signal(Signal::SIGQUIT);
+    assert_eq!(lb.exited().await.code(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn access_log_can_use_stdout_and_is_off_by_default() {
     let (_registry, _backends, lb) = system(1, &["--access-log", "stdout"]).await;
     client::get(lb.http, "/here").await.unwrap();

@@ -11,7 +11,7 @@ use nix::unistd;
 use tracing::{error, field};
 
 pub use self::logging::{LogFormat, log_to_stderr};
-pub use self::signals::{ShutdownSignals, shutdown_signals};
+pub use self::signals::{ShutdownSignals, shutdown_signals, survive_signals};
 
 mod logging;
 mod printable;

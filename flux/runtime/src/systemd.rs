@@ -1,5 +1,6 @@
 //! Notifications to systemd and its watchdog. See sd_notify(3). Without `NOTIFY_SOCKET`, these functions do nothing.
 
+use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -11,6 +12,12 @@ use tracing::warn;
 
 /// How long a notification may block if the supervisor's queue is full.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time that [`keep_waiting`] asks for each time.
+pub const EXTENSION: Duration = Duration::from_secs(30);
+
+/// How often [`keep_waiting`] asks.
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reports that the service has started or finished reloading.
 pub fn ready() {
@@ -26,6 +33,21 @@ pub fn reloading() {
 /// Reports that the service is stopping, and needs up to `time` more.
 pub fn stopping(time: Duration) {
     notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}", time.as_micros()));
+}
+
+/// Extends the timeout of the reload or the stop in progress, for as long as it is polled.
+pub async fn keep_waiting() -> Infallible {
+    loop {
+        tokio::time::sleep(EXTENSION_INTERVAL).await;
+        notify(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+    }
+}
+
+/// Sets the line that `systemctl status` shows.
+pub fn status(text: &str) {
+    // systemd drops a message of more than 4096 bytes, and a newline would start another assignment.
+    let line: String = text.chars().filter(|c| !c.is_control()).take(1000).collect();
+    notify(&format!("STATUS={line}"));
 }
 
 /// Sends `message`. A failure is logged, and systemd then applies its own timeout.

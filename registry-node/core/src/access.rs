@@ -117,11 +117,15 @@ impl Access {
     /// if their caller's identity or grants have changed.
     pub fn reload(&self, config: &AccessConfig) -> Result<(), ConfigError> {
         let root = config.root_token_hashes()?;
-        let file = config.open_audit_log()?;
-        self.0.audit.set_file(file).map_err(|error| config.audit_log_error(&error))?;
+        self.reopen_audit_log(config)?;
         self.0.policy.store(Arc::new(Policy { root, anonymous: config.anonymous.clone() }));
         self.notify();
         Ok(())
+    }
+
+    /// Opens the audit log of `config` in place of the current one, with blocking I/O. A failure changes nothing.
+    pub fn reopen_audit_log(&self, config: &AccessConfig) -> Result<(), ConfigError> {
+        self.0.audit.set_file(config.open_audit_log()?).map_err(|error| config.audit_log_error(&error))
     }
 
     /// Returns whether authentication is on.

@@ -1,11 +1,18 @@
-//! Applies a changed configuration on SIGHUP, and keeps the certificates' metric current.
+//! Applies a changed configuration on SIGHUP, reopens the audit log on SIGUSR1, and keeps the certificates' metric current.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use flux_config::input_file::Streams;
 use flux_runtime::systemd;
-use registry_core::{access::Access, config::Tls, metrics::Metrics};
-use tokio::{signal::unix::Signal, task::block_in_place};
+use registry_core::{
+    access::{Access, AccessConfig},
+    config::Tls,
+    metrics::Metrics,
+};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    task::block_in_place,
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -20,6 +27,21 @@ const EXPIRY_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const TLS_KEYS: [&str; 4] = ["tlsCert", "tlsKey", "tlsCa", "tlsClientCa"];
 const ACCESS_KEYS: [&str; 3] = ["rootTokenFile", "anonymous", "auditLog"];
 
+/// The signals that a [`Reloader`] acts on. One that arrives before it runs stays pending.
+pub struct Signals {
+    reload: Signal,
+    reopen: Signal,
+}
+
+impl Signals {
+    /// Installs the handlers, and keeps other signals from ending the node.
+    pub fn install() -> io::Result<Signals> {
+        let signals =
+            Signals { reload: signal(SignalKind::hangup())?, reopen: signal(SignalKind::user_defined1())? };
+        flux_runtime::survive_signals().map(|()| signals)
+    }
+}
+
 /// The parts of a running node that a reload can change.
 pub struct Reloader {
     /// The command line and the environment.
@@ -30,18 +52,30 @@ pub struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads on each signal until `stop` is cancelled.
-    pub async fn run(self, mut hangups: Signal, stop: CancellationToken) {
-        while let Some(Some(())) = stop.run_until_cancelled(hangups.recv()).await {
-            systemd::reloading();
-            if let Err(error) = block_in_place(|| self.reload()) {
-                error!(%error, "cannot reload the configuration; nothing was changed");
+    /// Acts on each signal until `stop` is cancelled.
+    pub async fn run(self, mut signals: Signals, stop: CancellationToken) {
+        let mut access = self.started.args.security.access();
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                Some(()) = signals.reload.recv() => {
+                    systemd::reloading();
+                    match block_in_place(|| self.reload()) {
+                        Ok(applied) => access = applied,
+                        Err(error) => error!(%error, "cannot reload the configuration; nothing was changed"),
+                    }
+                    systemd::ready();
+                }
+                Some(()) = signals.reopen.recv() => match block_in_place(|| self.access.reopen_audit_log(&access)) {
+                    Ok(()) => info!("reopened the log files"),
+                    Err(error) => error!(%error, "cannot reopen the audit log; continuing with the old file"),
+                },
             }
-            systemd::ready();
         }
     }
 
-    fn reload(&self) -> anyhow::Result<()> {
+    /// Returns the access settings that now apply.
+    fn reload(&self) -> anyhow::Result<AccessConfig> {
         let Setup { args, config } = Setup::load(&self.given, Streams::Refuse)?;
         let old = &self.started;
         // A half-written file must not open the node.
@@ -62,7 +96,8 @@ impl Reloader {
             (args.id, tls.tls_cert.is_some(), tls.tls_ca.is_some(), tls.tls_client_ca.is_some())
         };
         let can_replace_tls = shape(&old.args) == shape(&args);
-        self.access.reload(&args.security.access())?;
+        let access = args.security.access();
+        self.access.reload(&access)?;
         if let (Some(running), Some(new)) = (&old.config.tls, config.tls.and_then(Arc::into_inner))
             && can_replace_tls
         {
@@ -79,7 +114,7 @@ impl Reloader {
             warn!("{warning}");
         }
         info!("reloaded the configuration");
-        Ok(())
+        Ok(access)
     }
 }
 

@@ -3,6 +3,7 @@
 mod audit;
 mod credentials;
 mod matrix;
+mod rotation;
 mod scopes;
 
 use std::path::PathBuf;
