@@ -20,6 +20,8 @@ pub struct EndpointSet {
     ids: HashMap<u64, String>,
     /// Endpoint keys by the time of their next probe.
     probes: BTreeSet<(Instant, u64)>,
+    /// The same for the endpoints whose last probe was slow, which are not in `probes`.
+    slow_probes: BTreeSet<(Instant, u64)>,
     /// Endpoint keys by the time of their next timer. See [`EndpointState::due`].
     timers: BTreeSet<(Instant, u64)>,
     slow_start: Duration,
@@ -55,7 +57,7 @@ impl EndpointSet {
     /// Adds an endpoint whose id is not in the set.
     pub fn insert(&mut self, member: EndpointState) {
         let (id, key) = (member.record.id.clone(), member.endpoint.key);
-        self.requeue(key, [None; 2], member.due(self.slow_start));
+        self.requeue(key, [None; 3], deadlines(&member, self.slow_start));
         self.ids.insert(key, id.clone());
         self.by_service.insert((member.endpoint.service.clone(), id.clone()));
         self.by_id.insert(id, member);
@@ -64,7 +66,7 @@ impl EndpointSet {
     pub fn remove(&mut self, id: &str) -> Option<EndpointState> {
         let member = self.by_id.remove(id)?;
         let key = member.endpoint.key;
-        self.requeue(key, member.due(self.slow_start), [None; 2]);
+        self.requeue(key, deadlines(&member, self.slow_start), [None; 3]);
         self.ids.remove(&key);
         self.by_service.remove(&(member.endpoint.service.clone(), id.to_owned()));
         Some(member)
@@ -75,16 +77,18 @@ impl EndpointSet {
     pub fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut EndpointState) -> T) -> Option<T> {
         let member = self.by_id.get_mut(id)?;
         let key = member.endpoint.key;
-        let before = member.due(self.slow_start);
+        let before = deadlines(member, self.slow_start);
         let result = change(member);
-        let after = member.due(self.slow_start);
+        let after = deadlines(member, self.slow_start);
         self.requeue(key, before, after);
         Some(result)
     }
 
     /// Moves `key` from its old to its new deadlines. See [`EndpointState::due`].
-    fn requeue(&mut self, key: u64, before: [Option<Instant>; 2], after: [Option<Instant>; 2]) {
-        for (nth, queue) in [&mut self.probes, &mut self.timers].into_iter().enumerate() {
+    fn requeue(&mut self, key: u64, before: [Option<Instant>; 3], after: [Option<Instant>; 3]) {
+        for (nth, queue) in
+            [&mut self.probes, &mut self.slow_probes, &mut self.timers].into_iter().enumerate()
+        {
             if before[nth] != after[nth] {
                 before[nth].map(|at| queue.remove(&(at, key)));
                 queue.extend(after[nth].map(|at| (at, key)));
@@ -105,9 +109,11 @@ impl EndpointSet {
         self.by_id.values_mut().for_each(|member| member.count_requests(now));
     }
 
-    /// Iterates over the ids whose probe is due by `now`, most overdue first.
-    pub fn due_probes(&self, now: Instant) -> impl Iterator<Item = &String> {
-        self.probes.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
+    /// Iterates over the ids whose probe is due by `now`, most overdue first. `slow` selects the endpoints whose last probe
+    /// was slow, or the others.
+    pub fn due_probes(&self, now: Instant, slow: bool) -> impl Iterator<Item = &String> {
+        let queue = if slow { &self.slow_probes } else { &self.probes };
+        queue.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
     /// Iterates over the ids whose timer is due by `now`. See [`EndpointState::due`].
@@ -115,8 +121,15 @@ impl EndpointSet {
         self.timers.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
-    /// Returns the earliest deadline of any probe or timer.
-    pub fn next(&self) -> Option<Instant> {
-        [&self.probes, &self.timers].into_iter().filter_map(BTreeSet::first).map(|(at, _)| *at).min()
+    /// Returns the earliest deadline of any probe or timer. Probes of slow endpoints count only `with_slow`.
+    pub fn next(&self, with_slow: bool) -> Option<Instant> {
+        let queues = [&self.probes, &self.timers].into_iter().chain(with_slow.then_some(&self.slow_probes));
+        queues.filter_map(BTreeSet::first).map(|(at, _)| *at).min()
     }
+}
+
+/// Returns the deadlines of `member` in `probes`, `slow_probes` and `timers`.
+fn deadlines(member: &EndpointState, slow_start: Duration) -> [Option<Instant>; 3] {
+    let [probe, timer] = member.due(slow_start);
+    if member.is_probe_slow { [None, probe, timer] } else { [probe, None, timer] }
 }

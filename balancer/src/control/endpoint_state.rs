@@ -125,6 +125,8 @@ pub struct EndpointState {
     /// The earliest time for the next probe, so that failing requests cannot cause a storm of probes.
     pub probe_not_before: Instant,
     pub probe_running: Option<u64>,
+    /// Whether the last probe failed only after a long wait, as that of a silent host does.
+    pub is_probe_slow: bool,
     /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
     pub expires_at: Option<Instant>,
     /// How often the catalog had been reset to empty when the record was last received.
@@ -171,6 +173,7 @@ impl EndpointState {
             probe_due: now,
             probe_not_before: now,
             probe_running: None,
+            is_probe_slow: false,
             expires_at: None,
             epoch: 0,
             superseded: None,

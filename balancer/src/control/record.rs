@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use flux_probe::Definition;
+pub use flux_probe::Kind as Probe;
+
 use crate::pool::Protocol;
 
 /// The TTL of records that were saved without one: the registry's default.
@@ -35,7 +38,7 @@ pub struct Record {
     #[serde(default)]
     pub version: String,
     /// The probe type, if the instance specifies one.
-    #[serde(default)]
+    #[serde(default, with = "probe_name")]
     pub probe: Option<Probe>,
     /// The service name for a gRPC probe, or empty for the whole server.
     #[serde(default)]
@@ -49,6 +52,16 @@ pub struct Record {
     /// The scheme of a probe on a separate port, or empty for the scheme of the URL. Not validated.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub probe_scheme: String,
+    /// The timeout of a probe, or empty for the default. Not validated.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe_timeout: String,
+    /// The status codes that pass a probe, or empty for the default. Not validated.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub probe_statuses: String,
+    /// Whether the health path is that of a Consul check. Every 2xx passes such a check, and the registry follows its
+    /// redirects and drains the instance if they end in a failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_consul_check: bool,
     /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
     /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -68,11 +81,23 @@ impl Record {
         Duration::from_millis(self.ttl_ms.unwrap_or(TTL_MS_DEFAULT))
     }
 
+    /// Returns what the record says about its health check, apart from the path.
+    pub fn definition(&self) -> Definition {
+        Definition {
+            kind: self.probe,
+            service: self.probe_service.clone(),
+            host: self.probe_host.clone(),
+            port: self.probe_port.clone(),
+            scheme: self.probe_scheme.clone(),
+            timeout: self.probe_timeout.clone(),
+            statuses: self.probe_statuses.clone(),
+        }
+    }
+
     /// Whether `other` is probed in the same way.
     pub fn has_same_probe(&self, other: &Record) -> bool {
-        (&self.health_path, self.probe, &self.probe_service, &self.probe_host, &self.probe_port)
-            == (&other.health_path, other.probe, &other.probe_service, &other.probe_host, &other.probe_port)
-            && self.probe_scheme == other.probe_scheme
+        (&self.health_path, self.is_consul_check, self.definition())
+            == (&other.health_path, other.is_consul_check, other.definition())
     }
 }
 
@@ -88,36 +113,19 @@ pub enum InstanceStatus {
     Maintain,
 }
 
-/// The type of a health check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Probe {
-    /// An HTTP GET of the health path.
-    Http,
-    /// A TCP connection without a request.
-    Tcp,
-    /// A call of `grpc.health.v1.Health/Check`.
-    Grpc,
-}
+/// Saves a probe type by its name.
+mod probe_name {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-impl Probe {
-    /// Parses the name used in configuration and metadata, ignoring case.
-    pub fn from_name(name: &str) -> Option<Probe> {
-        match name.to_ascii_lowercase().as_str() {
-            "http" => Some(Probe::Http),
-            "tcp" => Some(Probe::Tcp),
-            "grpc" => Some(Probe::Grpc),
-            _ => None,
-        }
+    use super::Probe;
+
+    pub fn serialize<S: Serializer>(probe: &Option<Probe>, to: S) -> Result<S::Ok, S::Error> {
+        probe.map(Probe::name).serialize(to)
     }
 
-    /// Returns the name used in configuration and metadata.
-    pub fn name(self) -> &'static str {
-        match self {
-            Probe::Http => "http",
-            Probe::Tcp => "tcp",
-            Probe::Grpc => "grpc",
-        }
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Probe>, D::Error> {
+        let parse = |name: String| Probe::from_name(&name).ok_or_else(|| Error::custom("unknown probe type"));
+        Option::deserialize(from)?.map(parse).transpose()
     }
 }
 

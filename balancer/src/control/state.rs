@@ -10,9 +10,11 @@
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_probe::Definition;
 use tokio::sync::mpsc;
 
 use super::endpoint_set::EndpointSet;
@@ -21,7 +23,7 @@ use super::hosts::Hosts;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Event, Probe, Record, Traffic};
+use super::record::{Change, Event, Record, Traffic};
 use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
@@ -36,6 +38,12 @@ mod tests;
 /// Minimum time between two probes of one endpoint.
 const PROBE_GAP: Duration = Duration::from_millis(100);
 
+/// A probe that fails after this long counts as slow.
+const SLOW_PROBE: Duration = Duration::from_millis(500);
+
+/// Maximum concurrent probes of endpoints whose last probe was slow, so that silent hosts leave room for the others.
+const SLOW_PROBES_MAX: usize = 256;
+
 /// How often request counts are added to the outlier windows. Equal to the width of a window bucket.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -46,18 +54,12 @@ pub struct ProbeOrder {
     pub ticket: ProbeTicket,
     /// The endpoint to probe.
     pub endpoint: Arc<Endpoint>,
-    /// The probe type, if the instance specifies one.
-    pub method: Option<Probe>,
+    /// The record's check, with the type that the protocol implies.
+    pub definition: Definition,
     /// The path of a GET, base path included.
     pub path: String,
-    /// The service name for a gRPC health check.
-    pub grpc_service: String,
-    /// See [`Record::probe_host`].
-    pub host: String,
-    /// See [`Record::probe_port`].
-    pub port: String,
-    /// See [`Record::probe_scheme`].
-    pub scheme: String,
+    /// See [`Record::is_consul_check`].
+    pub is_consul_check: bool,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -98,6 +100,8 @@ pub struct State {
     revision: u64,
     next_key: u64,
     next_ticket: u64,
+    /// The tickets of the running probes that count towards [`SLOW_PROBES_MAX`].
+    slow_tickets: HashSet<u64>,
     ejections: u64,
     health_changes: Vec<HealthChange>,
 }
@@ -120,6 +124,7 @@ impl State {
             revision: 0,
             next_key: 1,
             next_ticket: 1,
+            slow_tickets: HashSet::new(),
             ejections: 0,
             health_changes: Vec::new(),
         }
@@ -166,12 +171,15 @@ impl State {
         now: Instant,
         rng: &mut fastrand::Rng,
     ) {
+        self.slow_tickets.remove(&ticket.number);
         let policy = &self.policy;
         let changed = self.endpoints.change(&ticket.id, |member| {
             if member.probe_running != Some(ticket.number) {
                 return None;
             }
             member.probe_running = None;
+            // While a probe runs, `probe_due` is its start.
+            member.is_probe_slow = result != ProbeResult::Healthy && now >= member.probe_due + SLOW_PROBE;
             let before = member.verdict;
             let reason = (before == Verdict::Failing).then(|| member.why.clone());
             member.apply_probe(result, policy, now);
@@ -247,26 +255,25 @@ impl State {
         }
     }
 
-    /// Returns up to `max` due probes, most overdue first. The rest stay due. Each counts as running until its result
+    /// Returns up to `max` due probes, most overdue first and those of slow endpoints last. The rest stay due. Each counts as running until its result
     /// is passed to [`State::probed`].
     pub fn due(&mut self, now: Instant, max: usize) -> Vec<ProbeOrder> {
-        let due: Vec<String> = self.endpoints.due_probes(now).take(max).cloned().collect();
+        let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
+        let due: Vec<String> = self.endpoints.due_probes(now, false).chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
             self.next_ticket += 1;
             self.endpoints.change(&id, |member| {
                 member.probe_running = Some(number);
+                self.slow_tickets.extend(member.is_probe_slow.then_some(number));
                 member.probe_due = now;
                 member.probe_not_before = now + PROBE_GAP;
                 ProbeOrder {
                     ticket: ProbeTicket { id: id.clone(), number },
                     endpoint: member.endpoint.clone(),
-                    method: member.probe(),
+                    definition: Definition { kind: member.probe(), ..member.record.definition() },
                     path: member.probe_path(&self.policy.health_path),
-                    grpc_service: member.record.probe_service.clone(),
-                    host: member.record.probe_host.clone(),
-                    port: member.record.probe_port.clone(),
-                    scheme: member.record.probe_scheme.clone(),
+                    is_consul_check: member.record.is_consul_check,
                 }
             })
         });
@@ -276,7 +283,7 @@ impl State {
     /// When [`State::tick`] or [`State::due`] next has something to do.
     pub fn next_deadline(&self) -> Option<Instant> {
         let count = self.counted.map(|at| at + COUNT_INTERVAL);
-        self.endpoints.next().into_iter().chain(count).min()
+        self.endpoints.next(self.slow_tickets.len() < SLOW_PROBES_MAX).into_iter().chain(count).min()
     }
 
     /// Whether the table has changed since it was last taken.

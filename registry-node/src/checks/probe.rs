@@ -1,4 +1,4 @@
-//! Runs one HTTP or TCP check once. A probe reads only the head of the response, and follows no redirect.
+//! Runs one check once with [`flux_probe`], at the addresses that the policy permits, and judges it as Consul does.
 
 #[cfg(test)]
 mod tests;
@@ -10,165 +10,161 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use http::{Request, StatusCode};
-use http_body_util::Empty;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use flux_probe::{Dial, Failure, Passed};
+use http::StatusCode;
 use nix::errno::Errno;
 use registry_catalog::{CheckKind, Health, Spec};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     net::TcpStream,
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout},
 };
+use tokio_rustls::client::TlsStream;
 use tracing::debug;
 
 use super::{
+    lanes::{Lane, Lanes},
     target::{Host, Policy, Refusal, Target},
     tls::Connectors,
 };
 
-/// Maximum probes in progress. Each uses a file descriptor. Others wait, and that time does not count as their timeout.
-pub const PROBES_MAX: usize = 256;
-
-/// Maximum name lookups in progress. Each occupies a blocking thread and cannot be cancelled.
+/// Maximum name lookups in progress, and as many again of names whose last lookup was slow. Each occupies a blocking
+/// thread and cannot be cancelled.
 const LOOKUPS_MAX: usize = 16;
+
+/// A lookup that takes longer is slow.
+const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 
 /// Maximum addresses of one name to try.
 const ADDRESSES_MAX: usize = 8;
-
-/// The timeout of a check that sets none, as in Consul.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-
-/// The longest time for which a probe can hold one of the [`PROBES_MAX`] permits.
-const TIMEOUT_MAX: Duration = Duration::from_secs(30);
-
-/// Maximum size of the head of a response.
-const HEAD_BYTES_MAX: usize = 32 << 10;
 
 /// The state shared by all probes.
 pub struct Prober {
     policy: Policy,
     tls: Connectors,
-    probes: Semaphore,
-    lookups: Arc<Semaphore>,
+    lanes: Lanes,
+    /// For quick and for slow lookups.
+    lookups: [Arc<Semaphore>; 2],
 }
 
-/// The reason that a probe got no response. The text becomes the check's output, so it has no part of the URL's path.
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    #[error("the check {0}")]
-    Refused(#[from] Refusal),
-    #[error("cannot resolve the host: {0}")]
-    Resolve(io::Error),
-    #[error("cannot connect: {0}")]
-    Connect(io::Error),
-    #[error("TLS handshake failed: {0}")]
-    Tls(io::Error),
-    #[error("no valid HTTP response: {0}")]
-    Http(#[from] hyper::Error),
-    #[error("timed out after {0:?}")]
-    Timeout(Duration),
+/// How long the last probe of a check took, which decides what the next one waits with.
+#[derive(Debug, Default)]
+pub struct Pace {
+    lane: Lane,
+    is_lookup_slow: bool,
 }
 
 impl Prober {
     /// Reads the system's CA certificates, so it blocks.
     pub fn new(policy: Policy) -> Prober {
-        let (probes, lookups) = (Semaphore::new(PROBES_MAX), Arc::new(Semaphore::new(LOOKUPS_MAX)));
-        Prober { policy, tls: Connectors::load(), probes, lookups }
+        let lookups = [(); 2].map(|()| Arc::new(Semaphore::new(LOOKUPS_MAX)));
+        Prober { policy, tls: Connectors::load(), lanes: Lanes::new(), lookups }
     }
 
     /// Returns the health and the output of a check. Returns `None` if this node lacks the descriptors or the memory for
     /// a connection, which says nothing about the instance.
-    pub async fn probe(&self, spec: &Spec, kind: &CheckKind) -> Option<(Health, String)> {
-        let is_local = |error: &io::Error| {
-            let errno = error.raw_os_error().map(Errno::from_raw);
-            matches!(errno, Some(Errno::EMFILE | Errno::ENFILE | Errno::ENOMEM | Errno::ENOBUFS))
+    pub async fn probe(&self, spec: &Spec, kind: &CheckKind, pace: &mut Pace) -> Option<(Health, String)> {
+        let failure = match self.attempt(spec, kind, pace).await {
+            Ok(Passed::Connected) => return Some((Health::Passing, "TCP connection established".to_owned())),
+            Ok(Passed::Status(status)) => return Some((Health::Passing, format!("HTTP {status}"))),
+            Ok(Passed::Serving) => return Some((Health::Passing, "gRPC status SERVING".to_owned())),
+            Err(failure) => failure,
         };
-        match self.attempt(spec, kind).await {
-            Ok(None) => Some((Health::Passing, "TCP connection established".to_owned())),
-            Ok(Some(status)) => Some(judge(status)),
-            Err(Failure::Connect(error) | Failure::Resolve(error)) if is_local(&error) => {
+        let output = match failure {
+            Failure::Connect(error) if is_local(&error) => {
                 debug!(%error, "skipped a health check");
-                None
+                return None;
             }
-            Err(failure) => Some((Health::Critical, failure.to_string())),
-        }
+            Failure::Status(StatusCode::TOO_MANY_REQUESTS) => {
+                return Some((Health::Warning, failure.to_string()));
+            }
+            Failure::Status(status) if status.is_redirection() => {
+                format!("{failure}; the redirect is not followed")
+            }
+            Failure::Tls(why) => format!("TLS handshake failed: {why}"),
+            Failure::Response(why) => format!("no valid HTTP response: {why}"),
+            Failure::Timeout(limit) => format!("timed out after {limit:?}"),
+            other => other.to_string(),
+        };
+        Some((Health::Critical, output))
     }
 
-    /// Returns the status of the response, or `None` for a TCP check.
-    async fn attempt(&self, spec: &Spec, kind: &CheckKind) -> Result<Option<StatusCode>, Failure> {
-        let target = self.policy.target(spec, kind)?;
-        let limit = match kind {
-            CheckKind::Http { timeout_ms: ms @ 1.., .. } | CheckKind::Tcp { timeout_ms: ms @ 1.., .. } => {
-                Duration::from_millis((*ms).into()).min(TIMEOUT_MAX)
-            }
-            _ => TIMEOUT_DEFAULT,
-        };
-        let late = |_| Failure::Timeout(limit);
+    async fn attempt(&self, spec: &Spec, kind: &CheckKind, pace: &mut Pace) -> Result<Passed, Failure> {
+        let target = &self.policy.target(spec, kind)?;
         let addresses = match &target.host {
             Host::Ip(ip) => vec![*ip],
             Host::Name(name) => {
-                let permit =
-                    self.lookups.clone().acquire_owned().await.expect("the semaphore is never closed");
-                let found = timeout_at(Instant::now() + limit, resolve(name.clone(), permit)).await;
-                found.map_err(late)?.map_err(Failure::Resolve)?
+                let lookups = self.lookups[usize::from(pace.is_lookup_slow)].clone();
+                let permit = lookups.acquire_owned().await.expect("the semaphore is never closed");
+                let (started, limit) = (Instant::now(), target.probe.timeout);
+                let found = timeout(limit, resolve(name.clone(), permit)).await;
+                pace.is_lookup_slow = found.is_err() || started.elapsed() > SLOW_LOOKUP;
+                found.map_err(|_| Failure::Timeout(limit))?.map_err(|error| match is_local(&error) {
+                    true => Failure::Connect(error),
+                    false => Failure::Other(format!("cannot resolve the host: {error}")),
+                })?
             }
         };
-        let _permit = self.probes.acquire().await.expect("the semaphore is never closed");
-        let deadline = Instant::now() + limit;
-        let stream = self.connect(&target, &addresses, deadline).await?;
-        let Some(request) = target.request else { return Ok(None) };
-        let exchange = async {
-            match kind {
-                CheckKind::Http { tls_skip_verify, tls_server_name, .. } if target.is_https => {
-                    let name = match (tls_server_name.as_str(), target.host) {
-                        ("", Host::Ip(ip)) => ip.to_string(),
-                        ("", Host::Name(name)) => name,
-                        (name, _) => name.to_owned(),
-                    };
-                    let stream =
-                        self.tls.connect(&name, !tls_skip_verify, stream).await.map_err(Failure::Tls)?;
-                    Ok::<_, Failure>(send(stream, request).await?)
-                }
-                _ => Ok(send(stream, request).await?),
-            }
-        };
-        timeout_at(deadline, exchange).await.map_err(late)?.map(Some)
+        let dialer = Dialer { prober: self, target, addresses };
+        self.lanes.run(&mut pace.lane, || target.probe.run(&dialer)).await
     }
+}
 
-    /// Connects to the first of `addresses` that is permitted and accepts. Each gets an equal share of the time left.
-    async fn connect(
-        &self,
-        target: &Target,
-        addresses: &[IpAddr],
-        deadline: Instant,
-    ) -> Result<TcpStream, Failure> {
-        let mut failure = Failure::Resolve(io::Error::other("the name has no address"));
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        Failure::Other(format!("the check {refusal}"))
+    }
+}
+
+struct Dialer<'a> {
+    prober: &'a Prober,
+    target: &'a Target,
+    addresses: Vec<IpAddr>,
+}
+
+impl Dial for Dialer<'_> {
+    type Tls = TlsStream<TcpStream>;
+
+    /// Connects to the first address that is permitted and accepts. Each gets an equal share of the timeout.
+    async fn connect(&self, port: u16) -> Result<TcpStream, Failure> {
+        let policy = &self.prober.policy;
+        let mut failure = Failure::Other("cannot resolve the host: the name has no address".to_owned());
         let mut permitted = Vec::new();
-        for ip in addresses {
-            match self.policy.permit(target, *ip) {
-                Ok(()) => permitted.push(SocketAddr::new(ip.to_canonical(), target.port)),
+        for ip in &self.addresses {
+            match policy.permit(self.target, *ip) {
+                Ok(()) => permitted.push(SocketAddr::new(ip.to_canonical(), port)),
                 Err(refusal) => failure = refusal.into(),
             }
         }
-        for (tried, address) in permitted.iter().enumerate() {
-            let now = Instant::now();
-            let share = deadline.saturating_duration_since(now) / (permitted.len() - tried) as u32;
-            match timeout_at(now + share, TcpStream::connect(address)).await {
+        for address in &permitted {
+            match timeout(self.target.probe.timeout / permitted.len() as u32, TcpStream::connect(address))
+                .await
+            {
                 Ok(Ok(stream)) => {
                     let local = stream.local_addr().map_err(Failure::Connect)?;
-                    self.policy.permit_port(*address, local.ip() == address.ip())?;
+                    policy.permit_port(*address, local.ip() == address.ip())?;
                     return Ok(stream);
                 }
                 Ok(Err(error)) => failure = Failure::Connect(error),
-                Err(_) => failure = Failure::Connect(io::ErrorKind::TimedOut.into()),
+                // The same text as for the probe's own timeout, which ends at the same moment.
+                Err(_) => failure = Failure::Timeout(self.target.probe.timeout),
             }
         }
         Err(failure)
     }
+
+    async fn secure(&self, tcp: TcpStream, is_http2: bool) -> Result<Self::Tls, String> {
+        self.prober
+            .tls
+            .connect(&self.target.verification, tcp, is_http2)
+            .await
+            .map_err(|error| error.to_string())
+    }
+}
+
+fn is_local(error: &io::Error) -> bool {
+    let errno = error.raw_os_error().map(Errno::from_raw);
+    matches!(errno, Some(Errno::EMFILE | Errno::ENFILE | Errno::ENOMEM | Errno::ENOBUFS))
 }
 
 /// Looks up `name` with the system's resolver. The lookup holds `permit` until it ends, also if it is abandoned.
@@ -178,30 +174,4 @@ async fn resolve(name: String, permit: OwnedSemaphorePermit) -> io::Result<Vec<I
         Ok((name.as_str(), 0).to_socket_addrs()?.take(ADDRESSES_MAX).map(|address| address.ip()).collect())
     };
     tokio::task::spawn_blocking(lookup).await?
-}
-
-/// Sends `request` and returns the status of the response. The connection is closed without reading the body.
-async fn send(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<()>,
-) -> Result<StatusCode, hyper::Error> {
-    let (mut sender, connection) =
-        http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
-    let mut response = std::pin::pin!(sender.send_request(request.map(|()| Empty::<Bytes>::new())));
-    let response = tokio::select! {
-        response = &mut response => response,
-        _ = connection => response.await, // the response has the error of a connection that ended without one
-    };
-    Ok(response?.status())
-}
-
-/// Judges a status as Consul does, except that a redirect is not followed.
-fn judge(status: StatusCode) -> (Health, String) {
-    let health = match status {
-        StatusCode::TOO_MANY_REQUESTS => Health::Warning,
-        _ if status.is_success() => Health::Passing,
-        _ => Health::Critical,
-    };
-    let hint = if status.is_redirection() { "; redirects are not followed" } else { "" };
-    (health, format!("HTTP {status}{hint}"))
 }

@@ -11,10 +11,19 @@
 #[cfg(test)]
 pub mod tests;
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
 
-use http::{HeaderName, HeaderValue, Method, Request, Uri, header, uri::Authority};
+use flux_probe::{Action, Http, Port, Probe, TIMEOUT_MAX, basic_authorization};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header, uri::Authority};
 use registry_catalog::{CheckKind, Spec};
+
+use super::tls::Verification;
+
+/// The timeout of a check that sets none, as in Consul.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The metadata services of Alibaba Cloud, Azure, Oracle Cloud, AWS and Google Cloud that are not link-local.
 const METADATA: [IpAddr; 6] = [
@@ -43,10 +52,8 @@ pub struct Policy {
 #[derive(Debug)]
 pub struct Target {
     pub host: Host,
-    pub port: u16,
-    /// `None` for a TCP check.
-    pub request: Option<Request<()>>,
-    pub is_https: bool,
+    pub probe: Probe,
+    pub verification: Verification,
     /// The address that the instance was registered from.
     registrant: Option<IpAddr>,
 }
@@ -92,25 +99,38 @@ impl Host {
 impl Policy {
     /// Reads a check of `spec`. Apply [`Policy::permit`] to each address of the result before connecting to it.
     pub fn target(&self, spec: &Spec, kind: &CheckKind) -> Result<Target, Refusal> {
-        let (authority, request, is_https) = match kind {
-            CheckKind::Http { url, method, headers, .. } => {
-                let (authority, request, is_https) = request(url, method, headers)?;
-                (authority, Some(request), is_https)
+        let address = |text: &str| {
+            let authority = text.parse::<Authority>().ok().filter(|it| it.port_u16().is_some());
+            authority.ok_or(Refusal::Malformed("needs an address of the form HOST:PORT"))
+        };
+        let (authority, action, is_tls, timeout_ms) = match kind {
+            CheckKind::Http { url, method, headers, disable_redirects, timeout_ms, .. } => {
+                let (authority, http, is_tls) = request(url, method, headers)?;
+                (
+                    authority,
+                    Action::Http(Http { follows_redirects: !disable_redirects, ..http }),
+                    is_tls,
+                    *timeout_ms,
+                )
             }
-            CheckKind::Tcp { address, .. } => {
-                let authority = address.parse::<Authority>().ok().filter(|it| it.port_u16().is_some());
-                (authority.ok_or(Refusal::Malformed("needs an address of the form HOST:PORT"))?, None, false)
+            CheckKind::Tcp { address: text, timeout_ms, .. } => {
+                (address(text)?, Action::Connect, false, *timeout_ms)
             }
-            CheckKind::Reported | CheckKind::Ttl { .. } | CheckKind::Grpc { .. } => {
-                return Err(Refusal::Malformed("is not an HTTP or TCP check"));
+            CheckKind::Grpc { address: text, service, tls, timeout_ms, .. } => {
+                (address(text)?, Action::Grpc { service: service.to_string() }, *tls, *timeout_ms)
+            }
+            CheckKind::Reported | CheckKind::Ttl { .. } => {
+                return Err(Refusal::Malformed("is not an HTTP, TCP or gRPC check"));
             }
         };
         if authority.as_str().contains('@') {
-            return Err(Refusal::Malformed("has credentials before its host; use an Authorization header"));
+            return Err(Refusal::Malformed(
+                "has credentials before its host; only an HTTP check can have them",
+            ));
         }
         let port = match authority.port_u16() {
             None if authority.as_str() == authority.host() => {
-                if is_https {
+                if is_tls {
                     443
                 } else {
                     80
@@ -130,7 +150,18 @@ impl Policy {
                 own: spec.host.to_string(),
             });
         }
-        let target = Target { host, port, request, is_https, registrant };
+        let probe = Probe {
+            port: Port { number: port, is_tls, is_http2: matches!(action, Action::Grpc { .. }) },
+            main_port: None,
+            authority: authority.to_string(),
+            action,
+            timeout: match timeout_ms {
+                0 => TIMEOUT_DEFAULT,
+                ms => Duration::from_millis(ms.into()).min(TIMEOUT_MAX),
+            },
+            agent: "flux health check",
+        };
+        let target = Target { verification: verification(kind, &host), host, probe, registrant };
         match &target.host {
             Host::Ip(ip) => self.permit(&target, *ip)?,
             Host::Name(name) if name.rsplit('.').next() == Some("localhost") => {
@@ -151,9 +182,9 @@ impl Policy {
         if ip.is_loopback() && !(self.single_host && is_local_client) {
             return Err(Refusal::Loopback(ip));
         }
-        self.permit_port(SocketAddr::new(ip, target.port), ip.is_loopback())?;
-        match target.request.as_ref().map(Request::method) {
-            Some(method) if !method.is_safe() && target.registrant != Some(ip) => {
+        self.permit_port(SocketAddr::new(ip, target.probe.port.number), ip.is_loopback())?;
+        match &target.probe.action {
+            Action::Http(Http { method, .. }) if !method.is_safe() && target.registrant != Some(ip) => {
                 Err(Refusal::Method(method.clone()))
             }
             _ => Ok(()),
@@ -197,15 +228,35 @@ fn embedded(ip: Ipv6Addr) -> Option<Ipv4Addr> {
     }
 }
 
+fn verification(kind: &CheckKind, host: &Host) -> Verification {
+    let (name, is_skipped) = match kind {
+        CheckKind::Http { tls_server_name, tls_skip_verify, .. }
+        | CheckKind::Grpc { tls_server_name, tls_skip_verify, .. } => {
+            (tls_server_name.as_str(), *tls_skip_verify)
+        }
+        _ => ("", false),
+    };
+    let name = match (name, host) {
+        ("", Host::Ip(ip)) => ip.to_string(),
+        ("", Host::Name(name)) => name.clone(),
+        (name, _) => name.to_owned(),
+    };
+    Verification { name, is_skipped }
+}
+
 /// Builds the request of an HTTP check. Also returns the URL's authority and whether its scheme is https.
 fn request(
     url: &str,
     method: &str,
     headers: &[(String, String)],
-) -> Result<(Authority, Request<()>, bool), Refusal> {
+) -> Result<(Authority, Http, bool), Refusal> {
     const BAD_URL: Refusal =
         Refusal::Malformed("needs a URL of the form http://HOST:PORT/PATH or https://HOST:PORT/PATH");
-    let url: Uri = url.parse().map_err(|_| BAD_URL)?;
+    // A password may have characters that the parser refuses.
+    let (scheme, rest) = url.split_once("://").ok_or(BAD_URL)?;
+    let at = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rfind('@'));
+    let (credentials, rest) = at.map_or(("", rest), |at| (&rest[..at], &rest[at + 1..]));
+    let url: Uri = format!("{scheme}://{rest}").parse().map_err(|_| BAD_URL)?;
     let (Some(scheme @ ("http" | "https")), Some(authority)) = (url.scheme_str(), url.authority()) else {
         return Err(BAD_URL);
     };
@@ -214,23 +265,19 @@ fn request(
         return Err(Refusal::Malformed("needs the method GET, HEAD, OPTIONS, POST, PUT, PATCH or DELETE"));
     }
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let builder = Request::builder().method(method.as_str()).uri(format!("{}{query}", url.path()));
-    let mut request = builder.body(()).map_err(|_| BAD_URL)?;
+    let mut all = HeaderMap::new();
     for (name, value) in headers {
         let parsed =
             HeaderName::try_from(name).ok().filter(|name| !RESERVED_HEADERS.contains(&name.as_str()));
         let parsed = parsed.zip(HeaderValue::try_from(value).ok());
         let (name, value) = parsed.ok_or_else(|| Refusal::Header(name.chars().take(64).collect()))?;
-        request.headers_mut().append(name, value);
+        all.append(name, value);
     }
-    let defaults = [
-        (header::HOST, HeaderValue::try_from(authority.as_str()).map_err(|_| BAD_URL)?),
-        (header::USER_AGENT, HeaderValue::from_static("flux health check")),
-        (header::ACCEPT, HeaderValue::from_static("*/*")),
-        (header::CONNECTION, HeaderValue::from_static("close")),
-    ];
-    for (name, value) in defaults {
-        request.headers_mut().entry(name).or_insert(value);
+    all.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+    if !credentials.is_empty() {
+        all.entry(header::AUTHORIZATION).or_insert(basic_authorization(credentials));
     }
-    Ok((authority.clone(), request, scheme == "https"))
+    let get = Http::get(&format!("{}{query}", url.path()), (200..=299).into());
+    let method = method.parse().expect("the method is one of the list");
+    Ok((authority.clone(), Http { method, headers: all, ..get }, scheme == "https"))
 }

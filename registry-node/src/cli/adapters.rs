@@ -36,7 +36,7 @@ pub struct AdapterArgs {
     /// Name of the datacenter in Consul's API and in DNS names. Use the same name on all nodes
     #[arg(long, env = "REGISTRY_DATACENTER", value_name = "NAME", default_value = "dc1", value_parser = Value(label))]
     pub datacenter: String,
-    /// Accept Consul's HTTP and TCP checks, and run them while this node leads. Set it on all nodes
+    /// Accept Consul's HTTP, TCP and gRPC checks, and run them while this node leads. Set it on all nodes
     #[arg(long, env = "REGISTRY_RUN_CHECKS", value_parser = clap::builder::BoolishValueParser::new())]
     pub run_checks: bool,
 }

@@ -29,6 +29,9 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        probe_timeout: String::new(),
+        probe_statuses: String::new(),
+        is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
     };
@@ -139,12 +142,21 @@ async fn probe_times_out() {
     }
 }
 
-#[test]
-fn truncated_or_compressed_grpc_response_is_rejected() {
-    let whole = [0, 0, 0, 0, 2, 8, 1];
-    assert_eq!(unframed(&whole), Some(HealthCheckResponse { status: SERVING }));
-    assert_eq!(unframed(&[0, 0, 0, 0, 0]), Some(HealthCheckResponse { status: 0 }));
-    for bad in [&whole[..6], &whole[..4], &[], &[1, 0, 0, 0, 2, 8, 1], &[0, 0, 0, 0, 2, 8, 1, 0]] {
-        assert_eq!(unframed(bad), None, "{bad:?}");
+#[tokio::test]
+async fn statuses_and_timeout_of_the_record_replace_the_configured_ones() {
+    let (port, _server) =
+        answering(b"HTTP/1.1 301 Moved\r\nlocation: /h/\r\ncontent-length: 0\r\n\r\n").await;
+    for (statuses, is_consul_check, healthy) in
+        [("", false, false), ("300-399", false, true), ("", true, true), ("200", true, false)]
+    {
+        let mut order = ProbeOrder { is_consul_check, ..order(port, "/h", None) };
+        order.definition.statuses = statuses.into();
+        let result = prober(Probe::Http).probe(&order).await;
+        assert_eq!(result == ProbeResult::Healthy, healthy, "{statuses:?}, {is_consul_check}: {result:?}");
     }
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut order = order(silent.local_addr().unwrap().port(), "/h", None);
+    order.definition.timeout = "40ms".into();
+    let result = prober(Probe::Http).probe(&order).await;
+    assert_eq!(result, ProbeResult::Unhealthy("no response within 40ms".into()));
 }

@@ -6,7 +6,7 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, 
 use super::*;
 use crate::control::outlier;
 use crate::control::pools::FORMER_POOL_LIFETIME;
-use crate::control::record::InstanceStatus;
+use crate::control::record::{InstanceStatus, Probe};
 use crate::pool::{Entry, Pool, Protocol, RAMP_FULL};
 use crate::report::Failure;
 use crate::route::{Routes, Selector};
@@ -14,6 +14,7 @@ use crate::table::Services;
 
 mod barriers;
 mod same_address;
+mod silent_hosts;
 mod traffic;
 
 /// Drives a [`State`] with a script. Each line is `AT_MS COMMAND ...`, and the output shows the pool after each line.
@@ -59,6 +60,9 @@ fn record(id: &str, url: Option<&str>) -> Record {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        probe_timeout: String::new(),
+        probe_statuses: String::new(),
+        is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
     }
@@ -739,7 +743,7 @@ fn routes_set_the_upstream_protocol() {
         assert!(state.endpoints.by_id().values().all(|m| m.expires_at.is_some()));
     }
     let orders = state.due(now, usize::MAX);
-    let probes: BTreeMap<&str, _> = orders.iter().map(|o| (&*o.endpoint.id, o.method)).collect();
+    let probes: BTreeMap<&str, _> = orders.iter().map(|o| (&*o.endpoint.id, o.definition.kind)).collect();
     assert_eq!(probes, BTreeMap::from([("other", None), ("own", None), ("web", Some(Probe::Grpc))]));
 }
 
@@ -896,7 +900,7 @@ proptest! {
             prop_assert!(cache_matches_recount(&mut state));
             state.tick(now);
             let all = state.endpoints.by_id().values().flat_map(|member| member.due(slow_start)).flatten();
-            prop_assert_eq!(state.endpoints.next(), all.min());
+            prop_assert_eq!(state.endpoints.next(true), all.min());
             for order in state.due(now, usize::MAX) {
                 tickets.insert(order.endpoint.id.to_string(), order.ticket);
             }

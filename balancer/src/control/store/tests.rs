@@ -23,6 +23,9 @@ fn record() -> Record {
         probe_host: String::new(),
         probe_port: String::new(),
         probe_scheme: String::new(),
+        probe_timeout: String::new(),
+        probe_statuses: String::new(),
+        is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
     }

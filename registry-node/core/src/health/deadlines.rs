@@ -58,7 +58,7 @@ pub fn has_deadlines(spec: &Spec) -> bool {
 
 /// Returns whether the leader runs `check`.
 pub fn is_probe(check: &Check) -> bool {
-    matches!(check.kind, CheckKind::Http { .. } | CheckKind::Tcp { .. })
+    matches!(check.kind, CheckKind::Http { .. } | CheckKind::Tcp { .. } | CheckKind::Grpc { .. })
 }
 
 /// Returns whether [`Deadlines`] keeps an instance with this spec.
@@ -125,6 +125,31 @@ impl Deadlines {
                 Decision::Propose
             }
         }
+    }
+
+    /// Asks for a proposal if a check has this health and another output. It never waits, and leaves half of the pending
+    /// changes to those of health.
+    pub fn explain(
+        &mut self,
+        id: &InstanceId,
+        reg_rev: u64,
+        check: &str,
+        health: Health,
+        output: &str,
+    ) -> Decision {
+        let record =
+            self.instances.get(id).map(|instance| &instance.record).filter(|it| it.reg_rev == reg_rev);
+        let Some(check) =
+            record.and_then(|record| record.spec.checks().iter().find(|known| known.id == check))
+        else {
+            return Decision::Gone;
+        };
+        let is_busy = self.pending.contains(id) || self.pending.len() >= PENDING_MAX / 2;
+        if is_busy || check.health != health || check.output == output {
+            return Decision::Accepted;
+        }
+        self.set_pending(id, true);
+        Decision::Propose
     }
 
     /// Restarts the TTLs and removal delays of an incarnation.

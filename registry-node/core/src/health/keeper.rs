@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::{Command, Effect, EventKind, Health, InstanceId, Outcome, Proposal, Record};
+use registry_catalog::{
+    Catalog, Command, Effect, EventKind, Health, InstanceId, LEVEL_4, Outcome, Proposal, Record,
+};
 use serde_json::json;
 use tokio::{
     sync::oneshot,
@@ -80,10 +82,19 @@ impl Probed {
     }
 }
 
-/// A change of health, or a removal because of the reported check.
+/// A change because of the reported check.
 struct Change {
     report: Report,
-    removes: bool,
+    of: Subject,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Health,
+    /// The output of a check whose health stays the same.
+    Output,
+    /// The instance is removed.
+    Removal,
 }
 
 impl CheckKeeper {
@@ -123,8 +134,20 @@ impl CheckKeeper {
     /// Applies a report, and waits for the commit if it changes the health. Cancel-safe.
     pub(super) async fn report(&self, term: u64, report: &Report) -> Result<bool, Error> {
         let Report { id, reg_rev, check, health, .. } = report;
-        let decided = self
-            .decide(term, Some(report), |deadlines, now| deadlines.report(id, *reg_rev, check, *health, now));
+        let decided = self.decide(term, Some((report, Subject::Health)), |deadlines, now| {
+            deadlines.report(id, *reg_rev, check, *health, now)
+        });
+        timeout(CALL_TIMEOUT, decided).await.unwrap_or_else(|_| Err(timed_out()))
+    }
+
+    /// Stores the output of a report that does not change the health, if the cluster's feature level allows it.
+    pub(super) async fn explain(&self, term: u64, report: &Report) -> Result<bool, Error> {
+        if self.0.watchable.read(Catalog::feature_level) < LEVEL_4 {
+            return Ok(true);
+        }
+        let Report { id, reg_rev, check, health, output, .. } = report;
+        let step = |deadlines: &mut Deadlines, _| deadlines.explain(id, *reg_rev, check, *health, output);
+        let decided = self.decide(term, Some((report, Subject::Output)), step);
         timeout(CALL_TIMEOUT, decided).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
@@ -132,7 +155,7 @@ impl CheckKeeper {
     async fn decide(
         &self,
         term: u64,
-        report: Option<&Report>,
+        report: Option<(&Report, Subject)>,
         step: impl Fn(&mut Deadlines, std::time::Instant) -> Decision,
     ) -> Result<bool, Error> {
         let inner = &*self.0;
@@ -147,9 +170,9 @@ impl CheckKeeper {
                 // The timeout notices a loss of leadership, after which a change may never be settled.
                 Decision::Wait => drop(timeout(TICK, settled.changed()).await),
                 Decision::Propose => {
-                    let report = report.expect("only a report changes the health").clone();
+                    let (report, of) = report.expect("only a report changes the health");
                     let (reply, outcome) = oneshot::channel();
-                    self.spawn(term, Change { report, removes: false }, Some(reply));
+                    self.spawn(term, Change { report: report.clone(), of }, Some(reply));
                     let stopped = |_| Err(Error::Unknown { why: "the node stopped".into() });
                     // After a refusal, the next round finds the cause: a new term or a new incarnation.
                     if let Outcome::StatusSet(_) = outcome.await.unwrap_or_else(stopped)?.outcome {
@@ -323,7 +346,7 @@ impl Inner {
             Health::Critical => "critical",
         };
         let (operation, service) = match outcome {
-            Outcome::StatusSet(record) => {
+            Outcome::StatusSet(record) if change.of == Subject::Health => {
                 info!(instance = %id, check, health, revision, why = cause.why, "the health of a check changed");
                 ("set_health", Some(record.service().as_str()))
             }
@@ -357,14 +380,14 @@ impl Change {
             "no report within the TTL"
         };
         let report = Report::new(record, &check.id, Health::Critical, "TTL expired", registry_cause(why));
-        Change { report, removes }
+        Change { report, of: if removes { Subject::Removal } else { Subject::Health } }
     }
 
     fn proposal(&self, term: u64) -> Proposal {
         let Report { id, reg_rev, check, health, output, cause } = self.report.clone();
-        let command = match self.removes {
-            true => Command::Expire { term, victims: vec![(id, reg_rev)] },
-            false => {
+        let command = match self.of {
+            Subject::Removal => Command::Expire { term, victims: vec![(id, reg_rev)] },
+            Subject::Health | Subject::Output => {
                 Command::SetHealth { term, id, reg_rev, check: check.into(), health, output: output.into() }
             }
         };

@@ -65,12 +65,16 @@ impl Probes {
         probes
     }
 
-    /// Records a result, and commits it if the health has changed. A result from an earlier term or incarnation has no
+    /// Records a result, and commits it if the health or the reason of a failure has changed. A result from an earlier term or incarnation has no
     /// effect. A failure is not returned, because the next result repeats the attempt. Cancel-safe.
     pub async fn report(&self, probe: &Probe, health: Health, output: &str) {
         let cause = registry_cause("the result of a check has changed");
         let report = Report::new(&probe.record, &probe.check.id, health, output, cause);
-        if let Err(error) = self.keeper.report(probe.key.term, &report).await {
+        let mut result = self.keeper.report(probe.key.term, &report).await;
+        if health != Health::Passing && matches!(result, Ok(true)) {
+            result = self.keeper.explain(probe.key.term, &report).await;
+        }
+        if let Err(error) = result {
             debug!(instance = %report.id, check = report.check, %error, "failed to record the result of a check");
         }
     }

@@ -163,7 +163,8 @@ pub fn add_checks(spec: &Spec, added: &[Check], limits: &SpecLimits) -> Result<S
 /// now belongs to another service, and HTTP and TCP checks also if the instance has moved to another host.
 pub fn keep_checks(spec: &Spec, stored: &Spec, limits: &SpecLimits) -> Result<Spec, Error> {
     let applies = |check: &&Check| {
-        let is_probe = matches!(check.kind, CheckKind::Http { .. } | CheckKind::Tcp { .. });
+        let is_probe =
+            matches!(check.kind, CheckKind::Http { .. } | CheckKind::Tcp { .. } | CheckKind::Grpc { .. });
         stored.service == spec.service && (stored.host == spec.host || !is_probe)
     };
     let kept: Vec<Check> = stored.checks().iter().filter(applies).cloned().collect();

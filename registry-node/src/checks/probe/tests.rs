@@ -1,11 +1,12 @@
 //! Tests of single probes against listeners on loopback.
 
+use flux_probe::HEAD_BYTES_MAX;
 use flux_tls::{
     Server, ServerSettings,
     issue::{Authority, CA_LIFETIME, Overwrite, Request as Order},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpListener,
 };
 
@@ -32,20 +33,25 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &str
 
 async fn probe(single_host: bool, host: &str, check: &CheckKind) -> String {
     let prober = Prober::new(Policy { single_host, listeners: Vec::new() });
-    let (health, output) = Box::pin(prober.probe(&spec(host, "127.0.0.1"), check)).await.expect("a result");
+    let (health, output) = Box::pin(prober.probe(&spec(host, "127.0.0.1"), check, &mut Pace::default()))
+        .await
+        .expect("a result");
     format!("{health:?}: {output}")
 }
 
 #[tokio::test]
 async fn only_the_head_of_a_response_decides() {
     let (listener, port) = listen().await;
-    let check = http(&format!("post http://127.0.0.1:{port}?deep=1"), &[("X-Key", "k")]);
+    let mut check = http(&format!("post http://127.0.0.1:{port}?deep=1"), &[("X-Key", "k")]);
+    if let CheckKind::Http { disable_redirects, .. } = &mut check {
+        *disable_redirects = true;
+    }
     let oversized = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "x".repeat(4 * HEAD_BYTES_MAX));
     for (response, expected) in [
         ("HTTP/1.1 200 secret\r\ncontent-length: 999999999\r\n\r\nsecret", "Passing: HTTP 200 OK"),
         ("HTTP/1.1 429 x\r\n\r\n", "Warning: HTTP 429 Too Many Requests"),
         ("HTTP/1.0 503 x\r\n\r\n", "Critical: HTTP 503 Service Unavailable"),
-        ("HTTP/1.1 302 x\r\nlocation: /up\r\n\r\n", "Critical: HTTP 302 Found; redirects are not followed"),
+        ("HTTP/1.1 302 x\r\nlocation: /up\r\n\r\n", "Critical: HTTP 302 Found; the redirect is not followed"),
         ("secret\r\n\r\n", "Critical: no valid HTTP response"),
         (&oversized, "Critical: no valid HTTP response"),
     ] {

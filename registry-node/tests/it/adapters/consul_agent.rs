@@ -100,7 +100,7 @@ async fn services_and_checks_are_managed_as_through_an_agent() {
         .await;
     a.expect(REGISTER, json!({ "Name": "taken" }), 409, "another API").await;
     a.expect(REGISTER, json!([]), 400, "must be a JSON object").await;
-    a.expect(REGISTER, json!({ "Name": "x", "Check": { "GRPC": ":1" } }), 400, "not supported").await;
+    a.expect(REGISTER, json!({ "Name": "x", "Check": { "UDP": ":1" } }), 400, "not supported").await;
     let elsewhere = json!({ "Name": "x", "Check": { "TCP": "127.0.0.3:1", "Interval": "1h" } });
     a.expect(REGISTER, elsewhere, 400, "127.0.0.3").await;
     assert_eq!(a.status("GET agent/service/x").await, 404);

@@ -1,4 +1,4 @@
-//! The HTTP and TCP checks that the leader runs. The unit tests in `src/checks` cover the rules for their targets.
+//! The HTTP, TCP and gRPC checks that the leader runs. The unit tests in `src/checks` cover the rules for their targets.
 
 mod thresholds;
 
@@ -7,7 +7,12 @@ use std::sync::{
     atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed},
 };
 
-use axum::{Router, http::StatusCode};
+use axum::{
+    Router,
+    http::{HeaderMap, StatusCode},
+    response::Redirect,
+    routing::get,
+};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -84,4 +89,54 @@ async fn leader_runs_checks_and_commits_only_changes() {
     until_status(&node.consul, "db", "critical").await;
     instance.status.store(429, Relaxed);
     until_status(&node.consul, "web", "warning").await;
+}
+
+/// Waits until the output of the check of the service `name` contains `text`, and returns its status.
+async fn until_output(consul: &str, name: &str, text: &str) -> Value {
+    let mut check = Value::Null;
+    until(&format!("{name} has the output {text:?}"), async || {
+        check = call(consul, &format!("GET /v1/health/checks/{name}"), &[], "").await.json()[0].clone();
+        check["Output"].as_str().is_some_and(|output| output.contains(text))
+    })
+    .await;
+    check["Status"].take()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grpc_redirects_and_credentials_work_and_a_failure_has_its_current_reason() {
+    let adapters = Adapters::start(1, &[]).await;
+    let (consul, address) = (&adapters.nodes[0].consul, host().to_string());
+    let listener = TcpListener::bind((host(), 0)).await.expect("a free port");
+    let at = listener.local_addr().expect("bound");
+    let (reporter, health) = tonic_health::server::health_reporter();
+    let private = async |headers: HeaderMap| match headers.get("authorization") {
+        Some(value) if value == "Basic dTpw" => StatusCode::NO_CONTENT,
+        _ => StatusCode::UNAUTHORIZED,
+    };
+    let router = Router::new()
+        .route("/health", get(async || Redirect::permanent("/health/")))
+        .route("/health/", get(private))
+        .route_service("/grpc.health.v1.Health/Check", health);
+    tokio::spawn(axum::serve(listener, router).into_future());
+
+    let url = format!("http://u:p@{at}/health");
+    let cases = [
+        ("followed", json!({ "HTTP": url }), "HTTP 204", "passing"),
+        ("not-followed", json!({ "HTTP": url, "DisableRedirects": true }), "HTTP 308", "critical"),
+        ("anonymous", json!({ "HTTP": format!("http://{at}/health") }), "HTTP 401", "critical"),
+        ("server", json!({ "GRPC": at.to_string() }), "SERVING", "passing"),
+        ("cart", json!({ "GRPC": format!("{at}/shop.Cart") }), "unknown service", "critical"),
+    ];
+    for (name, mut check, ..) in cases.clone() {
+        check["Interval"] = "1s".into();
+        let reply = register(consul, name, &address, check).await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+    }
+    for (name, _, output, status) in cases {
+        assert_eq!(until_output(consul, name, output).await, status, "{name}");
+    }
+    reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::NotServing).await;
+    assert_eq!(until_output(consul, "cart", "not serving").await, "critical");
+    let listed = adapters.native("GET /v1/instances", "").await.json().to_string();
+    assert!(listed.contains("is critical: not serving") && !listed.contains("u:p"), "{listed}");
 }

@@ -21,7 +21,6 @@ const UNSUPPORTED_TYPES: &[&str] = &[
     "ScriptArgs",
     "Script",
     "DockerContainerID",
-    "GRPC",
     "H2PING",
     "UDP",
     "OSService",
@@ -60,17 +59,39 @@ pub fn status(fields: &Fields, text: &str) -> Result<Health, Error> {
 
 /// Reads the type of a check of the agent at `agent`, and the settings of that type.
 pub fn kind(fields: &Fields, agent: IpAddr, limits: &SpecLimits) -> Result<CheckKind, Error> {
-    fields
-        .refuse(UNSUPPORTED_TYPES, "selects a type of check that is not supported; use TTL, HTTP or TCP")?;
+    fields.refuse(
+        UNSUPPORTED_TYPES,
+        "selects a type of check that is not supported; use TTL, HTTP, TCP or GRPC",
+    )?;
     fields.refuse(&["Body", "TCPUseTLS"], "is not supported; remove it, or use a TTL check")?;
     let timing = || {
-        let missing =
-            || fields.invalid("Interval", "is missing; an HTTP or TCP check needs one, such as \"10s\"");
+        let missing = || {
+            fields.invalid("Interval", "is missing; an HTTP, TCP or gRPC check needs one, such as \"10s\"")
+        };
         let interval = fields.duration("Interval")?.ok_or_else(missing)?.max(INTERVAL_MIN);
         Ok::<_, Error>((millis(interval), millis(fields.duration("Timeout")?.unwrap_or(TIMEOUT_DEFAULT))))
     };
+    let grpc = fields.text("GRPC")?;
     match (fields.duration("TTL")?, fields.text("HTTP")?, fields.text("TCP")?) {
-        (None, "", "") => Err(fields.invalid("TTL", "is missing; a check needs one of TTL, HTTP and TCP")),
+        (None, "", "") if !grpc.is_empty() => {
+            let (interval_ms, timeout_ms) = timing()?;
+            let (target, service) = grpc.split_once('/').unwrap_or((grpc, ""));
+            Ok(CheckKind::Grpc {
+                address: tcp_target(target, agent).map_err(|why| fields.invalid("GRPC", why))?.into(),
+                service: service.into(),
+                tls: fields.flag("GRPCUseTLS")?,
+                tls_skip_verify: fields.flag("TLSSkipVerify")?,
+                tls_server_name: fields.text("TLSServerName")?.into(),
+                interval_ms,
+                timeout_ms,
+            })
+        }
+        _ if !grpc.is_empty() => {
+            Err(fields.invalid("GRPC", "cannot be used with TTL, HTTP or TCP; define two checks in Checks"))
+        }
+        (None, "", "") => {
+            Err(fields.invalid("TTL", "is missing; a check needs one of TTL, HTTP, TCP and GRPC"))
+        }
         (Some(ttl), "", "") => match fields.duration("Interval")? {
             Some(_) => Err(fields.invalid("Interval", "cannot be used with TTL; remove one of them")),
             None => Ok(CheckKind::Ttl { ttl_ms: millis(ttl.max(limits.ttl_min)) }),
@@ -86,7 +107,7 @@ pub fn kind(fields: &Fields, agent: IpAddr, limits: &SpecLimits) -> Result<Check
                 headers: headers.collect(),
                 tls_skip_verify: fields.flag("TLSSkipVerify")?,
                 tls_server_name: fields.text("TLSServerName")?.into(),
-                disable_redirects: false,
+                disable_redirects: fields.flag("DisableRedirects")?,
                 interval_ms,
                 timeout_ms,
             })

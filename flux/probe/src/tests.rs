@@ -1,0 +1,80 @@
+//! Tests of probes against listeners on loopback. The balancer and the node test them through their own dialers too.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Redirect};
+use http::{Method, StatusCode, header};
+use tokio::net::{TcpListener, TcpStream};
+use tonic_health::pb::HealthCheckResponse;
+
+use super::grpc::{SERVING, unframed};
+use super::*;
+
+struct Loopback;
+
+impl Dial for Loopback {
+    type Tls = TcpStream;
+
+    async fn connect(&self, port: u16) -> Result<TcpStream, Failure> {
+        TcpStream::connect(("127.0.0.1", port)).await.map_err(Failure::Connect)
+    }
+
+    async fn secure(&self, _: TcpStream, _: bool) -> Result<TcpStream, String> {
+        Err("no TLS".to_owned())
+    }
+}
+
+#[tokio::test]
+async fn redirects_are_followed_on_request_within_the_same_host_and_port() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let respond = move |request: Request| async move {
+        let is_authorized =
+            request.headers().get(header::AUTHORIZATION).is_some_and(|it| it == "Basic dTpwQA==");
+        match (request.method().as_str(), request.uri().path()) {
+            (_, "/see-other") => Redirect::to(&format!("http://{address}/up")).into_response(),
+            (_, "/temporary") => Redirect::temporary("up").into_response(),
+            (_, "/loop") => Redirect::to("/loop").into_response(),
+            (_, "/away") => Redirect::to(&format!("http://127.0.0.2:{}/up", address.port())).into_response(),
+            ("GET", "/up") if is_authorized => StatusCode::NO_CONTENT.into_response(),
+            _ => StatusCode::METHOD_NOT_ALLOWED.into_response(),
+        }
+    };
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(respond)).await });
+    for (path, follows_redirects, expected) in [
+        ("/see-other", true, "Status(204)"),
+        ("/see-other", false, "HTTP 303 See Other"),
+        ("/temporary", true, "HTTP 405 Method Not Allowed"),
+        ("/loop", true, "stopped after 10 redirects"),
+        ("/away", true, "HTTP 303 See Other; a redirect to another scheme, host or port is not followed"),
+    ] {
+        let mut http =
+            Http { method: Method::POST, follows_redirects, ..Http::get(path, (200..=299).into()) };
+        http.headers.insert(header::AUTHORIZATION, basic_authorization("u:p%40"));
+        let probe = Probe {
+            port: Port { number: address.port(), is_tls: false, is_http2: false },
+            main_port: None,
+            authority: address.to_string(),
+            action: Action::Http(http),
+            timeout: Duration::from_secs(20),
+            agent: "test",
+        };
+        let result = probe.run(&Loopback).await;
+        assert_eq!(
+            result.map_or_else(|failure| failure.to_string(), |passed| format!("{passed:?}")),
+            expected
+        );
+    }
+}
+
+#[test]
+fn truncated_or_compressed_grpc_response_is_rejected() {
+    let whole = [0, 0, 0, 0, 2, 8, 1];
+    assert_eq!(unframed(&whole), Some(HealthCheckResponse { status: SERVING }));
+    assert_eq!(unframed(&[0, 0, 0, 0, 0]), Some(HealthCheckResponse { status: 0 }));
+    for bad in [&whole[..6], &whole[..4], &[], &[1, 0, 0, 0, 2, 8, 1], &[0, 0, 0, 0, 2, 8, 1, 0]] {
+        assert_eq!(unframed(bad), None, "{bad:?}");
+    }
+}
