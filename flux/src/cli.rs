@@ -10,6 +10,7 @@ mod console;
 mod credential_flags;
 mod doctor;
 mod error;
+mod health_flags;
 mod instance_flags;
 mod leases;
 mod mix_up;
@@ -103,6 +104,8 @@ enum Command {
     /// Run a program as an instance, and start, replace and stop it without dropping a request.
     #[command(after_help = run::HELP)]
     Run(Box<run::Run>),
+    /// Replace the program of a `registryctl run` on this machine, and wait for the result. Exits with 1 if it fails.
+    Reload(run::Reload),
     /// Wait until an instance is in rotation at every balancer. Exits with 4 at the deadline.
     Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
@@ -230,8 +233,10 @@ impl Args {
     /// Returns the credentials, and sets the default endpoint, which depends on them.
     fn resolve(&mut self) -> Result<Sources, CliError> {
         // These commands must work while a variable names a file that does not exist yet.
-        let is_offline =
-            matches!(self.command, Command::Tls(_) | Command::Snapshot(snapshot::Command::Inspect { .. }));
+        let is_offline = matches!(
+            self.command,
+            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. })
+        );
         let credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
         if is_offline || self.endpoints.is_empty() {
             let endpoint = if credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
@@ -298,6 +303,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Deregister(what) => write::deregister(session, what).await,
         Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
         Command::Run(flags) => Box::pin(run::run(session, flags)).await,
+        Command::Reload(what) => run::reload(session, what).await,
         Command::Wait(what) => barriers::wait(session, what).await,
         Command::Drain(what) => barriers::drain(session, what).await,
         Command::Service(command) => service::run(session, command).await,

@@ -24,6 +24,8 @@ pub(super) enum CliError {
     Interrupted,
     /// The standard output of `watch` was closed, as by `| head`. This counts as success.
     OutputClosed,
+    /// `run` cannot execute its program.
+    NotStarted { what: String, is_missing: bool },
     /// `run` ends with this code, and has already logged why.
     Exit(u8),
     /// Any other failure, such as a local I/O error.
@@ -69,6 +71,10 @@ impl CliError {
                 (130, "interrupted".to_owned(), hint.to_owned())
             }
             CliError::OutputClosed => (0, String::new(), String::new()),
+            // The codes of a shell.
+            CliError::NotStarted { what, is_missing } => {
+                (if is_missing { 127 } else { 126 }, what, String::new())
+            }
             CliError::Exit(code) => (code, String::new(), String::new()),
             CliError::Other(what) => (1, what, String::new()),
         }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use http::Uri;
 
+use super::health_flags::HealthFlags;
 use super::values::duration;
 use super::{CliError, Session};
 use crate::{Client, Instance, Status, WEIGHT_DEFAULT};
 
 /// The `--why` option.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct Reason {
     /// Reason for the change, recorded in the history. At most 256 bytes.
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -25,10 +26,10 @@ impl Reason {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct InstanceFlags {
     /// Service name.
-    service: String,
+    pub(super) service: String,
     /// Instance id, unique across all services. An existing record with this id is replaced [default:
     /// SERVICE-HOST-PORT].
     #[arg(long)]
@@ -42,6 +43,8 @@ pub(super) struct InstanceFlags {
     /// Health check path [default: the balancer's setting; for `run`, /health].
     #[arg(long, default_value = "", hide_default_value = true)]
     health_path: String,
+    #[command(flatten)]
+    health: HealthFlags,
     /// Lease TTL, from 3s to 1h [default: 10s with heartbeats, otherwise 30s].
     #[arg(long, value_parser = duration)]
     ttl: Option<Duration>,
@@ -128,6 +131,7 @@ impl InstanceFlags {
         instance.version.clone_from(&self.version);
         instance.tags.clone_from(&self.tags);
         instance.metadata = self.metadata.iter().cloned().collect();
+        self.health.add_to(&mut instance.metadata)?;
         instance.status = self.status.into();
         Ok(instance)
     }

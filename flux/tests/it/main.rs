@@ -8,6 +8,7 @@ mod misreads;
 mod outcomes;
 mod pipeline;
 mod registration;
+mod supervisor;
 mod transport;
 mod watch;
 

@@ -1,42 +1,74 @@
-//! A child process in a process group of its own, which does not outlive `registryctl`.
+//! The processes of one copy of the program. None of them outlives `registryctl`.
 
+use std::cell::Cell;
 use std::ffi::OsString;
+use std::io;
+use std::ops::Range;
+use std::os::fd::RawFd;
 use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
+use std::rc::Rc;
 use std::time::Duration;
-use std::{fs, io};
 
-use nix::sys::prctl;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::{self, Pid};
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
 use tokio::process::{self, Command};
-use tokio::time::{sleep, timeout};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::family::{Family, MARK, Member};
+use super::processes::{self, Process};
+use super::stop::Stop;
+use super::{sys, terminal};
 use crate::cli::credential_flags::IDENTITY_VARIABLES;
 
-/// `registryctl` notifies systemd, once the balancers have confirmed, and feeds its watchdog.
-const SYSTEMD_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+/// What systemd passes to the main process of a unit, which is `registryctl`.
+const SYSTEMD_VARIABLES: [&str; 7] = [
+    "NOTIFY_SOCKET",
+    "WATCHDOG_USEC",
+    "WATCHDOG_PID",
+    "MAINPID",
+    "LISTEN_FDS",
+    "LISTEN_PID",
+    "LISTEN_FDNAMES",
+];
 
-/// How often the child's process group is checked for remaining processes during a stop.
-const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long to wait for the child after SIGKILL. Only a process that is stuck in the kernel takes this long.
+/// How long to wait for the processes after SIGKILL. Only one that is stuck in the kernel takes this long.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 
-/// Kills the process group `$0` when standard input closes, which happens however `registryctl` ends.
-const WATCHDOG: &str = r#"trap '' HUP INT TERM; read -r line; kill -s KILL -- "-$0""#;
+/// Kills the process group `$0`, and the processes with the variable `$1`, when standard input closes. That happens
+/// however `registryctl` ends.
+const GUARD: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; read -r line; kill -s KILL -- "-$0"
+for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done"#;
 
-/// A running or finished child. Dropping it kills its process group.
-pub(super) struct Child {
-    process: process::Child,
-    group: Pid,
-    /// Covers the child's own children, which the parent-death signal does not reach. `None` if there is no shell.
-    watchdog: Option<process::Child>,
-    /// Set once the group is empty. Its id may then be reused, so it must get no more signals.
-    gone: bool,
+/// What to execute.
+pub(super) struct Program<'a> {
+    pub command: &'a [OsString],
+    /// `None` keeps the directory of this process.
+    pub directory: Option<PathBuf>,
+    /// The program gets these without the credentials and the variables of systemd.
+    pub environment: &'a [(OsString, OsString)],
+    /// Further variables.
+    pub variables: Vec<(&'a str, OsString)>,
 }
 
-/// How a child ended after it was asked to stop.
+/// A running or finished copy. Dropping it kills its processes.
+pub(super) struct Child {
+    /// The lock lets a caller wait for the exit while it looks at the processes.
+    process: Mutex<process::Child>,
+    main: Pid,
+    family: Rc<Family>,
+    /// Covers the processes that the parent-death signal does not reach. `None` if there is no shell.
+    guard: Option<process::Child>,
+    /// Set once no process is left. The group's id may then be reused, so it must get no more signals.
+    is_gone: Cell<bool>,
+}
+
+/// How a copy ended after it was asked to stop.
 pub(super) enum Stopped {
     Exited(ExitStatus),
     /// The grace period ended.
@@ -44,76 +76,131 @@ pub(super) enum Stopped {
 }
 
 impl Child {
-    /// Starts `command` with this process's standard streams. Its environment has `PORT`, and no credentials but those
-    /// in `credentials`.
-    pub(super) fn spawn(
-        command: &[OsString],
-        port: u16,
-        credentials: Vec<(&str, OsString)>,
-    ) -> io::Result<Child> {
-        let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-        let mut command = Command::new(program);
+    /// Starts `program` with this process's standard streams.
+    pub fn spawn(family: &Rc<Family>, program: Program<'_>) -> io::Result<Child> {
+        let (name, arguments) = program.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mark = format!("{:016x}", fastrand::u64(..));
+        let mut command = Command::new(name);
+        command.args(arguments).env_clear().envs(program.environment.iter().cloned());
         for name in SYSTEMD_VARIABLES.into_iter().chain(IDENTITY_VARIABLES) {
             command.env_remove(name);
         }
-        command.args(arguments).env("PORT", port.to_string()).envs(credentials);
-        detach(&mut command);
-        let process = command.spawn()?;
-        let group = Pid::from_raw(process.id().ok_or(io::ErrorKind::NotFound)?.cast_signed());
-        let mut watchdog = Command::new("/bin/sh");
-        watchdog.args(["-c", WATCHDOG, &group.to_string()]).env_clear().process_group(0);
-        let watchdog =
-            watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
-        Ok(Child { process, group, watchdog, gone: false })
-    }
-
-    pub(super) fn pid(&self) -> Pid {
-        self.group
-    }
-
-    /// Waits until the child exits. It is cancel-safe, and can be called again.
-    pub(super) async fn wait(&mut self) -> ExitStatus {
-        // Waiting fails only if the child has been reaped elsewhere, and its status is then unknown.
-        self.process.wait().await.unwrap_or(ExitStatus::from_raw(1 << 8))
-    }
-
-    /// Sends SIGTERM to the process group, and SIGKILL if any process remains after `grace`.
-    pub(super) async fn stop(&mut self, grace: Duration) -> Stopped {
-        self.signal(Signal::SIGTERM);
-        let exit = async {
-            let status = self.wait().await;
-            while has_processes(self.group) {
-                sleep(GROUP_POLL_INTERVAL).await;
-            }
-            status
-        };
-        let stopped = timeout(grace, exit).await.map_or(Stopped::Killed, Stopped::Exited);
-        if let Stopped::Killed = stopped {
-            self.signal(Signal::SIGKILL);
-            let _ = timeout(KILL_WAIT, self.wait()).await;
+        command.envs(program.variables).env(MARK, &mark);
+        if let Some(directory) = &program.directory {
+            command.current_dir(directory).env("PWD", directory);
         }
-        self.gone = true;
-        self.dismiss_watchdog();
+        sys::isolate(&mut command, family.owns_process() && terminal::is_foreground(), activated_sockets());
+        let process = command.spawn()?;
+        let pid = |process: &process::Child| process.id().map(|id| Pid::from_raw(id.cast_signed()));
+        let main = pid(&process).ok_or(io::ErrorKind::NotFound)?;
+        let started = processes::start_time(main).unwrap_or_default();
+        let mut guard = Command::new("/bin/sh");
+        guard.args(["-c", GUARD, &main.to_string(), &format!("{MARK}={mark}")]).env_clear().process_group(0);
+        let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
+        family.add(Member { main, guard: guard.as_ref().and_then(pid), mark, started });
+        Ok(Child {
+            process: Mutex::new(process),
+            main,
+            family: family.clone(),
+            guard,
+            is_gone: Cell::new(false),
+        })
+    }
+
+    pub fn pid(&self) -> Pid {
+        self.main
+    }
+
+    /// Returns the processes that have not exited. Returns none if `/proc` cannot be used.
+    pub fn processes(&self) -> Vec<Process> {
+        self.family.processes(self.main)
+    }
+
+    /// Waits until the first process exits. It is cancel-safe, and can be called again.
+    pub async fn wait(&self) -> ExitStatus {
+        // Waiting fails only if the child has been reaped elsewhere, and its status is then unknown.
+        self.process.lock().await.wait().await.unwrap_or(ExitStatus::from_raw(1 << 8))
+    }
+
+    /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`.
+    pub async fn stop(&self, signal: Signal, grace: Duration, is_listening: impl Fn() -> bool) -> Stopped {
+        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, is_listening)).await {
+            Ok(status) => Stopped::Exited(status),
+            Err(_) => {
+                let killed = async {
+                    while self.kill() {
+                        sleep(POLL_INTERVAL).await;
+                    }
+                    self.wait().await
+                };
+                let _ = timeout(KILL_WAIT, killed).await;
+                Stopped::Killed
+            }
+        };
+        self.is_gone.set(true);
         stopped
     }
 
-    fn signal(&self, signal: Signal) {
-        if !self.gone {
-            let _ = killpg(self.group, signal); // fails if the group is empty
+    /// Returns once all processes have exited. A launcher has `patience` to pass the signal on.
+    async fn ask_to_stop(
+        &self,
+        signal: Signal,
+        patience: Duration,
+        is_listening: impl Fn() -> bool,
+    ) -> ExitStatus {
+        let handles = |process: &Process| process.handles(signal);
+        // A stopped process handles no signal until it continues.
+        let both = [signal, Signal::SIGCONT];
+        let send =
+            |pids: Vec<Pid>| pids.into_iter().for_each(|pid| both.iter().for_each(|it| _ = kill(pid, *it)));
+        let (mut stop, first) = Stop::begin(&self.processes(), handles);
+        let is_blind = !processes::is_available();
+        if is_blind {
+            both.iter().for_each(|signal| _ = killpg(self.main, *signal));
+        } else if !first.is_empty() {
+            send(first);
+            let _ = killpg(self.main, Signal::SIGCONT);
+        }
+        let (started, mut status, mut is_patient) = (Instant::now(), None, true);
+        loop {
+            let pause = (started.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 10);
+            match status {
+                None => status = timeout(pause, self.wait()).await.ok(),
+                Some(_) => sleep(pause).await,
+            }
+            let left = self.processes();
+            let is_empty = if is_blind { killpg(self.main, None).is_err() } else { left.is_empty() };
+            if let Some(status) = status.filter(|_| is_empty) {
+                return status;
+            }
+            send(stop.orphans(&left, handles));
+            if is_patient && started.elapsed() >= patience {
+                is_patient = false;
+                send(stop.overdue(&left, handles, is_listening()));
+            }
         }
     }
 
-    fn dismiss_watchdog(&mut self) {
-        if let Some(mut watchdog) = self.watchdog.take() {
-            let _ = watchdog.start_kill();
-        }
+    /// Sends SIGKILL to all processes, and returns whether it saw any.
+    fn kill(&self) -> bool {
+        let left = self.processes();
+        let _ = killpg(self.main, Signal::SIGKILL); // fails if the group is empty
+        left.iter().for_each(|process| _ = kill(process.pid, Signal::SIGKILL));
+        !left.is_empty()
     }
 }
 
 impl Drop for Child {
     fn drop(&mut self) {
-        self.signal(Signal::SIGKILL);
-        self.dismiss_watchdog();
+        if !self.is_gone.get() {
+            self.kill();
+        }
+        if let Some(guard) = &mut self.guard
+            && let Ok(None) = guard.try_wait()
+        {
+            let _ = guard.start_kill();
+        }
+        self.family.remove(self.main);
     }
 }
 
@@ -122,29 +209,9 @@ pub(super) fn exit_code(status: ExitStatus) -> u8 {
     status.code().or(status.signal().map(|signal| 128 + signal)).map_or(1, |code| code as u8)
 }
 
-/// Gives the child its own session, so that Ctrl-C reaches only `registryctl` and the child can still read the
-/// terminal. Also makes the kernel kill it when `registryctl` dies.
-#[allow(unsafe_code)]
-fn detach(command: &mut Command) {
-    let parent = unistd::getpid();
-    let prepare = move || {
-        unistd::setsid()?;
-        prctl::set_pdeathsig(Signal::SIGKILL)?;
-        if unistd::getppid() == parent { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
-    };
-    // SAFETY: between fork and exec, the closure makes only async-signal-safe system calls and does not allocate.
-    unsafe { command.pre_exec(prepare) };
-}
-
-/// Returns whether the group has a process that has not exited. Zombies do not count, because a container may have no
-/// init process to reap them.
-fn has_processes(group: Pid) -> bool {
-    let in_group = |stat: String| {
-        // The fields after the command name are the state, the parent and the process group.
-        let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or_default().split(' ').take(3).collect();
-        matches!(fields[..], [state, _, id] if state != "Z" && id.parse() == Ok(group.as_raw()))
-    };
-    let processes = || fs::read_dir("/proc").into_iter().flatten().flatten();
-    killpg(group, None).is_ok()
-        && processes().any(|entry| fs::read_to_string(entry.path().join("stat")).is_ok_and(in_group))
+/// Returns the descriptors that systemd has passed to this process; see sd_listen_fds(3).
+fn activated_sockets() -> Range<RawFd> {
+    let number = |name| std::env::var(name).ok()?.parse::<u32>().ok();
+    let count = number("LISTEN_FDS").filter(|_| number("LISTEN_PID") == Some(std::process::id()));
+    3..3 + RawFd::from(count.and_then(|count| u16::try_from(count).ok()).unwrap_or(0))
 }

@@ -1,0 +1,115 @@
+//! What each copy of the program is started from. Names are looked up anew for each copy.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::flags::{Port, Run};
+use super::{address, health};
+use crate::cli::{CliError, Session};
+use crate::{Instance, TTL_DEFAULT};
+
+/// The largest file that `--version-file` reads.
+const VERSION_FILE_BYTES_MAX: u64 = 4096;
+
+/// A command line of `run`, with the directory and the environment in which it was given.
+pub(super) struct Launch {
+    pub flags: Run,
+    /// `None` if the directory has no name that this process can use.
+    pub started_in: Option<PathBuf>,
+    pub environment: Vec<(OsString, OsString)>,
+}
+
+impl Launch {
+    /// Combines `flags` with the directory and the environment of this process.
+    pub fn first(flags: Run) -> Launch {
+        Launch { flags, started_in: working_directory(), environment: std::env::vars_os().collect() }
+    }
+
+    /// Returns the name of the program's working directory, or `None` to keep that of this process.
+    pub fn directory(&self) -> Option<PathBuf> {
+        match (&self.started_in, &self.flags.directory) {
+            (Some(base), Some(directory)) => Some(base.join(directory)),
+            (base, directory) => base.as_ref().or(directory.as_ref()).cloned(),
+        }
+    }
+
+    /// Describes the next copy. With `--port auto`, each call picks another port.
+    pub async fn next_instance(&self, session: &Session<'_>) -> Result<Instance, CliError> {
+        let flags = &self.flags.instance;
+        if let Some(directory) = self.directory().filter(|directory| !directory.is_dir()) {
+            return Err(CliError::NotFound {
+                what: format!("the working directory {} does not exist", directory.display()),
+                hint: "create it, or name another one with --directory".to_owned(),
+            });
+        }
+        let port = self.next_port()?;
+        let is_named = flags.host.is_some() || flags.url.is_some();
+        let host = if is_named { None } else { address::local_host(session.endpoints).await };
+        let mut instance = flags.build(host.as_deref(), port, TTL_DEFAULT)?;
+        if let Some(file) = &self.flags.version_file {
+            instance.version = read_version(&self.directory().unwrap_or_default().join(file))?;
+        }
+        if instance.health_path.is_empty() && health::is_http(&instance) {
+            // The balancers must check the same path, whatever their own default.
+            instance = instance.health_path("/health");
+        }
+        if address::is_taken(&instance.host, instance.port).await {
+            return Err(CliError::Refused {
+                what: format!("another process is listening on {}, port {}", instance.host, instance.port),
+                hint: "stop that process, or use another --port".to_owned(),
+            });
+        }
+        Ok(instance)
+    }
+
+    /// Returns `None` for the port of `--url`.
+    fn next_port(&self) -> Result<Option<u16>, CliError> {
+        let usage = |what: &str, hint: &str| CliError::Usage { what: what.to_owned(), hint: hint.to_owned() };
+        let flags = &self.flags.instance;
+        match self.flags.port {
+            Some(Port::Auto) if flags.id.is_some() || flags.url.is_some() => {
+                let hint = "each copy has its own id and URL; remove these flags, or give a fixed --port";
+                Err(usage("--port auto cannot be used with --id or --url", hint))
+            }
+            Some(Port::Auto) => address::free_port()
+                .map(Some)
+                .map_err(|error| CliError::Other(format!("cannot find a free port: {error}"))),
+            Some(Port::Fixed(port)) => Ok(Some(port)),
+            None if flags.url.is_some() => Ok(None),
+            None => Err(usage("the instance has no port", "give --port auto, --port NUMBER or --url")),
+        }
+    }
+}
+
+/// Returns the name of the working directory. `$PWD` is preferred, because it keeps the links that led there.
+pub(super) fn working_directory() -> Option<PathBuf> {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    let here = identity(Path::new("."))?;
+    let names = [std::env::var_os("PWD").map(PathBuf::from), std::env::current_dir().ok()];
+    names.into_iter().flatten().find(|name| name.is_absolute() && identity(name) == Some(here))
+}
+
+fn read_version(path: &Path) -> Result<String, CliError> {
+    let what = |flaw: &dyn std::fmt::Display| format!("cannot use --version-file {}: {flaw}", path.display());
+    let hint = "name a text file with one line, such as 1.4.2".to_owned();
+    let mut text = String::new();
+    // Opening a pipe would block the supervisor.
+    let read = fs::metadata(path).and_then(|found| match found.is_file() {
+        true => File::open(path)?.take(VERSION_FILE_BYTES_MAX).read_to_string(&mut text),
+        false => Err(io::Error::other("it is not a regular file")),
+    });
+    match (read, text.trim_start_matches('\u{feff}').trim()) {
+        (Err(error), _) if error.kind() == io::ErrorKind::NotFound => {
+            Err(CliError::NotFound { what: what(&error), hint })
+        }
+        (Err(error), _) => Err(CliError::Usage { what: what(&error), hint }),
+        (_, "") => Err(CliError::Usage { what: what(&"it is empty"), hint }),
+        (_, version) if version.contains(char::is_control) => {
+            Err(CliError::Usage { what: what(&"it has several lines or a control character"), hint })
+        }
+        (_, version) => Ok(version.to_owned()),
+    }
+}

@@ -1,0 +1,135 @@
+//! Reads the machine's processes from `/proc`; see proc(5).
+
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+
+use nix::sys::signal::Signal;
+use nix::unistd::{Pid, getpid};
+
+/// A process that has not exited.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Process {
+    pub pid: Pid,
+    pub parent: Pid,
+    pub group: Pid,
+    pub session: Pid,
+    /// The first 15 bytes of the program's name.
+    pub name: String,
+    /// The start, in clock ticks since the boot.
+    pub started: u64,
+    /// The signals that it has a handler for, and those that it blocks, as it must to wait for them. Bit 0 is signal 1.
+    pub handled: u64,
+}
+
+impl Process {
+    /// Returns `None` if the process has exited.
+    pub fn read(pid: Pid) -> Option<Process> {
+        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        let fields: Vec<&str> = rest.split(' ').collect();
+        // The manual numbers the fields from 1, and `rest` starts at the third.
+        let number = |nth: usize| fields.get(nth - 3)?.parse::<u64>().ok();
+        let id = |nth: usize| Some(Pid::from_raw(number(nth)?.try_into().ok()?));
+        // A process whose first thread has exited looks like a zombie while its other threads run.
+        if matches!(fields[0], "Z" | "X") && number(20)? <= 1 {
+            return None;
+        }
+        Some(Process {
+            pid,
+            parent: id(4)?,
+            group: id(5)?,
+            session: id(6)?,
+            name: name.to_owned(),
+            started: number(22)?,
+            handled: number(32)? | number(34)?,
+        })
+    }
+
+    /// Returns whether the process would react to `signal` by itself.
+    pub fn handles(&self, signal: Signal) -> bool {
+        // A thread that waits for a signal unblocks it for that time.
+        let is_waiting = || {
+            let call = fs::read_to_string(format!("/proc/{}/wchan", self.pid));
+            call.is_ok_and(|call| call.contains("sigtimedwait"))
+        };
+        self.handled & 1 << (signal as i32 - 1) != 0 || is_waiting()
+    }
+
+    /// Returns the value that the variable `name` had when the process started, unless it has overwritten it.
+    pub fn variable(&self, name: &str) -> Option<String> {
+        let all = fs::read(format!("/proc/{}/environ", self.pid)).ok()?;
+        let value = all
+            .split(|byte| *byte == 0)
+            .find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+        Some(String::from_utf8_lossy(value).into_owned())
+    }
+
+    /// Returns the inodes of its sockets, or `None` if this process may not see them.
+    pub fn sockets(&self) -> Option<Vec<u64>> {
+        let is_denied = |error: &std::io::Error| error.kind() == std::io::ErrorKind::PermissionDenied;
+        let mut inodes = Vec::new();
+        let files = match fs::read_dir(format!("/proc/{}/fd", self.pid)) {
+            Ok(files) => files,
+            Err(error) => return (!is_denied(&error)).then_some(inodes),
+        };
+        for file in files.flatten() {
+            match fs::read_link(file.path()) {
+                Ok(target) => inodes.extend(socket_inode(target.as_os_str().as_bytes())),
+                Err(error) if is_denied(&error) => return None,
+                Err(_) => {}
+            }
+        }
+        Some(inodes)
+    }
+}
+
+fn socket_inode(link: &[u8]) -> Option<u64> {
+    str::from_utf8(link.strip_prefix(b"socket:[")?.strip_suffix(b"]")?).ok()?.parse().ok()
+}
+
+/// Returns [`Process::started`], also of a zombie.
+pub(super) fn start_time(pid: Pid) -> Option<u64> {
+    let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(22 - 3)?.parse().ok()
+}
+
+/// Returns whether `/proc` is mounted, and is that of this PID namespace.
+pub(super) fn is_available() -> bool {
+    fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == getpid().to_string().as_str())
+}
+
+/// Returns all processes that this one can see, or none unless [`is_available`].
+pub(super) fn all() -> Vec<Process> {
+    if !is_available() {
+        return Vec::new();
+    }
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| Process::read(Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)))
+        .collect()
+}
+
+/// Returns the processes whose parent is not among `processes`.
+pub(super) fn roots(processes: &[Process]) -> impl Iterator<Item = &Process> {
+    processes.iter().filter(|process| processes.iter().all(|parent| parent.pid != process.parent))
+}
+
+/// Returns `from` and their descendants in `processes`, apart from the descendants of those for which `is_last` holds.
+pub(super) fn descend<'a>(
+    processes: &'a [Process],
+    from: impl IntoIterator<Item = &'a Process>,
+    is_last: impl Fn(&Process) -> bool,
+) -> Vec<&'a Process> {
+    let (mut found, mut next): (Vec<&Process>, _) = (from.into_iter().collect(), 0);
+    while let Some(&parent) = found.get(next) {
+        next += 1;
+        if !is_last(parent) {
+            let is_new =
+                |child: &&Process| child.parent == parent.pid && found.iter().all(|it| it.pid != child.pid);
+            let children: Vec<_> = processes.iter().filter(is_new).collect();
+            found.extend(children);
+        }
+    }
+    found
+}

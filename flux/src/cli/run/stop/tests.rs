@@ -1,0 +1,51 @@
+use super::*;
+
+/// Builds processes from their id, their parent's id and whether they handle the signal.
+fn tree(rows: &[(i32, i32, bool)]) -> Vec<Process> {
+    let process = |&(pid, parent, handles): &(i32, i32, bool)| Process {
+        pid: Pid::from_raw(pid),
+        parent: Pid::from_raw(parent),
+        group: Pid::from_raw(10),
+        session: Pid::from_raw(10),
+        name: String::new(),
+        started: 0,
+        handled: handles.into(),
+    };
+    rows.iter().map(process).collect()
+}
+
+fn handles(process: &Process) -> bool {
+    process.handled != 0
+}
+
+fn ids(pids: Vec<Pid>) -> Vec<i32> {
+    pids.into_iter().map(Pid::as_raw).collect()
+}
+
+#[test]
+fn signal_goes_down_to_the_first_handler() {
+    // A shell, a master with a worker, and a daemon that has left its parent.
+    let processes = tree(&[(10, 1, false), (11, 10, true), (12, 11, true), (13, 1, true)]);
+    assert_eq!(ids(Stop::begin(&processes, handles).1), [10, 13, 11]);
+}
+
+#[test]
+fn orphan_is_signalled_at_once_only_if_it_cannot_be_shutting_down() {
+    let (mut stop, first) = Stop::begin(&tree(&[(10, 1, true), (11, 10, true), (12, 10, false)]), handles);
+    assert_eq!(ids(first), [10]);
+    let left = tree(&[(11, 1, true), (12, 1, false)]);
+    assert_eq!(ids(stop.orphans(&left, handles)), [12]);
+    assert_eq!(ids(stop.orphans(&left, handles)), [0; 0]);
+    assert_eq!(ids(stop.overdue(&left, handles, false)), [11]);
+}
+
+#[test]
+fn child_of_a_running_launcher_is_signalled_only_if_it_shows_no_sign_of_stopping() {
+    let before = tree(&[(10, 1, true), (11, 10, true)]);
+    for (still_handles, is_listening, expected) in
+        [(true, true, &[11][..]), (true, false, &[]), (false, true, &[])]
+    {
+        let now = tree(&[(10, 1, true), (11, 10, still_handles)]);
+        assert_eq!(ids(Stop::begin(&before, handles).0.overdue(&now, handles, is_listening)), expected);
+    }
+}

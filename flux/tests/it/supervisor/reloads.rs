@@ -1,0 +1,78 @@
+//! Replacements, and what each copy is started from.
+
+use std::os::unix::fs::symlink;
+
+use nix::sys::signal::Signal;
+
+use super::Rig;
+use crate::cli::run;
+
+#[tokio::test]
+async fn each_copy_follows_the_link_and_reload_reports_the_result() {
+    let mut rig = Rig::new().await;
+    for release in ["1", "2"] {
+        rig.python(
+            &format!("{release}/app.py"),
+            &format!("note('release {release}' + os.getenv('MORE', '')); serve()"),
+        );
+        rig.write(&format!("{release}/VERSION"), &format!("\u{feff}v{release}\r\n"));
+    }
+    rig.python("3/app.py", "sys.exit(3)");
+    rig.write("3/VERSION", "v3");
+    rig.write("4/VERSION", "");
+    symlink("1", rig.path("current")).expect("a link");
+    rig.start("cd current; exec $RUN --version-file VERSION -- python3 app.py");
+    rig.ready().await;
+    let reload = async |release: &str, arguments: &str| {
+        std::fs::remove_file(rig.path("current")).expect("the link exists");
+        symlink(release, rig.path("current")).expect("a link");
+        let (code, _, err) = run(rig.shell(&format!("MORE=+ $CTL reload {} {arguments}", rig.pid()))).await;
+        let client = flux::Client::connect([rig.node.url()]).expect("a client");
+        let instances = client.list(None).await.expect("a list").value;
+        let versions: Vec<_> = instances.iter().map(|instance| instance.version.as_str()).collect();
+        format!("{code} {}: {err}", versions.join(" "))
+    };
+    let new = "-- web --host 127.0.0.1 --port auto --version own --directory current -- python3 app.py";
+    for (release, arguments, start, reason) in [
+        ("2", "", "0 v2: ", "is serving"),
+        ("3", "", "1 v2: ", "keeps serving: the new copy ended (exit status: 3)"),
+        ("4", "", "1 v2: ", "VERSION: it is empty"),
+        ("5", "", "1 v2: ", "current does not exist"),
+        ("1", "-- web --prot 1 -- true", "1 v2: ", "unexpected argument '--prot'"),
+        ("1", "-- pay --port auto -- true", "1 v2: ", "runs the service \"web\""),
+        ("1", new, "0 own: ", "is serving"),
+    ] {
+        let result = reload(release, arguments).await;
+        assert!(result.starts_with(start) && result.contains(reason), "{result}");
+    }
+    assert_eq!(rig.read("events"), "release 1\nrelease 2\nrelease 1+\n");
+    let (code, _, err) = run(rig.shell("$CTL reload $$; exit")).await;
+    assert!(code == 3 && err.contains("is not a `registryctl run`"), "{code} {err}");
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn listener_of_another_process_does_not_count() {
+    let mut rig = Rig::new().await;
+    rig.write("app.sh", "echo port $PORT >>events; exec sleep 60");
+    rig.start("exec $RUN --health-check tcp -- sh app.sh");
+    let port: u16 = rig.noted("port").await.parse().expect("a port");
+    let _stranger = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
+    rig.logged(&format!("port {port} belongs to process {}", std::process::id())).await;
+    assert_eq!(rig.catalog.ids(), [""; 0]);
+    rig.signal(Signal::SIGTERM);
+    assert_eq!(rig.exit_code().await, Some(0));
+}
+
+#[tokio::test]
+async fn listener_of_a_container_engine_counts() {
+    // The script's name is all that it has in common with the engine's command.
+    for command in ["-- ./docker", "--any-listener -- sh docker"] {
+        let mut rig = Rig::new().await;
+        rig.write("source", "#!/bin/sh\necho port $PORT >>events; sleep 60; true");
+        rig.start(&format!("install source docker; exec $RUN --health-check tcp {command}"));
+        let port: u16 = rig.noted("port").await.parse().expect("a port");
+        let _proxy = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
+        rig.ready().await;
+    }
+}
