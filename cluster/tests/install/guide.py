@@ -111,7 +111,17 @@ def three_hosts(site, packages):
     def replace_the_service():
         old = urls()
         first.run("systemctl reload flux-run@web")
-        eventually("only the new instance is left", lambda: (now := urls()) and not now & old)
+        assert (now := urls()) and not now & old, "the reload returned before the replacement had ended"
+
+    def fail_to_replace_the_service() -> None:
+        old, env = urls(), first.root / "etc/flux/services/web.env"
+        settings = first.run("cat /etc/flux/services/web.env")
+        first.run("echo COMMAND=false >>/etc/flux/services/web.env; if systemctl reload flux-run@web; then false; fi")
+        reason = "keeps serving: the new copy ended (exit status: 1)"
+        eventually("the journal has the reason", lambda: reason in first.output("journalctl -o cat -u flux-run@web"))
+        assert reason in first.unit("flux-run@web", "StatusText")
+        assert (first.unit("flux-run@web", "ActiveState"), urls()) == ("active", old)
+        env.write_text(settings + "\n")
 
     def upgrade_the_balancer():
         old = third.unit("flux-balancer", "MainPID")
@@ -124,11 +134,12 @@ def three_hosts(site, packages):
         for action in ("reload", "restart"):
             third.run(f"systemctl {action} flux-registry; systemctl {action} flux-balancer")
 
-    for action in (replace_the_service, upgrade_the_balancer, reload_and_restart):
+    for action in (fail_to_replace_the_service, replace_the_service, upgrade_the_balancer, reload_and_restart):
         under_load(second, "http://10.0.0.3/README.md", action)
 
     for unit in ("flux-registry", "flux-balancer", "flux-run@web"):
         check_watchdog(first, unit)
+    check_restart_after_panic(first)
     check_restart_rules(second)
 
 
@@ -136,6 +147,19 @@ def check_watchdog(host, unit):
     before = host.unit(unit, "WatchdogTimestampMonotonic")
     eventually(f"{unit} notifies the watchdog", lambda: host.unit(unit, "WatchdogTimestampMonotonic") != before)
     assert host.unit(unit, "NRestarts") == "0"
+
+
+def check_restart_after_panic(host: Host) -> None:
+    """A program that exits with 2, as a Go program does after a panic, is restarted."""
+    unit = "flux-run@panics"
+    host.run("""
+        registryctl token create panics --grant register:panics --out /etc/flux/services/panics.token
+        echo 'COMMAND=ls /no-such-file' >/etc/flux/services/panics.env
+        if systemctl start flux-run@panics; then false; fi
+    """)
+    eventually("the exit code is 2", lambda: host.unit(unit, "ExecMainStatus") == "2")
+    eventually("a restart", lambda: host.unit(unit, "NRestarts") != "0")
+    host.run(f"systemctl stop {unit}")
 
 
 def check_restart_rules(host):
@@ -162,6 +186,7 @@ def one_host(site, packages):
         sections = run("readelf", "-S", host.root / "usr/bin" / program, capture_output=True, text=True).stdout
         assert ".text" in sections and ".debug_line" not in sections, f"{program} is not stripped"
 
+    assert {"procps", "systemd (>= 252)"} <= set(host.run("dpkg-query -W -f '${Depends}' flux").split(", "))
     host.run("apt-get purge -y flux; test -s /etc/flux/ca/root.token; test -d /var/lib/flux-registry/data")
     assert host.output("systemctl list-units --plain --no-legend --state=active 'flux-*'") == ""
 
