@@ -19,7 +19,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use crate::{
     Cluster,
     output::{Format, note, print_line},
-    program, prometheus,
+    program, prometheus, prometheus_targets,
     state::Recent,
 };
 
@@ -214,7 +214,7 @@ async fn run(cli: Cli) -> Result<()> {
         Command::Logs { name, follow, lines } => {
             let cluster = open()?;
             let name = resolve(&cluster, &name).await?;
-            if name != prometheus::NAME {
+            if name != prometheus_targets::NAME {
                 cluster.spec(&name)?;
             }
             logs::print(&cluster, &name, lines, follow).await

@@ -31,7 +31,7 @@ use crate::{
     error::at,
     partition_proxy,
     process::{self, Supervision},
-    prometheus,
+    prometheus_targets,
     security::{BALANCER_ADMIN, Security},
     spec::node_urls,
     state::{self, Process, State},
@@ -39,8 +39,6 @@ use crate::{
 };
 
 mod ready;
-
-pub(crate) use self::ready::log_tail;
 
 #[cfg(test)]
 mod tests;
@@ -268,7 +266,7 @@ impl Cluster {
         let state = self.state()?;
         if let Some(pid) = state.running_prometheus().map(|prometheus| prometheus.pid) {
             pid.terminate();
-            killed.extend(self.wait_or_kill(prometheus::NAME, pid).await);
+            killed.extend(self.wait_or_kill(prometheus_targets::NAME, pid).await);
         }
         let processes = state.processes;
         let ranks: BTreeSet<u8> = processes.iter().map(|process| process.spec.kind.stop_rank()).collect();
@@ -409,7 +407,7 @@ impl Cluster {
         let mut state = self.state()?;
         let done = edit(&mut state)?;
         state.save(&self.dir).map_err(at(&self.dir))?;
-        drop(prometheus::write_targets(&self.dir, &state)); // the next change tries again
+        drop(prometheus_targets::write_targets(&self.dir, &state)); // the next change tries again
         Ok(done)
     }
 }

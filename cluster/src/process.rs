@@ -6,7 +6,7 @@
 use std::{
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::Path,
     process::{ExitStatus, Stdio},
     sync::Arc,
@@ -285,10 +285,4 @@ pub(crate) fn resume_with_lifeline() -> io::Result<File> {
     let lifeline = open_lifeline(Path::new("/proc/self/fd/0"))?;
     wake::resume_on_close(&lifeline, Pid::me().pid)?;
     Ok(lifeline)
-}
-
-/// Creates a directory that only the current user can access.
-pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(dir)?;
-    std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700))
 }

@@ -6,7 +6,6 @@
 use std::{
     ffi::OsString,
     fs::{self, File},
-    io,
     net::Ipv4Addr,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
@@ -19,40 +18,27 @@ use nix::{
     sys::{prctl, signal::Signal},
     unistd,
 };
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::{
-    Cluster, Kind, Options, Pid,
+    Cluster, Options, Pid,
     adapters::reserved_ports,
-    cluster::log_tail,
+    files::log_tail,
     http,
     ports::{self, PortRequest},
     program,
+    prometheus_targets::{JOBS, NAME},
     security::{BALANCER_ADMIN, MONITORING},
     spec::node_urls,
-    state::{self, State},
+    state::Prometheus,
 };
 
-/// The name of the program, and of its directory and log in the cluster's directory.
-pub(crate) const NAME: &str = "prometheus";
-
 const ALERTS: &str = include_str!("../deploy/prometheus/alerts.yml");
-/// The jobs whose targets are in files.
-const JOBS: [&str; 2] = ["registry", "balancer"];
 /// Keeps the instances that say where their metrics are.
 const RELABEL: &str =
     "    relabel_configs: [{source_labels: [__meta_flux_metadata_metrics_port], regex: .+, action: keep}]\n";
 const DEFAULT_PORT: u16 = 9090;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A Prometheus that was started for the cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Prometheus {
-    pub pid: Pid,
-    pub url: String,
-}
 
 /// Returns the installed executable.
 pub(crate) fn find() -> Result<PathBuf> {
@@ -169,28 +155,4 @@ fn configuration(nodes: &[String], is_secure: bool) -> String {
         }
     }
     text + RELABEL
-}
-
-/// Brings the target files up to date with the processes of the cluster in `dir`, if it has a Prometheus.
-pub(crate) fn write_targets(dir: &Path, state: &State) -> io::Result<()> {
-    if state.prometheus.is_none() {
-        return Ok(());
-    }
-    let mut targets: [Vec<&str>; 2] = Default::default();
-    for process in &state.processes {
-        let (job, url) = match &process.spec.kind {
-            Kind::Node { rest, .. } => (0, rest),
-            Kind::Balancer { admin, .. } => (1, admin),
-            Kind::Backend { .. } => continue,
-        };
-        targets[job].extend(url.split_once("://").map(|(_, address)| address));
-    }
-    for (job, targets) in JOBS.into_iter().zip(targets) {
-        let (file, text) =
-            (dir.join(NAME).join(format!("{job}.json")), json!([{"targets": targets}]).to_string());
-        if fs::read_to_string(&file).ok().as_ref() != Some(&text) {
-            state::replace(&file, text.as_bytes())?;
-        }
-    }
-    Ok(())
 }

@@ -22,7 +22,7 @@ use flux_tls::issue::{Authority, CA_LIFETIME, IssueError, Overwrite, Request};
 use hyper::Uri;
 
 use crate::{
-    Error, Kind, ProcessSpec, access::Access, error::at, process::create_private_dir, program::shell_word,
+    Error, Kind, ProcessSpec, access::Access, error::at, files::create_private_dir, program::shell_word,
     spec::node_urls,
 };
 

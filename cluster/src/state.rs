@@ -12,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Options, Pid, Ports, ProcessSpec, process::create_private_dir, prometheus::Prometheus};
+use crate::{Options, Pid, Ports, ProcessSpec, files::create_private_dir};
 
 mod successor;
 
@@ -94,6 +94,13 @@ impl Process {
     pub(crate) fn is_wanted(&self) -> bool {
         self.run.is_some() && self.run != self.dismissed
     }
+}
+
+/// A Prometheus that was started for the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Prometheus {
+    pub pid: Pid,
+    pub url: String,
 }
 
 impl State {

@@ -2,25 +2,20 @@
 
 use std::{
     collections::BTreeSet,
-    fs::File,
-    io::{self, Read as _, Seek as _},
-    path::Path,
     time::{Duration, Instant},
 };
 
 use futures_util::future::try_join_all;
 
 use super::{Cluster, find};
-use crate::{Error, Kind, ProcessSpec, http, security::BALANCER_ADMIN, state::Process, status};
+use crate::{
+    Error, Kind, ProcessSpec, files::log_tail, http, security::BALANCER_ADMIN, state::Process, status,
+};
 
 /// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Timeout of one readiness check.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lines of a log shown with an error.
-const TAIL_LINES: usize = 12;
-/// Bytes read from the end of a log to find those lines.
-const TAIL_BYTES: u64 = 16 << 10;
 
 impl Cluster {
     /// Waits until all running processes are ready and every balancer has every backend in rotation. Fails if a process
@@ -127,20 +122,4 @@ fn backend_id(spec: &ProcessSpec) -> Option<String> {
 
 fn first_line(body: &[u8]) -> String {
     String::from_utf8_lossy(body).lines().next().unwrap_or_default().chars().take(200).collect()
-}
-
-/// Returns the last lines of a log, indented.
-pub(crate) fn log_tail(log: &Path) -> String {
-    let read = || {
-        let mut file = File::open(log)?;
-        let length = file.metadata()?.len();
-        file.seek(io::SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))?;
-        let mut bytes = Vec::new();
-        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-        io::Result::Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    let text = read().unwrap_or_else(|error| format!("(unreadable: {error})"));
-    let lines: Vec<&str> = text.lines().collect();
-    let last = &lines[lines.len().saturating_sub(TAIL_LINES)..];
-    if last.is_empty() { "    (empty)".into() } else { format!("    {}", last.join("\n    ")) }
 }

@@ -1,4 +1,4 @@
-//! Enforces the direction of imports between the modules of the balancer and of the registry.
+//! Enforces the direction of imports between the modules of each package.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,19 +9,6 @@ use regex::Regex;
 
 /// A module path below the crate root, such as `["http", "h1"]`.
 type Module = Vec<String>;
-
-/// The directories of the packages whose modules must not form a cycle.
-const PACKAGES: [&str; 9] = [
-    "balancer",
-    "balancer/http1",
-    "registry-node",
-    "registry-node/catalog",
-    "registry-node/core",
-    "registry-node/envelope",
-    "registry-node/formats",
-    "registry-node/sim",
-    "registry-node/storage",
-];
 
 const DATA_PATH: [&str; 4] = ["http", "net", "server", "upstream"];
 
@@ -41,13 +28,14 @@ fn control_plane_and_data_path_do_not_import_each_other() {
 
 #[test]
 fn sibling_modules_form_no_import_cycle() {
-    for package in PACKAGES {
-        let modules = modules_in_cycles(package);
-        assert!(
-            modules.is_empty(),
-            "{package}: these modules are in an import cycle or depend on one: {modules:?}"
-        );
-    }
+    let (_, members) = include_str!("../../../Cargo.toml").split_once("members = [").expect("a workspace");
+    let packages: Vec<&str> =
+        members.split(']').next().expect("a list").split('"').skip(1).step_by(2).collect();
+    assert!(packages.contains(&"registry-node/core"), "the scan missed a known package: {packages:?}");
+    let mut cycles: BTreeMap<_, _> =
+        packages.into_iter().map(|package| (package, modules_in_cycles(package))).collect();
+    cycles.retain(|_, modules| !modules.is_empty());
+    assert!(cycles.is_empty(), "these modules are in an import cycle or depend on one: {cycles:?}");
 }
 
 fn modules_in_cycles(package: &str) -> Vec<Module> {
