@@ -18,6 +18,7 @@ mod node;
 mod offline;
 mod registryctl_security;
 mod released;
+mod released_2b64b1d;
 mod requests;
 mod sdk_security;
 mod server_sent;

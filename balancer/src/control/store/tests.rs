@@ -69,16 +69,24 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// The balancer of commit 2682011 wrote `released.json`, from the catalog in `registry-node/tests/it/released`.
+/// The balancers of commits 2682011 and 2b64b1d wrote these files, from the catalogs of those releases in
+/// `registry-node/tests/it`.
 #[test]
-fn released_file_is_read_whole() {
-    let released = include_str!("released.json");
+fn released_files_are_read_whole() {
+    assert_read_whole(include_str!("released.json"));
+    assert_read_whole(include_str!("released_2b64b1d.json"));
+}
+
+fn assert_read_whole(released: &str) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("endpoints-balancer.json"), released).unwrap();
     let loaded = Store::open(dir.path(), "balancer").unwrap().load().unwrap().expect("a known version");
     let expected: serde_json::Value = serde_json::from_str(released).unwrap();
     let records = expected["records"].as_array().unwrap();
     assert_eq!((Some(loaded.revision), loaded.records.len()), (expected["revision"].as_u64(), records.len()));
+    for field in ["traffic", "addresses"] {
+        assert_eq!(serde_json::to_value(&loaded).unwrap()[field], expected[field], "{field}");
+    }
     for (loaded, expected) in loaded.records.iter().zip(records) {
         let loaded = serde_json::to_value(loaded).unwrap();
         for (field, value) in expected.as_object().unwrap() {
