@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::scenario::Scenario;
+use jepsen_tests::plan::script::Script;
 
 /// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
@@ -68,6 +69,9 @@ pub struct RunArgs {
     /// root and `mkfs.ext4`.
     #[arg(long, value_enum, default_value_t = Profile::Processes)]
     pub profile: Profile,
+    /// Inject one fixed fault in place of a profile's random faults. Requires root.
+    #[arg(long, value_enum, conflicts_with_all = ["profile", "time_limit_s", "nodes"])]
+    pub script: Option<Script>,
     /// Duration of the fault phase in seconds. 30 covers every fault of `processes`; 60 covers every fault of any
     /// profile.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3_600))]

@@ -17,7 +17,9 @@ use jepsen_tests::history::edn::edn;
 use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
-use jepsen_tests::run::{Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, temporary_dir};
+use jepsen_tests::run::{
+    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_script, temporary_dir,
+};
 use jepsen_tests::upgrade::Totals;
 use tikv_jemallocator::Jemalloc;
 
@@ -65,7 +67,13 @@ fn main() -> ExitCode {
 /// `argv` is recorded in the history for `replay`.
 fn run_command(args: &RunArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     log_to_stderr(args.verbose);
-    let attempt = |dir: &Path| runtime()?.block_on(run(&run_settings(args, dir, argv.clone())));
+    let attempt = |dir: &Path| {
+        let settings = run_settings(args, dir, argv.clone());
+        match args.script {
+            Some(script) => runtime()?.block_on(run_script(&settings, script)),
+            None => runtime()?.block_on(run(&settings)),
+        }
+    };
     conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
 }
 
@@ -266,11 +274,8 @@ fn conclude_tries(
 ) -> anyhow::Result<bool> {
     let first = given.map_or_else(|| temporary_dir(seed), Path::to_owned);
     let (mut dir, mut outcome) = (first.clone(), attempt(&first));
-    // If a violation is expected, any run that does not find it is inconclusive.
-    let is_inconclusive = |report: &&Report| match rules {
-        [] => report.is_inconclusive(),
-        rules => report.proof(rules).is_none(),
-    };
+    // A run that misses an injected bug gets no more tries than one that misses a real bug.
+    let is_inconclusive = |report: &&Report| report.is_inconclusive() && report.proof(rules).is_none();
     for number in 2..=tries {
         let Some(report) = outcome.as_ref().ok().filter(is_inconclusive) else { break };
         print_report(report);

@@ -13,6 +13,7 @@ pub mod machines;
 pub mod nemesis;
 pub mod power_loss;
 pub mod scenario;
+pub mod script;
 pub mod targets;
 #[cfg(test)]
 mod tests;

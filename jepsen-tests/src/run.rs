@@ -25,6 +25,7 @@ use crate::plan;
 use crate::plan::faults::{Action, Fault};
 use crate::plan::links::CLIENTS;
 use crate::plan::nemesis::{Profile, schedule};
+use crate::plan::script::Script;
 
 mod call;
 mod client;
@@ -134,14 +135,27 @@ const KILLS_MANY: usize = 6;
 /// Executes and checks a run. The files are always kept. A profile with network faults gets its own runtime and
 /// network, which are removed before this returns.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
+    run_with(settings, None).await
+}
+
+/// Like [`run`], with the script's fault in place of the profile and the time limit.
+pub async fn run_script(settings: &Settings, script: Script) -> anyhow::Result<Report> {
+    let settings = Settings { profile: script.profile(), time_limit: Duration::ZERO, ..settings.clone() };
+    run_with(&settings, Some(script)).await
+}
+
+async fn run_with(settings: &Settings, script: Option<Script>) -> anyhow::Result<Report> {
     if settings.secure {
         security::check_profile(settings.profile)?;
     }
     if !settings.profile.needs_network() {
-        return Box::pin(until_interrupted(run_on(settings, None))).await;
+        return Box::pin(until_interrupted(run_on(settings, script, None))).await;
     }
     let settings = settings.clone();
-    in_network(settings.seed, settings.nodes, move |network| block_on(run_on(&settings, Some(network)))).await
+    in_network(settings.seed, settings.nodes, move |network| {
+        block_on(run_on(&settings, script, Some(network)))
+    })
+    .await
 }
 
 /// Calls `run` on the clients' host of a temporary network with `hosts` other hosts.
@@ -178,7 +192,11 @@ async fn until_interrupted<T>(run: impl Future<Output = anyhow::Result<T>>) -> a
     }
 }
 
-async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Result<Report> {
+async fn run_on(
+    settings: &Settings,
+    script: Option<Script>,
+    network: Option<&Network>,
+) -> anyhow::Result<Report> {
     let Settings { profile, nodes, .. } = settings;
     anyhow::ensure!(
         !profile.kinds(*nodes).is_empty(),
@@ -194,11 +212,15 @@ async fn run_on(settings: &Settings, network: Option<&Network>) -> anyhow::Resul
         true => security::client_access(&cluster, &nodes).await?,
         false => Access::default(),
     };
-    let faults = schedule(settings.profile, settings.seed, settings.nodes, settings.time_limit);
+    let faults = match script {
+        Some(script) => vec![script.fault(settings.seed)],
+        None => schedule(settings.profile, settings.seed, settings.nodes, settings.time_limit),
+    };
     let recorder = Recorder::begin(&settings.dir, &header(settings, &nodes, &faults))?;
 
     let stall_detector = StallDetector::begin(&settings.dir, &recorder)?;
-    let driven = drive(settings, &cluster, (network, &hosts), (&nodes, &access), &faults, &recorder).await;
+    let driven =
+        drive(settings, &cluster, (network, &hosts), (&nodes, &access), (&faults, script), &recorder).await;
     let stalls = stall_detector.end();
     recorder.flush()?;
     let specs = cluster.specs()?;
@@ -360,7 +382,7 @@ async fn drive(
     cluster: &Cluster,
     (network, hosts): (Option<&Network>, &Hosts),
     (nodes, access): (&[(String, String)], &Access),
-    faults: &[Fault],
+    (faults, script): (&[Fault], Option<Script>),
     recorder: &Recorder,
 ) -> anyhow::Result<Vec<anyhow::Result<()>>> {
     let watching = TaskTracker::new();
@@ -368,8 +390,14 @@ async fn drive(
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let (watcher_tasks, mut positions) =
         start_watchers(settings.seed, nodes, access, recorder, &watching, &stop).await?;
-    let mut clients =
-        start_mixed_clients(settings.seed, settings.profile, nodes, access, recorder, &stop_mixing)?;
+    let mut clients = start_mixed_clients(
+        settings.seed,
+        (settings.profile, script),
+        nodes,
+        access,
+        recorder,
+        &stop_mixing,
+    )?;
     clients.extend(start_lease_clients(settings.seed, nodes, access, recorder, (&stop_acquiring, &stop))?);
 
     info!("warming up");

@@ -51,8 +51,11 @@ fn expected_violation_is_required_to_pass() {
     assert_eq!(concluded(&["S5", "S8"], 1, &["S8"]), "run: true");
     for other in ["passed", "idle", "S2"] {
         assert_eq!(concluded(&["B8"], 1, &[other]), "run: false", "{other}");
-        assert_eq!(concluded(&["B8"], 3, &[other, "B8"]), "run run.2: true", "{other}");
     }
+    // Only a run that would be repeated for a real bug is repeated for an injected one.
+    assert_eq!(concluded(&["B8"], 3, &["passed", "B8"]), "run: false");
+    assert_eq!(concluded(&["B8"], 3, &["S2", "B8"]), "run: false");
+    assert_eq!(concluded(&["B8"], 3, &["idle", "B8"]), "run run.2: true");
 }
 
 #[test]

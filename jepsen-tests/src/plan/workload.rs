@@ -69,6 +69,16 @@ enum Choice {
     ListAppended,
 }
 
+/// The only kind of call that a client of a [script](super::script) makes. Other calls could keep it waiting through
+/// the whole fault.
+#[derive(Clone, Copy, Debug)]
+pub enum Focus {
+    /// Linearizable lists.
+    Lists,
+    /// Unconditional registrations.
+    Registrations,
+}
+
 impl MixedGenerator {
     /// Creates the generator of client `number`. Set `may_read_stale` for a client bound to one node, whose stale reads
     /// can be checked.
@@ -90,6 +100,18 @@ impl MixedGenerator {
         ];
         let rng = super::rng(seed, &format!("client {number}"));
         Self { rng, number, seq: 0, slot_calls, weights, may_read_stale, known: HashMap::new() }
+    }
+
+    /// Restricts the generator to one kind of call, if `focus` is set.
+    pub fn focused(mut self, focus: Option<Focus>) -> Self {
+        let Some(focus) = focus else { return self };
+        for (choice, weight) in &mut self.weights {
+            *weight = u64::from(matches!(
+                (focus, choice),
+                (Focus::Lists, Choice::ListService) | (Focus::Registrations, Choice::Register)
+            ));
+        }
+        self
     }
 
     /// The next call.

@@ -84,6 +84,15 @@ impl Log {
         self.events.lock().unwrap_or_else(PoisonError::into_inner).push(event);
     }
 
+    /// Counts the served requests that arrived after `time`.
+    fn requests_since(&self, time: u64) -> usize {
+        let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        events
+            .iter()
+            .filter(|event| matches!(event, Event::Request(request) if request.arrived > time))
+            .count()
+    }
+
     fn save(&self, dir: &Path) -> std::io::Result<()> {
         let mut file = BufWriter::new(File::create(dir.join(FILE))?);
         let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
@@ -171,14 +180,19 @@ async fn drive(
     log.add(Event::Setup { min_ready: MIN_READY, balancers: balancers.clone() });
     let watcher = record_catalog(client.watch(Some(SERVICE)), log.clone(), stop.clone());
     workers.push(spawn_worker("the watcher".into(), watcher));
+    let mut instances = Vec::new();
     for number in 1..=INSTANCES {
         let id = format!("{SERVICE}-{number}");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let instance = Instance::new(SERVICE, "127.0.0.1", listener.local_addr()?.port()).id(&id).ttl(TTL);
-        let rng = plan::rng(seed, &id);
-        let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
-        deployers.push(spawn_worker(format!("the deployer of {id}"), deploy));
+        instances.push(Instance::new(SERVICE, "127.0.0.1", listener.local_addr()?.port()).id(&id).ttl(TTL));
         workers.push(spawn_worker(id.clone(), requests::serve(listener, id, log.clone(), stop.clone())));
+    }
+    let opened = timeout(READY_WITHIN, Box::pin(deployer::open(client, &instances, log))).await;
+    opened.context("the scripted drains before the first fault did not end")?;
+    for instance in instances {
+        let (name, rng) = (format!("the deployer of {}", instance.id), plan::rng(seed, &instance.id));
+        let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
+        deployers.push(spawn_worker(name, deploy));
     }
 
     sleep(WARM_UP).await;

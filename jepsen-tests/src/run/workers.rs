@@ -21,7 +21,8 @@ use crate::artifacts::violated_rule_in;
 use crate::history::Consistency;
 use crate::plan;
 use crate::plan::nemesis::Profile;
-use crate::plan::workload::{LeaseGenerator, LockGenerator, MixedGenerator, TTL_FOREVER};
+use crate::plan::script::Script;
+use crate::plan::workload::{Focus, LeaseGenerator, LockGenerator, MixedGenerator, TTL_FOREVER};
 
 /// The number of read-write clients bound to each node, and using flux.
 const MIXED_PER_NODE: usize = 3;
@@ -140,7 +141,7 @@ pub(super) async fn start_watchers(
 
 pub(super) fn start_mixed_clients(
     seed: u64,
-    profile: Profile,
+    (profile, script): (Profile, Option<Script>),
     nodes: &[(String, String)],
     access: &Access,
     recorder: &Recorder,
@@ -149,23 +150,24 @@ pub(super) fn start_mixed_clients(
     // With all faults combined, there is often no leader. Call faster to get as many successes in the remaining time.
     let speedup = if profile == Profile::Everything { 2 } else { 1 };
     let mut started = Vec::new();
-    let mut start = |registry: RegistryClient, node: Option<&str>| {
+    let mut start = |registry: RegistryClient, node: Option<&str>, focus: Option<Focus>| {
         let number = started.len() as u64 + 1;
         let name = format!("mixed-{number}");
         let client = RecordingClient::new(registry, recorder, name.clone(), node.map(str::to_owned));
-        let plan = MixedGenerator::new(seed, number, node.is_some());
+        let plan = MixedGenerator::new(seed, number, node.is_some()).focused(focus);
         started.push(spawn_worker(name, recording_client::mix(client, plan, speedup, stop.clone())));
     };
     for (name, rest) in nodes {
-        for _ in 0..MIXED_PER_NODE {
-            start(RegistryClient::Node(Rest::with(access, rest, CALL_TIMEOUT).into()), Some(name));
+        for nth in 0..MIXED_PER_NODE {
+            let focus = script.and_then(Script::node_focus).filter(|_| nth == 0);
+            start(RegistryClient::Node(Rest::with(access, rest, CALL_TIMEOUT).into()), Some(name), focus);
         }
     }
     for _ in 0..MIXED_PIPELINES {
-        start(pipeline_registry(nodes, access)?, None);
+        start(pipeline_registry(nodes, access)?, None, script.and_then(Script::pipeline_focus));
     }
     for _ in MIXED_PIPELINES..MIXED_FLUX {
-        start(flux_registry(nodes, access, CALL_TIMEOUT)?, None);
+        start(flux_registry(nodes, access, CALL_TIMEOUT)?, None, None);
     }
     Ok(started)
 }
