@@ -10,7 +10,7 @@ sim_from=${SIM_FROM:-$((day * sim_seeds))}
 
 simulation() {
     step "simulation, $sim_seeds seeds from $sim_from" \
-        cargo test --profile sim -p registry-sim --test sim -- --from "$sim_from" --seeds "$sim_seeds"
+        cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$sim_from" --seeds "$sim_seeds"
 }
 
 # With an even seed, nodes keep their whole logs. Ring partitions and removing two members need five nodes,
@@ -30,21 +30,20 @@ everything 10 4
 END
 }
 
-# The release that a running cluster must be able to upgrade from.
-released=2682011
-released_bin=$cache/flux-$released/cluster
+# The releases that a running cluster must be able to upgrade from.
+releases=(2682011 2b64b1d)
 
-# Builds the release once, unoptimised, and keeps only its executable.
-build_released() {
-    [[ ! -x $released_bin ]] || return 0
-    local src=$cache/flux-$released/src
-    git cat-file -e "$released^{commit}" || { echo "commit $released is missing: run git fetch --unshallow" && return 1; }
-    rm -rf "$src"
-    mkdir -p "$src"
-    git archive "$released" | tar -x -C "$src"
-    (cd "$src" && CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster)
-    mv "$src/target/debug/cluster" "$released_bin"
-    rm -rf "$src"
+# build_release COMMIT: builds it once, unoptimised, and keeps only its executable.
+build_release() {
+    local dir=$cache/flux-$1
+    [[ ! -x $dir/cluster ]] || return 0
+    git cat-file -e "$1^{commit}" || { echo "commit $1 is missing: run git fetch --unshallow" && return 1; }
+    rm -rf "$dir/src"
+    mkdir -p "$dir/src"
+    git archive "$1" | tar -x -C "$dir/src"
+    (cd "$dir/src" && CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster --no-default-features)
+    mv "$dir/src/target/debug/cluster" "$dir/cluster"
+    rm -rf "$dir/src"
 }
 
 # Runs every section to its end. The figures mean something only on an idle machine.
@@ -56,7 +55,10 @@ benchmark_smoke_tests() {
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests -p registry-node -p balancer \
     -p flux --features flux/cli --bins
-step "build of $released" build_released
+for release in "${releases[@]}"; do
+    step "build of $release" build_release "$release"
+done
+step "the README's test command, unoptimised" cargo test --workspace
 
 in_background simulation
 
@@ -71,9 +73,14 @@ step "packages" cluster/deploy/package --no-build "$logs/package"
 step "docs/guides/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs
+for script in isolated-leader lost-responses; do
+    step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
+done
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
-step "upgrade from $released under load" "$bin/jepsen" upgrade --from "$released_bin"
+for release in "${releases[@]}"; do
+    step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
+done
 step "securing a running cluster and rotating its CA" "$bin/jepsen" secure
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs

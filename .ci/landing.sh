@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
-# The checks for every change. They share the build of `cargo test`.
+# The checks for every change. They share the build of `cargo system-test`.
 
-bin=$CARGO_TARGET_DIR/debug
+bin=$CARGO_TARGET_DIR/checked
 
 dependency_policy() {
     PATH=$(.ci/need --conda cargo-deny=0.19.0):$PATH
@@ -9,30 +9,36 @@ dependency_policy() {
 }
 
 cpu_bound_steps() {
-    step "clippy" cargo lint
+    # This is `cargo lint` on the tests' profile, which has already run the build scripts.
+    step "clippy" cargo clippy --profile checked --workspace --all-targets --all-features -- -D warnings
     # With examples and all features, rustdoc reuses the dependencies that clippy has just checked.
     step "rustdoc" env RUSTDOCFLAGS="-D warnings" \
-        cargo doc --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet
+        cargo doc --profile checked --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet
     step "simulation, 2,000 seeds" cargo sim
     step "injected bugs in the simulation" cargo planted
 }
 
-# injected BUG RULES ARGS...: the fault run must report a violation of one of the rules.
-injected() {
-    FLUX_SABOTAGE=$1 "$bin/jepsen" "${@:3}" --expect-violation "$2"
+# Each input line is "BUG RULES ARGS...": the fault run must report a violation of one of the rules, on its only try.
+injected_bugs() {
+    # shellcheck disable=SC2016
+    xargs -P 2 -L 1 bash -o pipefail -c \
+        'FLUX_SABOTAGE=$1 "$0" "${@:3}" --expect-violation "$2" 2>&1 | sed "s/^/$1: /"' "$bin/jepsen" <<'END'
+no-grace D1,E5 run --time-limit-s 10
+skip-fdatasync D1 power-cuts --cycles 2 --nodes 1
+applied-index-apart D1 power-cuts --cycles 20
+resume-at-r W1 run --time-limit-s 5
+read-without-quorum S2 run --script isolated-leader
+no-dedupe S5,S8 run --script lost-responses
+post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
+early-drain-ack P1 deploys --time-limit-s 1
+drain-ignores-budget P2 deploys --time-limit-s 1
+END
 }
 
-injected_bugs() {
-    injected skip-fdatasync D1 power-cuts --cycles 2 --nodes 1
-    injected applied-index-apart D1 power-cuts --cycles 20
-    injected resume-at-r W1 run --time-limit-s 5
-    injected no-grace D1,E5 run --time-limit-s 10
-    injected read-without-quorum S2 run --time-limit-s 12 --tries 3
-    # With this seed, the leader's responses are lost for 3 s. A registration is not always in flight then.
-    injected no-dedupe S5,S8 run --profile clients --seed 388 --time-limit-s 3 --tries 5
-    injected post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
-    injected early-drain-ack P1 deploys --time-limit-s 3 --tries 3
-    injected drain-ignores-budget P2 deploys --time-limit-s 3 --tries 3
+# Checks every file that is named *.sh or has a shell's #! line.
+shell_scripts() {
+    { git ls-files '*.sh' && git grep -lIE '^#! ?/\S*/(env )?(ba)?sh\b' -- ':!*.rs' ':!*.md' ':!*.py'; } | sort -u |
+        xargs shellcheck --external-sources
 }
 
 short_fault_runs() {
@@ -43,18 +49,17 @@ END
 }
 
 step "rustfmt" cargo fmt --all --check
-step "shellcheck" shellcheck --external-sources .ci/run .ci/*.sh .ci/{lint-python,need,python-env} \
-    cluster/tests/install/*.sh cluster/deploy/{package,debian/*,container/setup,systemd/first-start} \
-    registry-node/tests/{ui,describe,clients}/run.sh flux/examples/languages/run.sh
+step "shellcheck" shell_scripts
 step "ruff and mypy" .ci/lint-python
 step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
-step "test build" cargo test --workspace --no-run
+step "the manual" .ci/book
+step "test build" cargo system-test --no-run
 
 in_background cpu_bound_steps
 
-# CORRUPTION_CASES raises the number of single storage faults above the default.
-step "tests" env CORRUPTION_CASES=1500 cargo test --workspace
+# This is `cargo test --workspace` with the system tests. CORRUPTION_CASES raises the number of single storage faults above the default.
+step "tests" env CORRUPTION_CASES=1500 cargo system-test
 step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
