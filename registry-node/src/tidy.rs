@@ -71,12 +71,15 @@ fn wall_clock_is_used_only_for_timestamps() {
     assert!(readers.is_empty(), "{readers:#?}");
 }
 
-/// docs/internals/invariants.md lists every invariant, with the paths of existing files that check it.
+/// docs/internals/invariants.md lists every invariant, with the paths of existing files that check it. An
+/// invariant that only the fault tests check must be a rule that they report.
 #[test]
 fn every_invariant_lists_its_checks() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(package.join("../docs/internals/invariants.md")).expect("readable");
-    let ids = [("S", 9), ("D", 5), ("E", 7), ("K", 4), ("W", 12), ("P", 2)];
+    let mut checkers = String::new();
+    visit(&package.join("../jepsen-tests/src"), &mut |_, text| checkers += text);
+    let ids = [("S", 9), ("D", 5), ("E", 9), ("K", 4), ("W", 12), ("P", 2), ("C", 6), ("B", 9)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))
     {
@@ -84,7 +87,8 @@ fn every_invariant_lists_its_checks() {
         let row = row.unwrap_or_else(|| panic!("{id} is not listed"));
         let place = row.split('|').nth(3).unwrap_or_default();
         let paths: Vec<&str> = place.split('`').skip(1).step_by(2).collect();
-        assert!(!paths.is_empty(), "{id} lists no file");
+        let is_reported = checkers.contains(&format!("\"{id}\""));
+        assert!(!paths.is_empty() || is_reported, "{id} lists no file, and no fault test reports it");
         for path in paths {
             let there = package.join(path).exists() || package.join("..").join(path).exists();
             assert!(there, "{id} lists {path}, which does not exist");

@@ -1,7 +1,7 @@
 //! Tests of pipeline retries, failover and the reporting of unknown outcomes.
 
 use std::fmt::Debug;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flux::{Client, Code, Error, Instance, Pipeline, WriteOptions};
 use futures_util::future::join_all;
@@ -281,15 +281,37 @@ async fn node_that_missed_the_deadline_is_tried_last() {
     within_deadline("a call that begins at the third", async {
         loop {
             let pipeline = pipeline([mute[0].url.clone(), mute[1].url.clone(), nodes[1].url()], limit);
-            if register(&pipeline).await.is_ok() {
-                continue; // the third node responded in time, which is not the case under test
+            let calls = async {
+                if register(&pipeline).await.is_ok() {
+                    return None; // the third node responded in time, which is not the case under test
+                }
+                let before = mute.each_ref().map(Middlebox::connections);
+                Some(
+                    register(&pipeline).await.is_ok()
+                        && mute.each_ref().map(Middlebox::connections) == before,
+                )
+            };
+            // A stall lets the nodes' cooldown expire, so only a stall repeats the attempt.
+            tokio::select! {
+                biased;
+                () = stall() => {}
+                began_at_third = calls => if let Some(began_at_third) = began_at_third {
+                    assert!(began_at_third, "the second call tried an unresponsive node first");
+                    break;
+                }
             }
-            let before = mute.each_ref().map(Middlebox::connections);
-            if register(&pipeline).await.is_ok() && mute.each_ref().map(Middlebox::connections) == before {
-                break;
-            }
-            // Retry, because a stall on this machine let the nodes' cooldown expire.
         }
     })
     .await;
+}
+
+/// Returns once this thread has been kept from running for about 100 ms.
+async fn stall() {
+    loop {
+        let began = Instant::now();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        if began.elapsed() > Duration::from_millis(100) {
+            return;
+        }
+    }
 }
