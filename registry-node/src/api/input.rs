@@ -75,7 +75,8 @@ fn read_with<T: DeserializeOwned>(request: Request<'_>, context: &Context) -> Re
     query::parse(request.query, Source::Query, &mut entries)?;
     match (request.body, text.trim()) {
         (Body::Optional(_), "" | "null") => {}
-        (Body::Optional(_), form) if !form.starts_with(['{', '[']) => {
+        // JSON in quotes would be a form with one unknown field, and its conditions would be ignored.
+        (Body::Optional(_), form) if !form.trim_start_matches(['"', '\'']).starts_with(['{', '[']) => {
             query::parse(form, Source::Body, &mut entries)?
         }
         _ => json::parse_object(&text, &mut entries)?,

@@ -451,3 +451,11 @@ fn a_json_list_in_an_optional_body_is_not_read_as_a_form() {
     let described = describe(from_both::<pb::DeregisterRequest>("", "[null, null]"));
     assert!(described.starts_with("MALFORMED the request body is a list"), "{described}");
 }
+
+#[test]
+fn quoted_json_in_an_optional_body_is_not_read_as_a_form() {
+    for body in [r#""{\"regRev\":7}""#, r#"'{"regRev":7}'"#] {
+        let described = describe(from_both::<pb::DeregisterRequest>("", body));
+        assert!(described.starts_with("MALFORMED the request body is enclosed in quotes"), "{described}");
+    }
+}
