@@ -1,9 +1,13 @@
 """Schemathesis hooks: stricter responses, shorter waits, and the request rules that a schema cannot express."""
 
+import json
+import os
 import re
 from typing import Any
+from urllib.parse import parse_qs, parse_qsl, urlsplit
 
 import schemathesis
+from spellings import is_spelling
 
 # The reasons for which a node may reject a request that matches the document.
 RULES_BEYOND_SCHEMA = (
@@ -29,13 +33,6 @@ RULES_BEYOND_SCHEMA = (
     "surrounding spaces",
     "which is reserved",
 )
-# The document gives the canonical form of a request. A node also accepts null, numbers as strings, enum values as
-# numbers, unknown fields, a form instead of an optional JSON body, and an absent list as an empty one.
-# Schemathesis describes these differently in its coverage and fuzzing phases.
-OTHER_SPELLINGS = re.compile(
-    "[Ii]ncorrect type|unexpected properties|invalid syntax|violates `(type|additionalProperties)`"
-)
-ABSENT_LIST = re.compile("Missing required property: (instances|tokens)|in body - violates `required`")
 
 # Parameters that make a node wait for this many milliseconds, or until this revision exists.
 WAITS = ("wait_ms", "min_revision", "after_revision")
@@ -88,6 +85,40 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_
         case.query = query
 
 
+def is_other_spelling(case: schemathesis.Case, response: schemathesis.Response) -> bool:
+    """Returns whether the request that was sent is another spelling of one that matches the document."""
+    document, operation = case.operation.schema.raw_schema, case.operation.definition.raw
+    is_legacy = case.operation.path.startswith("/api/")
+    query = parse_qs(urlsplit(response.request.url).query, keep_blank_values=True)
+    for parameter in operation.get("parameters", []):
+        name, schema = parameter["name"], parameter["schema"]
+        values = query.get(name, []) if parameter["in"] == "query" else [str(case.path_parameters[name])]
+        # An empty value leaves a parameter unset, and a parameter may be repeated with the same value.
+        values = set(values) - {""}
+        if len(values) > 1 or not all(is_spelling(value, schema, document) for value in values):
+            return False
+    if "requestBody" not in operation:
+        return True
+    schema = operation["requestBody"]["content"]["application/json"]["schema"]
+    sent = os.fsdecode(response.request.body or "")
+    # An optional body may be a form, in which a lone word is an unknown field.
+    if not operation["requestBody"].get("required") and not sent.lstrip("\"'").startswith(("{", "[")):
+        return is_spelling(dict(parse_qsl(sent)), schema, document)
+    try:
+        body = json.loads(sent)
+    except ValueError:
+        return False
+    if isinstance(body, dict) and "url" in body:
+        # A registration may have fields of the client's own under these names. `client` counts only with `seq`.
+        body = {name: value for name, value in body.items() if name not in ("by", "why", "client") or isinstance(value, str)}
+        if body.get("seq") in (None, 0, "0"):
+            body.pop("client", None)
+    if isinstance(body, dict) and "restore" in case.operation.path:
+        # An absent list is empty.
+        body = {"instances": [], "tokens": []} | {name: value for name, value in body.items() if value is not None}
+    return is_spelling(body, schema, document, is_legacy=is_legacy)
+
+
 @schemathesis.hook
 def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schemathesis.Case, response: schemathesis.Response) -> bool:
     """Keeps every failure but those that the request rules above explain."""
@@ -97,8 +128,6 @@ def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schem
         case "RejectedPositiveData":
             return not any(re.search(rule, response.json()["detail"]) for rule in RULES_BEYOND_SCHEMA)
         case "AcceptedNegativeData":
-            if "restore" in case.operation.path and ABSENT_LIST.search(failure.message):
-                return False
-            return response.status_code != 412 and not OTHER_SPELLINGS.search(failure.message)
+            return not is_other_spelling(case, response)
         case _:
             return True

@@ -53,12 +53,13 @@ echo "describe: grpcurl ok"
 # Runs Schemathesis against the server NAME at URL with TOKEN and further arguments.
 compare() {
   local name=$1 url=$2 secret=$3
-  SCHEMATHESIS_HOOKS=$here/hooks.py "$DESCRIBE_PYTHON" -m schemathesis.cli run "$url/openapi.json" \
+  PYTHONPATH=$here SCHEMATHESIS_HOOKS=$here/hooks.py "$DESCRIBE_PYTHON" -m schemathesis.cli run "$url/openapi.json" \
     --header "Authorization: Bearer $secret" --tls-verify "$ca" --seed "$seed" --max-examples "$examples" \
     --phases examples,coverage,fuzzing --generation-database none --suppress-health-check all --no-shrink \
     --continue-on-failure --request-timeout 20 --no-color "${@:4}" >"$name.log" 2>&1 || { cat "$name.log" >&2; return 1; }
   echo "describe: $name ok:$(grep -A 1 '^Test cases' "$name.log" | tail -n 1)"
 }
+PYTHONPATH=$here "$DESCRIBE_PYTHON" -B -m unittest --quiet test_spellings
 failed=0
 # This call would stop the balancer.
 compare balancer "$admin" "$(<cluster/security/balancer-admin.token)" --exclude-path /v1/drain || failed=1
