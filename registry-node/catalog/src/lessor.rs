@@ -11,6 +11,8 @@
 //! A revoked lease would stay in its bucket until the bucket came due, so an instance that registers and deregisters in
 //! a loop with a one-hour TTL would fill memory. An ordered set removes the entry immediately.
 
+mod preservation;
+
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
     time::{Duration, Instant},
@@ -18,6 +20,8 @@ use std::{
 
 use failpoints::Bug;
 
+pub use self::preservation::PRESERVATION_MAX;
+use self::preservation::Preservation;
 use crate::InstanceId;
 
 /// The brake (mass-expiry protection) engages when more than this percentage of all leases expire within one TTL.
@@ -82,6 +86,10 @@ pub struct Lessor {
     /// Times and counts of the expiries within the last TTL, for the brake.
     taken: VecDeque<(Instant, usize)>,
     brake: BrakeState,
+    /// Leases past their deadlines that self-preservation keeps.
+    preserved: BTreeSet<InstanceId>,
+    /// Set while `preserved` is not empty.
+    preservation: Option<Preservation>,
 }
 
 #[derive(Debug)]
@@ -90,6 +98,14 @@ struct Lease {
     ttl: Duration,
     deadline: Instant,
     state: LeaseState,
+    /// Whether self-preservation applies.
+    is_eureka: bool,
+}
+
+impl Lease {
+    fn scheduled(reg_rev: u64, ttl: Duration, deadline: Instant) -> Lease {
+        Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline), is_eureka: false }
+    }
 }
 
 /// The set that holds a lease. The instant is the lease's key in that set.
@@ -97,6 +113,7 @@ struct Lease {
 enum LeaseState {
     Scheduled(Instant),
     Overdue(Instant),
+    Preserved,
     Expiring,
 }
 
@@ -119,7 +136,7 @@ impl Lessor {
             }
             // Like a renewal, this keeps a position in the schedule that comes due in time.
             if matches!(lease.state, LeaseState::Scheduled(key) if key <= deadline) {
-                (lease.reg_rev, lease.ttl, lease.deadline) = (reg_rev, ttl, deadline);
+                (lease.reg_rev, lease.ttl, lease.deadline, lease.is_eureka) = (reg_rev, ttl, deadline, false);
                 return;
             }
         }
@@ -150,6 +167,12 @@ impl Lessor {
                 self.scheduled.insert((lease.deadline, id.clone()));
                 self.overdue.remove(&(key, id.clone()));
             }
+            LeaseState::Preserved => {
+                lease.deadline = now + lease.ttl;
+                lease.state = LeaseState::Scheduled(lease.deadline);
+                self.scheduled.insert((lease.deadline, id.clone()));
+                self.preserved.remove(id);
+            }
         }
         Renewal::Renewed
     }
@@ -167,7 +190,7 @@ impl Lessor {
         self.leases.extend(instances.into_iter().map(|(id, reg_rev, ttl)| {
             let late = if failpoints::is(Bug::NoGrace) { Duration::ZERO } else { ttl + ttl / 3 + grace };
             let deadline = now + late;
-            (id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) })
+            (id, Lease::scheduled(reg_rev, ttl, deadline))
         }));
         // Build the set in bulk. Inserting one by one takes half a second for a large registry.
         self.scheduled = self.leases.iter().map(|(id, lease)| (lease.deadline, id.clone())).collect();
@@ -199,6 +222,7 @@ impl Lessor {
     /// was applied) or with [`Lessor::expiry_failed`].
     pub fn take_overdue(&mut self, now: Instant, limit: usize) -> Vec<(InstanceId, u64)> {
         self.collect_overdue(now);
+        self.review_preserved(now);
         let allowed = self.brake_allowance(now).min(limit);
         let mut victims = Vec::with_capacity(allowed.min(self.overdue.len()));
         while victims.len() < allowed
@@ -232,11 +256,13 @@ impl Lessor {
         }
         for (id, lease) in &mut self.leases {
             lease.deadline += by;
-            if let LeaseState::Overdue(key) = lease.state {
-                self.overdue.remove(&(key, id.clone()));
-                self.scheduled.insert((lease.deadline, id.clone()));
-                lease.state = LeaseState::Scheduled(lease.deadline);
-            }
+            match lease.state {
+                LeaseState::Overdue(key) => self.overdue.remove(&(key, id.clone())),
+                LeaseState::Preserved => self.preserved.remove(id),
+                LeaseState::Scheduled(_) | LeaseState::Expiring => continue,
+            };
+            self.scheduled.insert((lease.deadline, id.clone()));
+            lease.state = LeaseState::Scheduled(lease.deadline);
         }
     }
 
@@ -247,7 +273,8 @@ impl Lessor {
 
     /// Returns a lower bound for the time at which [`Lessor::take_overdue`] can next return a lease.
     pub fn next_due(&self) -> Option<Instant> {
-        let scheduled = self.scheduled.first().map(|(key, _)| *key);
+        let review = self.preservation.map(Preservation::next_review);
+        let scheduled = self.scheduled.first().map(|(key, _)| *key).into_iter().chain(review).min();
         let overdue = self.overdue.first().map(|(key, _)| *key);
         match (self.brake, overdue) {
             (_, None) => scheduled,
@@ -284,7 +311,7 @@ impl Lessor {
 
     fn arm(&mut self, id: InstanceId, reg_rev: u64, ttl: Duration, deadline: Instant) {
         self.scheduled.insert((deadline, id.clone()));
-        self.leases.insert(id, Lease { reg_rev, ttl, deadline, state: LeaseState::Scheduled(deadline) });
+        self.leases.insert(id, Lease::scheduled(reg_rev, ttl, deadline));
     }
 
     fn remove(&mut self, id: &InstanceId) {
@@ -292,6 +319,7 @@ impl Lessor {
         match lease.state {
             LeaseState::Scheduled(key) => self.scheduled.remove(&(key, id.clone())),
             LeaseState::Overdue(key) => self.overdue.remove(&(key, id.clone())),
+            LeaseState::Preserved => self.preserved.remove(id),
             LeaseState::Expiring => true,
         };
     }
@@ -302,7 +330,10 @@ impl Lessor {
             && let Some((_, id)) = self.scheduled.pop_first()
         {
             let lease = self.leases.get_mut(&id).expect("every scheduled id has a lease");
-            if lease.deadline <= now {
+            if lease.deadline <= now && lease.is_eureka {
+                lease.state = LeaseState::Preserved;
+                self.preserved.insert(id);
+            } else if lease.deadline <= now {
                 lease.state = LeaseState::Overdue(lease.deadline);
                 self.overdue.insert((lease.deadline, id));
             } else {

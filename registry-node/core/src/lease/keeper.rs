@@ -18,7 +18,7 @@ use futures_util::{
     future::{BoxFuture, join_all},
 };
 use registry_catalog::{
-    Command, Effect, EventKind, InstanceId, Outcome, Proposal, Record,
+    Command, Effect, EventKind, InstanceId, Outcome, Proposal, Protocol, Record,
     lessor::{BRAKE_PERCENT, BrakeState, Lessor, Renewal},
 };
 use tokio::{
@@ -191,10 +191,10 @@ impl LeaseKeeper {
         let inner = &self.0;
         let term = inner.consensus.confirmed_term().ok_or(Error::NoLeader)?;
         let mut table = inner.up_to_date(term);
-        if table.lessor.brake() == BrakeState::Released {
+        if !is_delaying(&table.lessor) {
             return Ok(0);
         }
-        let held = table.lessor.overdue();
+        let held = table.lessor.overdue() + table.lessor.preserved();
         table.lessor.override_brake();
         warn!(held, "expiry brake released by an operator");
         Ok(held)
@@ -288,6 +288,9 @@ impl Inner {
                                     Duration::from_millis(record.spec.ttl_ms.into()),
                                     now,
                                 );
+                                if is_eureka(record) {
+                                    table.lessor.mark_eureka(id);
+                                }
                             }
                             EventKind::Put => {}
                             EventKind::Delete | EventKind::Expire => table.lessor.revoke(id, record.reg_rev),
@@ -305,11 +308,13 @@ impl Inner {
     fn arm(&self, table: &mut LeaseTable, term: u64) {
         // A delayed caller may pass an earlier term. Rebuilding for that term would discard pending expiries.
         let term = table.term.map_or(term, |armed| armed.max(term));
+        let mut eureka = Vec::new();
         let (revision, mut leases): (u64, Vec<_>) = self.watchable.read(|catalog| {
             let lease = |record: &Arc<Record>| {
                 (record.spec.id.clone(), record.reg_rev, Duration::from_millis(record.spec.ttl_ms.into()))
             };
             let leased = catalog.records().filter(|record| !record.spec.is_persistent());
+            eureka.extend(catalog.records().filter(|it| is_eureka(it)).map(|record| record.spec.id.clone()));
             (catalog.revision(), leased.map(lease).collect())
         });
         let (now, grace) = (Instant::now().into_std(), self.consensus.election_max());
@@ -321,6 +326,7 @@ impl Inner {
             table.lessor.arm_all(leases, now, grace);
             own.into_iter().for_each(|(id, reg_rev, ttl)| table.lessor.grant(id, reg_rev, ttl, now));
         }
+        eureka.iter().for_each(|id| table.lessor.mark_eureka(id));
         table.revision = revision;
         table.term = Some(term);
         info!(term, leases = table.lessor.len(), "lease timers reset");
@@ -330,11 +336,16 @@ impl Inner {
     fn tick(&self, term: u64, late: Duration, now: Instant, may_expire: bool) -> Vec<(InstanceId, u64)> {
         let mut table = self.up_to_date(term);
         self.compensate(&mut table, late, term);
-        let before = table.lessor.brake();
+        let (before, was_preserving) = (table.lessor.brake(), table.lessor.preserved() > 0);
         let limit = if may_expire { VICTIMS_MAX * EXPIRIES_AT_ONCE } else { 0 };
         let victims = table.lessor.take_overdue(now.into_std(), limit);
         log_brake_change(before, &table.lessor);
-        self.metrics.leases(table.lessor.len(), table.lessor.brake() != BrakeState::Released);
+        if !was_preserving && table.lessor.preserved() > 0 {
+            warn!(
+                "too many Eureka instances miss their heartbeats, which suggests a network failure: they do not expire; run `registryctl leases release` to expire them now"
+            );
+        }
+        self.metrics.leases(table.lessor.len(), is_delaying(&table.lessor));
         victims
     }
 
@@ -416,6 +427,15 @@ fn after(in_doubt: bool, leads: bool) -> ExpiryAction {
         (true, true) => ExpiryAction::Retry,
         (true, false) => ExpiryAction::Abandon,
     }
+}
+
+fn is_eureka(record: &Record) -> bool {
+    record.spec.foreign.as_ref().is_some_and(|foreign| foreign.protocol == Protocol::Eureka)
+}
+
+/// Returns whether the brake or self-preservation delays expiries.
+fn is_delaying(lessor: &Lessor) -> bool {
+    lessor.brake() != BrakeState::Released || lessor.preserved() > 0
 }
 
 /// Logs a change in the state of the expiry brake.
