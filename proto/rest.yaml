@@ -119,8 +119,8 @@ fields:
   Obstacle.instance_id: *name
   WaitReadyRequest.id: *name
   DrainRequest.id: *name
-  GetServiceSettingsRequest.service: *name
-  SetServiceSettingsRequest.service: *name
+  GetSettingsRequest.service: *name
+  UpdateSettingsRequest.service: *name
   GetRotationRequest.id: *name
   JoinRequest.name: &label { maxLength: 256, pattern: *printable }
   JoinRequest.service: *label
@@ -151,8 +151,8 @@ fields:
   LeaveRequest.why: *short
   DrainRequest.by: *short
   DrainRequest.why: *short
-  SetServiceSettingsRequest.by: *short
-  SetServiceSettingsRequest.why: *short
+  UpdateSettingsRequest.by: *short
+  UpdateSettingsRequest.why: *short
   MoveLeaderRequest.by: *short
   MoveLeaderRequest.why: *short
   CreateTokenRequest.by: *short
@@ -164,8 +164,11 @@ fields:
   WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
-  SetServiceSettingsRequest.min_ready: { maximum: 3000 }
-  SetServiceSettingsRequest.traffic: { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
+  UpdateSettingsRequest.min_ready: { maximum: 3000 }
+  UpdateSettingsRequest.traffic: &shares { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
+  TrafficShares.shares: *shares
+  UpdateSettingsRequest.min_drain_ms: { maximum: 3600000 }
+  UpdateSettingsRequest.previous_traffic: { maxItems: 4 }
   ListBarriersRequest.limit: { maximum: 512 }
   CreateTokenRequest.name: &token { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", examples: [web] }
   CreateTokenRequest.grants: &grants
@@ -180,7 +183,8 @@ fields:
   RestoreTokensRequest.tokens: { maxItems: 256 }
 
 # The methods of `registry.v1` that have no route of their own.
-grpcOnly: [Registry.Pipeline, Registry.List, Registry.History]
+grpcOnly:
+  [Registry.Pipeline, Registry.List, Registry.History, Deploys.GetServiceSettings, Deploys.SetServiceSettings, Deploys.ListServiceSettings]
 
 routes:
   PUT /v1/instances/{id}:
@@ -285,11 +289,11 @@ routes:
     { id: waitReady, summary: Wait until an instance is in rotation, rpc: Deploys.WaitReady, errors: [409] }
   POST /v1/instances/{id}/drain: { id: drain, summary: Drain an instance and wait, rpc: Deploys.Drain, errors: [409] }
   GET /v1/services/{service}/settings:
-    { id: getServiceSettings, summary: Get a service's settings, rpc: Deploys.GetServiceSettings, errors: [409] }
+    { id: getServiceSettings, summary: Get a service's settings, rpc: Settings.GetSettings, tag: Deploys, errors: [409] }
   PATCH /v1/services/{service}/settings:
-    { id: setServiceSettings, summary: Change a service's settings, rpc: Deploys.SetServiceSettings, errors: [409] }
+    { id: setServiceSettings, summary: Change a service's settings, rpc: Settings.UpdateSettings, tag: Deploys, errors: [409] }
   GET /v1/settings:
-    { id: listServiceSettings, summary: List the settings of all services, rpc: Deploys.ListServiceSettings, errors: [409] }
+    { id: listServiceSettings, summary: List the settings of all services, rpc: Settings.ListSettings, tag: Deploys, errors: [409] }
   POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, rpc: Deploys.WaitSettings, errors: [409] }
 
   GET /v1/instances/{id}/rotation:

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::budget_wait::BudgetWait;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
-use crate::Error;
 use crate::failover::{Dispatcher, final_error};
 use crate::transport::call::Call;
+use crate::{Code, Error};
 
 /// The default deadline of a barrier: 30 s. It is twice the time after which the registry stops waiting for a silent
 /// balancer.
@@ -74,6 +75,7 @@ impl Barrier {
     ///
     /// A drain gets this time to wait for `min_ready`, and again whenever another instance of the service becomes
     /// ready for the first time, within the first hour. It then gets the same time to wait for the balancers.
+    /// It always lasts for the service's `min_drain`, even beyond the deadline.
     pub fn deadline(mut self, deadline: Duration) -> Barrier {
         self.deadline = deadline.min(DEADLINE_MAX);
         self
@@ -102,9 +104,9 @@ impl Barrier {
     ///
     /// # Errors
     ///
-    /// - [`Code::NotFound`](crate::Code::NotFound) if the instance is not registered.
-    /// - [`Code::Superseded`](crate::Code::Superseded) if another registration has taken its id.
-    /// - [`Code::Unimplemented`](crate::Code::Unimplemented) if a node of the registry is too old to have barriers.
+    /// - [`Code::NotFound`] if the instance is not registered.
+    /// - [`Code::Superseded`] if another registration has taken its id.
+    /// - [`Code::Unimplemented`] if a node of the registry is too old to have barriers.
     /// - The error of the last call, if the registry is unavailable for 10 s or at the deadline.
     pub async fn wait(self) -> Result<BarrierReport, Error> {
         self.wait_with_progress(|_| {}).await
@@ -119,6 +121,8 @@ impl Barrier {
         let (mut end, mut last_response) = (Instant::now() + self.deadline, Instant::now());
         let mut budget_wait = BudgetWait::new(last_response);
         let mut may_have_drained = false;
+        // The last report that waited for `min_drain`, and when that time ends.
+        let mut min_drain: Option<(BarrierReport, Instant)> = None;
         loop {
             let sent_at = Instant::now();
             match Box::pin(self.poll(end.saturating_duration_since(sent_at))).await {
@@ -132,6 +136,8 @@ impl Barrier {
                     ) {
                         end = last_response + self.deadline;
                     }
+                    min_drain = report.min_drain_left().map(|left| (report.clone(), last_response + left));
+                    end = min_drain.as_ref().map_or(end, |(_, until)| end.max(*until));
                     if last_response >= end {
                         return Ok(report);
                     }
@@ -139,13 +145,41 @@ impl Barrier {
                 }
                 Err(error) => {
                     may_have_drained |= !error.had_no_effect();
-                    if !error.is_retryable() || Instant::now() >= end.min(last_response + OUTAGE_MAX) {
+                    // Clients keep their cached lists whatever happens to the registry or the registration.
+                    if let Some((report, _)) = min_drain.as_ref().filter(|(_, until)| Instant::now() < *until)
+                        && error.code() != Code::Precondition
+                    {
+                        progress(report);
+                        sleep(POLL_WAIT).await;
+                    } else if !error.is_retryable() || Instant::now() >= end.min(last_response + OUTAGE_MAX) {
                         let changes_nothing = !matches!(self.subject, Subject::Drained { .. });
                         return Err(final_error(error, changes_nothing, may_have_drained));
                     }
                 }
             }
             sleep(RETRY_PAUSE.saturating_sub(sent_at.elapsed())).await;
+        }
+    }
+
+    /// Waits like [`Barrier::wait`], but abandons a call in progress at `end`, or shortly after `min_drain` if that is
+    /// later. Returns whether the wait ended before.
+    pub(crate) async fn ends_by(self, end: Instant) -> bool {
+        let end = watch::Sender::new(end);
+        let current = || *end.borrow();
+        let extend = |report: &BarrierReport| {
+            if let Some(left) = report.min_drain_left() {
+                end.send_replace(current().max(Instant::now() + left + CALL_TIMEOUT_MIN));
+            }
+        };
+        let late = async {
+            while Instant::now() < current() {
+                sleep_until(current()).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = self.wait_with_progress(extend) => true,
+            () = late => false,
         }
     }
 

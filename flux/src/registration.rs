@@ -119,6 +119,8 @@ impl Registration {
     /// If the balancers have not confirmed the drain by then, it waits up to 2 s more for them. It ignores the service's
     /// `min_ready`. [`Registration::shutdown_within`] has neither limit.
     ///
+    /// If the service's `min_drain` is longer, that is the drain time.
+    ///
     /// Heartbeats continue during the drain. The call takes at most the drain time plus a few seconds, even if the
     /// registry is unreachable. Afterwards, let the server finish its requests in flight and then exit.
     ///

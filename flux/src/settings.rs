@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
-use crate::Code;
 use crate::access_failures::AccessFailures;
 use crate::failover::Dispatcher;
+use crate::transport::call::Call;
+use crate::{Answer, Code, Error};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
 const POLL_WAIT_MS: u32 = 2_000;
@@ -35,6 +36,12 @@ pub struct ServiceSettings {
     pub min_ready: u32,
     /// Percentages of traffic by version. Empty means that versions make no difference.
     pub traffic: BTreeMap<String, u32>,
+    /// The least duration of a drain, for clients that cache the instances and take no part in barriers.
+    #[serde(rename = "min_drain_ms", serialize_with = "crate::instance::as_millis")]
+    pub min_drain: Duration,
+    /// Earlier values of `traffic`, newest first. While no version with a share is healthy, balancers follow the first
+    /// of them that gives a share to a healthy version.
+    pub previous_traffic: Vec<BTreeMap<String, u32>>,
 }
 
 /// The settings of services at one settings revision.
@@ -53,12 +60,21 @@ pub struct Settings {
 pub struct SettingsChange {
     pub(crate) min_ready: Option<u32>,
     pub(crate) traffic: Option<BTreeMap<String, u32>>,
+    pub(crate) min_drain: Option<Duration>,
+    /// Only a restore sets them.
+    pub(crate) previous_traffic: Option<Vec<BTreeMap<String, u32>>>,
 }
 
 impl SettingsChange {
     /// Sets the number of instances that guarded drains leave ready. 0 turns the guard off.
     pub fn min_ready(mut self, min_ready: u32) -> SettingsChange {
         self.min_ready = Some(min_ready);
+        self
+    }
+
+    /// Makes every drain last at least this long, even beyond its deadline. The maximum is 1 h, and zero turns it off.
+    pub fn min_drain(mut self, min_drain: Duration) -> SettingsChange {
+        self.min_drain = Some(min_drain);
         self
     }
 
@@ -70,11 +86,31 @@ impl SettingsChange {
 }
 
 impl Settings {
-    pub(crate) fn new(revision: u64, services: impl IntoIterator<Item = wire::ServiceSettings>) -> Settings {
-        let convert = |wire::ServiceSettings { service, min_ready, traffic }| {
-            (service, ServiceSettings { min_ready, traffic })
+    pub(crate) fn new(revision: u64, services: impl IntoIterator<Item = wire::SettingsEntry>) -> Settings {
+        let convert = |entry: wire::SettingsEntry| {
+            let settings = ServiceSettings {
+                min_ready: entry.min_ready,
+                traffic: entry.traffic,
+                min_drain: Duration::from_millis(entry.min_drain_ms.into()),
+                previous_traffic: entry.previous_traffic.into_iter().map(|earlier| earlier.shares).collect(),
+            };
+            (entry.service, settings)
         };
         Settings { revision, services: services.into_iter().map(convert).collect() }
+    }
+}
+
+/// Sends `request` as the call `New` of the `Settings` service, or unchanged to a node that has only `Deploys`.
+pub(crate) async fn call<New, Old>(dispatcher: &Dispatcher, request: Old) -> Result<Answer<New::Reply>, Error>
+where
+    New: Call<Reply: From<Old::Reply>> + From<Old>,
+    Old: Call + Clone,
+{
+    match Box::pin(dispatcher.call(New::from(request.clone()))).await {
+        Err(error) if error.code() == Code::Unimplemented => {
+            Ok(Box::pin(dispatcher.call(request)).await?.map(Into::into))
+        }
+        result => result,
     }
 }
 
@@ -116,7 +152,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
             // The shortest wait reads the node's local state, which needs no leader.
             None => wire::ListServiceSettingsRequest { after_revision: 0, wait_ms: 1 },
         };
-        match dispatcher.call(request).await {
+        match call::<wire::ListSettingsRequest, _>(&dispatcher, request).await {
             Ok(answer) => {
                 access_failures.clear("settings");
                 let revision = answer.value.settings_revision;

@@ -9,15 +9,20 @@
 //!
 //! Format 2 adds frames with service settings after the header, and format 3 adds frames with tokens after those. A
 //! backup is written in the lowest format that holds its contents.
+//!
+//! Further settings frames repeat the services that have a least drain time or previous shares, in a field that older
+//! readers ignore. A least drain time must not be dropped unnoticed, so it needs format 4. Previous shares do not,
+//! because every cluster collects them, and its older clients must still be able to save a backup.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
 
 use prost::Message;
 
 use crate::registry::v1::{
-    BackupEnd, BackupHead, BackupRecords, BackupSettings, BackupTokens, Instance, ServiceSettings,
-    StoredToken,
+    BackupEnd, BackupHead, BackupRecords, BackupSettings, BackupSettingsEntries, BackupTokens, Instance,
+    ServiceSettings, SettingsEntry, StoredToken,
 };
 
 /// The first bytes of every backup file.
@@ -31,6 +36,9 @@ pub const VERSION_WITH_SETTINGS: u32 = 2;
 
 /// The format version of a backup with tokens.
 pub const VERSION_WITH_TOKENS: u32 = 3;
+
+/// The format version of a backup in which a service has a least drain time.
+pub const VERSION_WITH_MIN_DRAIN: u32 = 4;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
 /// length can cause.
@@ -48,6 +56,9 @@ const TOKENS: u8 = 5;
 /// The number of items in a frame of settings or tokens. Each has at most 9 KiB.
 const ITEMS_PER_FRAME: usize = 64;
 
+/// The number of [`SettingsEntry`] items in a frame. Each has at most 45 KiB.
+const ENTRIES_PER_FRAME: usize = 16;
+
 /// What a backup holds besides instances.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
@@ -56,6 +67,28 @@ pub struct Extras {
     pub settings: Vec<ServiceSettings>,
     /// The tokens, with the hashes of their secrets.
     pub tokens: Vec<StoredToken>,
+    /// The services of `settings` that have more settings than it can hold.
+    entries: Vec<SettingsEntry>,
+}
+
+impl Extras {
+    /// Replaces the settings, including those that [`Extras::settings`] cannot hold.
+    pub fn set_all_settings(&mut self, mut entries: Vec<SettingsEntry>) {
+        self.settings = entries.iter().cloned().map(Into::into).collect();
+        entries.retain(|entry| entry.min_drain_ms > 0 || !entry.previous_traffic.is_empty());
+        self.entries = entries;
+    }
+
+    /// Returns all settings of the services in [`Extras::settings`].
+    pub fn all_settings(&self) -> Vec<SettingsEntry> {
+        let entries: BTreeMap<_, _> = self.entries.iter().map(|entry| (&entry.service, entry)).collect();
+        let complete = |basic: &ServiceSettings| {
+            let ServiceSettings { service, min_ready, traffic } = basic.clone();
+            let rest = entries.get(&service).copied().cloned().unwrap_or_default();
+            SettingsEntry { service, min_ready, traffic, ..rest }
+        };
+        self.settings.iter().map(complete).collect()
+    }
 }
 
 /// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
@@ -105,6 +138,7 @@ impl Encoder {
         let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
         let version = match (extras.settings.is_empty(), extras.tokens.is_empty()) {
+            _ if extras.entries.iter().any(|entry| entry.min_drain_ms > 0) => VERSION_WITH_MIN_DRAIN,
             (true, true) => VERSION,
             (false, true) => VERSION_WITH_SETTINGS,
             (_, false) => VERSION_WITH_TOKENS,
@@ -113,6 +147,9 @@ impl Encoder {
         frame(&mut bytes, HEAD, head);
         for settings in extras.settings.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, SETTINGS, &BackupSettings { settings: settings.to_vec() });
+        }
+        for entries in extras.entries.chunks(ENTRIES_PER_FRAME) {
+            frame(&mut bytes, SETTINGS, &BackupSettingsEntries { entries: entries.to_vec() });
         }
         for tokens in extras.tokens.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, TOKENS, &BackupTokens { tokens: tokens.to_vec() });
@@ -167,7 +204,7 @@ pub fn read(input: impl Read, each: impl FnMut(Instance)) -> Result<Summary, Err
 
 /// Like [`read`], but accepts every format and also returns the service settings and tokens.
 pub fn read_all(input: impl Read, each: impl FnMut(Instance)) -> Result<(Summary, Extras), Error> {
-    read_up_to(VERSION_WITH_TOKENS, input, each)
+    read_up_to(VERSION_WITH_MIN_DRAIN, input, each)
 }
 
 fn read_up_to(
@@ -201,9 +238,9 @@ fn read_up_to(
                 }
             }
             SETTINGS if version >= VERSION_WITH_SETTINGS => {
-                let part = BackupSettings::decode(&payload[..]);
-                let part = part.map_err(|error| damaged(at, format!("invalid settings frame: {error}")))?;
-                extras.settings.extend(part.settings);
+                let invalid = |error| damaged(at, format!("invalid settings frame: {error}"));
+                extras.settings.extend(BackupSettings::decode(&payload[..]).map_err(invalid)?.settings);
+                extras.entries.extend(BackupSettingsEntries::decode(&payload[..]).map_err(invalid)?.entries);
             }
             TOKENS if version >= VERSION_WITH_TOKENS => {
                 let part = BackupTokens::decode(&payload[..]);

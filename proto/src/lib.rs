@@ -6,6 +6,7 @@
 
 pub mod backup;
 pub mod metadata;
+mod settings;
 
 use std::fmt;
 

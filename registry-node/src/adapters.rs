@@ -8,6 +8,7 @@ mod cache;
 pub mod consul;
 pub mod dns;
 pub mod eureka;
+mod throttle;
 
 use std::{
     net::{IpAddr, SocketAddr},

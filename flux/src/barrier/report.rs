@@ -1,6 +1,7 @@
 //! The result of a deploy barrier.
 
 use std::fmt;
+use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use serde::Serialize;
@@ -16,7 +17,7 @@ pub struct BarrierReport {
     pub outcome: BarrierOutcome,
     /// The number of participants that have confirmed.
     pub confirmed: u32,
-    /// The participants that the barrier is waiting for.
+    /// The participants that the barrier is waiting for. An entry without an id stands for the service's `min_drain`.
     pub unconfirmed: Vec<Unconfirmed>,
     /// The participants that have not confirmed and were not waited for. They may still send requests.
     pub lost: Vec<Unconfirmed>,
@@ -68,6 +69,13 @@ impl BarrierReport {
     /// Returns whether the barrier holds.
     pub fn is_confirmed(&self) -> bool {
         self.outcome == BarrierOutcome::Confirmed
+    }
+
+    /// Returns how much longer the drain waits for the service's `min_drain`, in whole seconds, if it does.
+    pub fn min_drain_left(&self) -> Option<Duration> {
+        let entry = self.unconfirmed.first().filter(|entry| entry.id.is_empty())?;
+        let seconds: u32 = entry.reason.split(' ').next()?.parse().ok()?;
+        Some(Duration::from_secs(seconds.into()))
     }
 
     pub(crate) fn unsupported() -> BarrierReport {

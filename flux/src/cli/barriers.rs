@@ -26,10 +26,11 @@ pub(super) struct Wait {
 pub(super) struct Drain {
     #[command(flatten)]
     target: Target,
-    /// Respect the service's minReady, then wait until no balancer has a request for the instance.
+    /// Respect the service's minReady, then wait until no balancer has a request for the instance and its minDrain has passed.
     #[arg(long)]
     wait: bool,
-    /// With --wait, how long to wait for minReady, and again for the balancers, before exiting with 4.
+    /// With --wait, how long to wait for minReady, and again for the balancers, before exiting with 4. The wait for
+    /// minDrain continues beyond it.
     #[arg(long, default_value = "30s", value_parser = duration, requires = "wait")]
     deadline: Duration,
     /// With --wait, ignore minReady.

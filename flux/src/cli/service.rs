@@ -13,6 +13,9 @@ use super::values::duration;
 use super::{CliError, Session, barriers};
 use crate::{BarrierReport, ServiceSettings, Settings, SettingsChange, Status};
 
+/// The registry's limit for `--min-drain`.
+const MIN_DRAIN_MAX: Duration = Duration::from_secs(3_600);
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Show the settings of a service.
@@ -34,7 +37,12 @@ pub(super) struct Set {
     /// The number of instances that `run` and `drain --wait` leave ready. 0 turns this off.
     #[arg(long, value_name = "COUNT", group = "settings")]
     min_ready: Option<u32>,
-    /// Percentages of traffic by version, such as v1=90,v2=10. `none` removes them.
+    /// The least duration of every drain, at most 1h, for Consul, Eureka and DNS clients that cache the instances. 70s
+    /// covers the defaults of Spring. 0s turns this off.
+    #[arg(long, value_name = "DURATION", group = "settings", value_parser = min_drain)]
+    min_drain: Option<Duration>,
+    /// Percentages of traffic by version, such as v1=90,v2=10. `none` removes them. While no version with a share is
+    /// healthy, the previous shares decide.
     #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
     traffic: Option<BTreeMap<String, u32>>,
     /// Wait until every balancer has applied the change.
@@ -45,6 +53,13 @@ pub(super) struct Set {
     deadline: Duration,
     #[command(flatten)]
     reason: Reason,
+}
+
+fn min_drain(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        time if time <= MIN_DRAIN_MAX => Ok(time),
+        _ => Err("the limit is 1h".to_owned()),
+    }
 }
 
 fn shares(text: &str) -> Result<BTreeMap<String, u32>, String> {
@@ -79,11 +94,16 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 }
 
 async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
-    let Set { service, min_ready, traffic, wait, deadline, reason } = what;
-    let change = SettingsChange { min_ready: *min_ready, traffic: traffic.clone() };
+    let Set { service, min_ready, min_drain, traffic, wait, deadline, reason } = what;
+    let change = SettingsChange {
+        min_ready: *min_ready,
+        min_drain: *min_drain,
+        traffic: traffic.clone(),
+        previous_traffic: None,
+    };
     let answer = reason.apply(&session.client).set_service_settings(service, change).await;
     let settings = answer.map_err(|error| CliError::call(format!("cannot change {service:?}"), error))?.value;
-    warn_about_instances(session, what).await;
+    warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default()).await;
     if !wait {
         return print(session, service, &settings, None);
     }
@@ -97,7 +117,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
 }
 
 /// Points out settings that do not fit the instances that are up, which usually means a misspelt name.
-async fn warn_about_instances(session: &Session<'_>, what: &Set) {
+async fn warn_about_instances(session: &Session<'_>, what: &Set, stored: &ServiceSettings) {
     let Ok(mut instances) = session.client.list(Some(&what.service)).await.map(|answer| answer.value) else {
         return;
     };
@@ -109,13 +129,26 @@ async fn warn_about_instances(session: &Session<'_>, what: &Set) {
         let up = instances.len();
         session.log(&format!("warning: a drain will wait for a new instance, because minReady is {min_ready} and the number up is {up}"));
     }
-    for (version, _) in what.traffic.iter().flatten().filter(|(_, share)| **share > 0) {
-        if !instances.iter().any(|instance| instance.version == *version) {
-            session.log(&format!(
-                "warning: no instance of version {version:?} is up, so the others get its share"
-            ));
-        }
+    let is_up = |version: &String| instances.iter().any(|instance| instance.version == *version);
+    let applies =
+        |shares: &BTreeMap<String, u32>| shares.iter().any(|(version, share)| *share > 0 && is_up(version));
+    let effect = match stored.previous_traffic.iter().find(|shares| applies(shares)) {
+        _ if applies(&stored.traffic) => "the other versions with a share get its share".to_owned(),
+        Some(previous) => format!(
+            "the previous shares ({}) decide until a version with a share is healthy",
+            format_shares(previous)
+        ),
+        None => "all versions get traffic until a version with a share is healthy".to_owned(),
+    };
+    for (version, _) in
+        what.traffic.iter().flatten().filter(|(version, share)| **share > 0 && !is_up(version))
+    {
+        session.log(&format!("warning: no instance of version {version:?} is up, so {effect}"));
     }
+}
+
+fn format_shares(shares: &BTreeMap<String, u32>) -> String {
+    shares.iter().map(|(version, share)| format!("{version}={share}")).collect::<Vec<_>>().join(",")
 }
 
 fn print(
@@ -124,17 +157,23 @@ fn print(
     settings: &Settings,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
-    let ServiceSettings { min_ready, traffic } = settings.services.get(service).cloned().unwrap_or_default();
+    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic } =
+        settings.services.get(service).cloned().unwrap_or_default();
     if session.output.json {
         let mut value = json!({
             "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
+            "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
         });
         if let Some(report) = report {
             value["barrier"] = json!(report);
         }
         return session.print(&line(&value));
     }
-    let traffic: Vec<_> = traffic.iter().map(|(version, share)| format!("{version}={share}")).collect();
-    let row = vec![service.to_owned(), min_ready.to_string(), traffic.join(",")];
-    session.print(&table(&["SERVICE", "MIN READY", "TRAFFIC"], vec![row]))
+    let mut header = vec!["SERVICE", "MIN READY", "TRAFFIC"];
+    let mut row = vec![service.to_owned(), min_ready.to_string(), format_shares(&traffic)];
+    if !min_drain.is_zero() {
+        header.push("MIN DRAIN");
+        row.push(format!("{}s", min_drain.as_secs_f64()));
+    }
+    session.print(&table(&header, vec![row]))
 }

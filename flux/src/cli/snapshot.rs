@@ -15,7 +15,7 @@ use wire::restore_request::Mode;
 
 use super::out_file::{OutFile, blocking};
 use super::{CliError, Session, repeat};
-use crate::{Code, Instance, SettingsChange};
+use crate::{Code, Instance, ServiceSettings, Settings, SettingsChange};
 
 /// The size limits of one restore request, well below the registry's own limits.
 const BATCH_BYTES: usize = 128 << 10;
@@ -156,7 +156,8 @@ fn read_blocking(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), 
 }
 
 async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliError> {
-    let (summary, records, Extras { settings, tokens, .. }) = read(&what.file).await?;
+    let (summary, records, extras) = read(&what.file).await?;
+    let (settings, tokens) = (Settings::new(0, extras.all_settings()).services, extras.tokens);
     if what.replace && !what.yes {
         return Err(CliError::Usage {
             what: "--replace deregisters every instance that is not in the file".to_owned(),
@@ -213,7 +214,7 @@ async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliErr
 async fn restore_settings(
     session: &mut Session<'_>,
     what: &Restore,
-    mut settings: Vec<wire::ServiceSettings>,
+    mut settings: std::collections::BTreeMap<String, ServiceSettings>,
 ) -> Result<(), CliError> {
     if settings.is_empty() && !what.replace {
         return Ok(());
@@ -229,16 +230,20 @@ async fn restore_settings(
         Err(error) if error.code() == Code::Unimplemented && settings.is_empty() => return Ok(()),
         Err(error) => return Err(failed(error)),
     };
-    settings.retain(|saved| current.remove(&saved.service).is_none() || !what.keep);
+    settings.retain(|service, _| current.remove(service).is_none() || !what.keep);
     if what.replace {
-        settings.extend(
-            current.into_keys().map(|service| wire::ServiceSettings { service, ..Default::default() }),
-        );
+        settings.extend(current.into_keys().map(|service| (service, ServiceSettings::default())));
     }
     let count = settings.len();
-    for wire::ServiceSettings { service, min_ready, traffic } in settings {
-        let change = SettingsChange::default().min_ready(min_ready).traffic(traffic);
-        client.set_service_settings(&service, change).await.map_err(failed)?;
+    for (service, saved) in settings {
+        let change = SettingsChange::default().min_ready(saved.min_ready).traffic(saved.traffic.clone());
+        let stored = client.set_service_settings(&service, change).await.map_err(failed)?.value;
+        // The other settings need feature level 4, so they are sent only if they differ.
+        if stored.services.get(&service) != Some(&saved) {
+            let change =
+                SettingsChange { previous_traffic: Some(saved.previous_traffic), ..Default::default() };
+            client.set_service_settings(&service, change.min_drain(saved.min_drain)).await.map_err(failed)?;
+        }
     }
     if count > 0 {
         session.log(&format!("restored the settings of {count} services"));

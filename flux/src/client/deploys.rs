@@ -7,10 +7,9 @@ use proto::registry::v1 as wire;
 use serde::Serialize;
 
 use super::Client;
-#[cfg(doc)]
-use crate::Code;
 use crate::barrier::Subject;
-use crate::{Answer, Barrier, Error, Participant, Settings, SettingsChange, SettingsWatch};
+use crate::settings::call;
+use crate::{Answer, Barrier, Code, Error, Participant, Settings, SettingsChange, SettingsWatch};
 
 /// An entry of the roster, as returned by [`Client::participants`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,7 +64,7 @@ impl Client {
     }
 
     /// Returns a barrier that sets the instance `id` to draining once its service's `min_ready` allows it. It holds once
-    /// no balancer has or will have a request for the instance.
+    /// no balancer has or will have a request for the instance, and the service's `min_drain` has passed.
     pub fn drain(&self, id: &str) -> Barrier {
         let subject = Subject::Drained { id: id.to_owned(), why: self.why.to_string() };
         Barrier::new(Arc::clone(&self.dispatcher), subject)
@@ -102,12 +101,13 @@ impl Client {
     /// Returns the settings of `service`, as the only entry of [`Settings::services`]. The read is linearizable.
     pub async fn service_settings(&self, service: &str) -> Result<Answer<Settings>, Error> {
         let request = wire::GetServiceSettingsRequest { service: service.to_owned() };
-        Ok(self.dispatcher.call(request).await?.map(settings))
+        Ok(call::<wire::GetSettingsRequest, _>(&self.dispatcher, request).await?.map(settings))
     }
 
     /// Returns the settings of all services that have any. The read is linearizable.
     pub async fn settings(&self) -> Result<Answer<Settings>, Error> {
-        let answer = self.dispatcher.call(wire::ListServiceSettingsRequest::default()).await?;
+        let request = wire::ListServiceSettingsRequest::default();
+        let answer = call::<wire::ListSettingsRequest, _>(&self.dispatcher, request).await?;
         Ok(answer.map(|reply| Settings::new(reply.settings_revision, reply.settings)))
     }
 
@@ -125,7 +125,25 @@ impl Client {
             by: self.dispatcher.name.clone(),
             why: self.why.to_string(),
         };
-        Ok(self.dispatcher.call(request).await?.map(settings))
+        if change.min_drain.is_none() && change.previous_traffic.is_none() {
+            return Ok(call::<wire::UpdateSettingsRequest, _>(&self.dispatcher, request)
+                .await?
+                .map(settings));
+        }
+        let mut request = wire::UpdateSettingsRequest::from(request);
+        let min_drain_ms = change.min_drain.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
+        request.min_drain_ms = min_drain_ms;
+        request.clear_previous_traffic = change.previous_traffic.as_ref().is_some_and(Vec::is_empty);
+        request.previous_traffic = change.previous_traffic.into_iter().flatten().map(Into::into).collect();
+        let answer = Box::pin(self.dispatcher.call(request)).await?;
+        // Over REST, an older node ignores the field.
+        if min_drain_ms.is_some()
+            && min_drain_ms != answer.value.settings.as_ref().map(|set| set.min_drain_ms)
+        {
+            let message = "the registry is too old for minDrain, and stored only the other settings: upgrade all its nodes";
+            return Err(Error::new(Code::Unimplemented, message).no_effect(Some(false)));
+        }
+        Ok(answer.map(settings))
     }
 
     /// Follows the settings of all services.
@@ -138,7 +156,7 @@ impl Client {
     }
 }
 
-fn settings(reply: wire::ServiceSettingsResponse) -> Settings {
+fn settings(reply: wire::SettingsResponse) -> Settings {
     Settings::new(reply.settings_revision, reply.settings)
 }
 

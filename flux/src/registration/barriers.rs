@@ -52,7 +52,7 @@ impl Registration {
     ///
     /// The drain first waits while it would leave fewer than the service's `min_ready` instances ready, and goes ahead
     /// if `deadline` passes. See [`Barrier::deadline`]. It always waits [`DRAIN_MIN`] for balancers that confirm nothing.
-    /// `progress` is called about twice a second while the drain waits.
+    /// It also lasts for the service's `min_drain`, even beyond `deadline`. `progress` is called about twice a second while the drain waits.
     ///
     /// Heartbeats continue, but a lost lease is no longer replaced.
     ///

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -320,7 +320,7 @@ impl RegistrationTask {
             if let Err(error) = announced {
                 return warn!(id, %error, "failed to set the status to draining");
             }
-            if timeout_at(started + limit, barrier.deadline(limit).wait()).await.is_err() {
+            if !barrier.deadline(limit).ends_by(started + limit).await {
                 warn!(id, "deregistering although the balancers have not confirmed the drain");
             }
         });

@@ -3614,7 +3614,8 @@ pub struct DrainRequest {
     #[prost(uint64, tag = "2")]
     pub reg_rev: u64,
     /// How long to wait, as in `WaitReadyRequest`. The waits for `min_ready` and for the participants each get this time,
-    /// and the first starts again whenever another instance of the service becomes ready.
+    /// and the first starts again whenever another instance of the service becomes ready. Unless this is at most
+    /// 500 ms, the call also waits beyond it for the service's `min_drain_ms`.
     #[prost(uint32, optional, tag = "3")]
     pub deadline_ms: ::core::option::Option<u32>,
     /// Drain without regard to `min_ready`.
@@ -3644,7 +3645,8 @@ pub struct BarrierResponse {
     /// The number of participants that have confirmed.
     #[prost(uint32, tag = "3")]
     pub confirmed: u32,
-    /// The participants that the barrier is still waiting for.
+    /// The participants that the barrier is still waiting for. While a drain waits for `min_drain_ms`, the first entry
+    /// has no id, the name `minDrain`, and a reason that starts with the number of seconds left, such as "42 s left".
     #[prost(message, repeated, tag = "4")]
     pub unconfirmed: ::prost::alloc::vec::Vec<Unconfirmed>,
     /// The participants that have not confirmed and were not waited for. They may still send requests.
@@ -3819,9 +3821,6 @@ pub mod deploys_client {
     ///   ListParticipants     GET    /v1/balancers
     ///   WaitReady            POST   /v1/instances/{id}/wait
     ///   Drain                POST   /v1/instances/{id}/drain
-    ///   SetServiceSettings   PATCH  /v1/services/{service}/settings
-    ///   GetServiceSettings   GET    /v1/services/{service}/settings
-    ///   ListServiceSettings  GET    /v1/settings
     ///   WaitSettings         POST   /v1/settings/wait
     #[derive(Debug, Clone)]
     pub struct DeploysClient<T> {
@@ -4021,7 +4020,7 @@ pub mod deploys_client {
         }
         /// Sets an instance to DRAINING once its service's `min_ready` allows it, then waits until no participant has or will
         /// have a request for it. An instance that is already draining or in maintenance keeps its status, so the call can be
-        /// repeated. Fails with NOT_FOUND if the id is not registered.
+        /// repeated. The drain lasts at least the service's `min_drain_ms`. Fails with NOT_FOUND if the id is not registered.
         pub async fn drain(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainRequest>,
@@ -4195,7 +4194,7 @@ pub mod deploys_server {
         ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
         /// Sets an instance to DRAINING once its service's `min_ready` allows it, then waits until no participant has or will
         /// have a request for it. An instance that is already draining or in maintenance keeps its status, so the call can be
-        /// repeated. Fails with NOT_FOUND if the id is not registered.
+        /// repeated. The drain lasts at least the service's `min_drain_ms`. Fails with NOT_FOUND if the id is not registered.
         async fn drain(
             &self,
             request: tonic::Request<super::DrainRequest>,
@@ -4243,9 +4242,6 @@ pub mod deploys_server {
     ///   ListParticipants     GET    /v1/balancers
     ///   WaitReady            POST   /v1/instances/{id}/wait
     ///   Drain                POST   /v1/instances/{id}/drain
-    ///   SetServiceSettings   PATCH  /v1/services/{service}/settings
-    ///   GetServiceSettings   GET    /v1/services/{service}/settings
-    ///   ListServiceSettings  GET    /v1/settings
     ///   WaitSettings         POST   /v1/settings/wait
     #[derive(Debug)]
     pub struct DeploysServer<T> {
@@ -6618,6 +6614,588 @@ pub mod overview_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "registry.v1.Overview";
     impl<T> tonic::server::NamedService for OverviewServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// The settings of one service.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettingsEntry {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// A guarded drain waits while it would leave fewer instances ready.
+    #[prost(uint32, tag = "2")]
+    pub min_ready: u32,
+    /// Shares of traffic by version, for routes that name the service without a version. Empty means no split.
+    #[prost(btree_map = "string, uint32", tag = "3")]
+    pub traffic: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// The least duration of a drain, for clients that cache the instances and take no part in barriers.
+    #[prost(uint32, tag = "4")]
+    pub min_drain_ms: u32,
+    /// Up to 4 earlier values of `traffic`, newest first. While no version with a share is healthy, a balancer follows
+    /// the first of them that gives a share to a healthy version.
+    #[prost(message, repeated, tag = "5")]
+    pub previous_traffic: ::prost::alloc::vec::Vec<TrafficShares>,
+}
+/// One division of a service's traffic.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficShares {
+    /// Percentages by version. They add up to 100.
+    #[prost(btree_map = "string, uint32", tag = "1")]
+    pub shares: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSettingsRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateSettingsRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub min_ready: ::core::option::Option<u32>,
+    /// Replaces all shares if it is not empty. The shares are percentages and must add up to 100.
+    #[prost(btree_map = "string, uint32", tag = "3")]
+    pub traffic: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// Removes all shares, and the previous ones.
+    #[prost(bool, tag = "4")]
+    pub clear_traffic: bool,
+    #[prost(string, tag = "5")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub why: ::prost::alloc::string::String,
+    /// At most 1 h. 0 turns it off. Needs feature level 4, like the fields below.
+    #[prost(uint32, optional, tag = "7")]
+    pub min_drain_ms: ::core::option::Option<u32>,
+    /// Replaces the previous shares if it is not empty. It is for restoring a backup: the registry otherwise keeps them
+    /// up to date.
+    #[prost(message, repeated, tag = "8")]
+    pub previous_traffic: ::prost::alloc::vec::Vec<TrafficShares>,
+    /// Removes the previous shares.
+    #[prost(bool, tag = "9")]
+    pub clear_previous_traffic: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettingsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<SettingsEntry>,
+    /// Increases with every change to the settings of any service. It is independent of the catalog revision.
+    #[prost(uint64, tag = "3")]
+    pub settings_revision: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSettingsRequest {
+    /// With `wait_ms`, the node waits up to that long (at most 60 s) for a settings revision above `after_revision`, and
+    /// then responds from its local state. Without it, the read is linearizable.
+    #[prost(uint64, tag = "1")]
+    pub after_revision: u64,
+    #[prost(uint32, tag = "2")]
+    pub wait_ms: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSettingsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<SettingsEntry>,
+    #[prost(uint64, tag = "3")]
+    pub settings_revision: u64,
+}
+/// The part of a backup's settings frame that `BackupSettings` lacks. proto/src/backup.rs describes the file format.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupSettingsEntries {
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<SettingsEntry>,
+}
+/// Generated client implementations.
+pub mod settings_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reads and changes all settings of a service. The calls of `Deploys` cover only `min_ready` and `traffic`.
+    ///
+    /// REST routes:
+    ///
+    ///   GetSettings     GET   /v1/services/{service}/settings
+    ///   UpdateSettings  PATCH /v1/services/{service}/settings
+    ///   ListSettings    GET   /v1/settings
+    #[derive(Debug, Clone)]
+    pub struct SettingsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SettingsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SettingsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SettingsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SettingsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the settings of a service, or the defaults if it has none. The read is linearizable.
+        pub async fn get_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Settings/GetSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Settings", "GetSettings"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the given settings of a service and keeps the others. The service need not have instances.
+        pub async fn update_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Settings/UpdateSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Settings", "UpdateSettings"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the settings of all services that have any, optionally after waiting for a change.
+        pub async fn list_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Settings/ListSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Settings", "ListSettings"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod settings_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SettingsServer.
+    #[async_trait]
+    pub trait Settings: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the settings of a service, or the defaults if it has none. The read is linearizable.
+        async fn get_settings(
+            &self,
+            request: tonic::Request<super::GetSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettingsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the given settings of a service and keeps the others. The service need not have instances.
+        async fn update_settings(
+            &self,
+            request: tonic::Request<super::UpdateSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SettingsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the settings of all services that have any, optionally after waiting for a change.
+        async fn list_settings(
+            &self,
+            request: tonic::Request<super::ListSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSettingsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reads and changes all settings of a service. The calls of `Deploys` cover only `min_ready` and `traffic`.
+    ///
+    /// REST routes:
+    ///
+    ///   GetSettings     GET   /v1/services/{service}/settings
+    ///   UpdateSettings  PATCH /v1/services/{service}/settings
+    ///   ListSettings    GET   /v1/settings
+    #[derive(Debug)]
+    pub struct SettingsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SettingsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SettingsServer<T>
+    where
+        T: Settings,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Settings/GetSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSettingsSvc<T: Settings>(pub Arc<T>);
+                    impl<
+                        T: Settings,
+                    > tonic::server::UnaryService<super::GetSettingsRequest>
+                    for GetSettingsSvc<T> {
+                        type Response = super::SettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Settings>::get_settings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Settings/UpdateSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateSettingsSvc<T: Settings>(pub Arc<T>);
+                    impl<
+                        T: Settings,
+                    > tonic::server::UnaryService<super::UpdateSettingsRequest>
+                    for UpdateSettingsSvc<T> {
+                        type Response = super::SettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Settings>::update_settings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Settings/ListSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSettingsSvc<T: Settings>(pub Arc<T>);
+                    impl<
+                        T: Settings,
+                    > tonic::server::UnaryService<super::ListSettingsRequest>
+                    for ListSettingsSvc<T> {
+                        type Response = super::ListSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Settings>::list_settings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SettingsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Settings";
+    impl<T> tonic::server::NamedService for SettingsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -164,3 +164,24 @@ fn tokens_round_trip_in_format_3() {
         assert_eq!(read(&bytes[..], drop).is_ok(), format == 1, "`read` must not drop the tokens");
     }
 }
+
+#[test]
+fn only_a_least_drain_time_needs_format_4() {
+    for (min_drain_ms, format) in [(0, 2), (70_000, 4)] {
+        let entry = |number: u32| {
+            let mut entry = proto::registry::v1::SettingsEntry::default();
+            (entry.service, entry.min_ready) = (format!("s{number}"), number);
+            if number.is_multiple_of(2) {
+                entry.min_drain_ms = min_drain_ms;
+                entry.previous_traffic = vec![std::collections::BTreeMap::from([("v1".into(), 100)]).into()];
+            }
+            entry
+        };
+        let (entries, mut extras): (Vec<_>, _) = ((0..50).map(entry).collect(), Extras::default());
+        extras.set_all_settings(entries.clone());
+        let (encoder, first) = Encoder::begin_with(&head(), &extras);
+        let bytes = [first, encoder.finish()].concat();
+        let (_, found) = backup::read_all(&bytes[..], drop).expect("valid");
+        assert_eq!((bytes[8], found.settings.len(), found.all_settings()), (format, 50, entries));
+    }
+}

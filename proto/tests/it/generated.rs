@@ -8,9 +8,13 @@ const FILES: &[&str] = &[
     "registry/v1/deploys.proto",
     "registry/v1/auth.proto",
     "registry/v1/overview.proto",
+    "registry/v1/settings.proto",
     "raft/v1/raft.proto",
     "service_registry.proto",
 ];
+
+/// The files whose messages may gain fields. Add every new file of `registry.v1`.
+const EXTENSIBLE: &[&str] = &["registry/v1/settings.proto"];
 
 /// Compiles the `.proto` files, keeping their comments.
 pub fn compile(root: &Path) -> protox::Compiler {
@@ -28,6 +32,11 @@ fn generate(root: &Path, out: &Path) {
 
     let mut prost = prost_build::Config::new();
     prost.btree_map(["."]).bytes([".raft.v1"]).skip_debug([".registry.v1.CreateTokenResponse"]);
+    for file in descriptors.file.iter().filter(|file| EXTENSIBLE.contains(&file.name())) {
+        for message in &file.message_type {
+            prost.type_attribute(format!(".{}.{}", file.package(), message.name()), "#[non_exhaustive]");
+        }
+    }
     tonic_prost_build::configure()
         .out_dir(out)
         .build_transport(true)

@@ -43,8 +43,9 @@ pub const AUTH_LEVEL: u32 = 2;
 /// The feature level that adds foreign instances, their checks, and a revision for each service.
 pub const HEALTH_LEVEL: u32 = 3;
 
-/// The feature level that adds gRPC checks and HTTP checks that disable redirects, and stores a check's new output
-/// without a change of health.
+/// The feature level that adds gRPC checks and HTTP checks that disable redirects, the least drain time and the previous
+/// shares of a service, and the rules of [`Catalog::conflict`](super::Catalog::conflict). It also stores a check's new
+/// output without a change of health.
 pub const LEVEL_4: u32 = 4;
 
 /// Encodes a proposal for replication.
@@ -52,6 +53,7 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
+        Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
         Command::SetHealth { .. } => 4,
         _ if foreign.is_some() => 4,
         _ if !identity.is_empty() || proposal.guard.is_some() => 3,
@@ -108,6 +110,8 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
+        Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
+        Outcome::Refused(Refusal::CheckTaken) => 5,
         _ if outcome.foreign().is_some() => 4,
         _ if !outcome.identity().is_empty() => 3,
         Outcome::TokenCreated
@@ -256,6 +260,14 @@ pub enum CommandV1<'a> {
         health: Health,
         output: &'a str,
     },
+    /// Since version 5. A change that sets one of the last two fields.
+    SetSettingsV5 {
+        service: Cow<'a, str>,
+        min_ready: Option<u32>,
+        traffic: Option<Cow<'a, Traffic>>,
+        min_drain_ms: Option<u32>,
+        previous_traffic: Option<Cow<'a, [Traffic]>>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -355,6 +367,20 @@ pub enum OutcomeV1<'a> {
     TokenRevoked {
         found: bool,
     },
+    /// Since version 5.
+    SettingsSetV5 {
+        settings: SettingsV5<'a>,
+        revision: u64,
+    },
+}
+
+/// Settings that have one of the last two fields.
+#[derive(Serialize, Deserialize)]
+pub struct SettingsV5<'a> {
+    min_ready: u32,
+    traffic: Cow<'a, Traffic>,
+    min_drain_ms: u32,
+    previous_traffic: Cow<'a, [Traffic]>,
 }
 
 /// Version 1 encoding of [`Refusal`], checked by the compiler in the same way.
@@ -374,4 +400,6 @@ enum RefusalV1 {
     Forbidden,
     TokenExists,
     Revoked,
+    // Since version 5.
+    CheckTaken,
 }

@@ -40,7 +40,7 @@ impl Catalog {
                 }
             }
             Command::Leave { id } => (Outcome::Left { found: self.roster.leave(id) }, Vec::new()),
-            Command::SetSettings { service, change } => match self.settings.change(service, change) {
+            Command::SetSettings { service, change } => match self.change_settings(service, change) {
                 Some(settings) => {
                     (Outcome::SettingsSet { settings, revision: self.settings.revision() }, Vec::new())
                 }

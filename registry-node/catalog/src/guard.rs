@@ -1,10 +1,24 @@
 //! Checks a proposal's guard against the catalog at the moment when the proposal is applied.
 
-use super::{Catalog, Command, Guard, InstanceId, Scope};
+use super::{Catalog, Command, Conflict, Guard, InstanceId, LEVEL_4, Refusal, Scope};
 
 impl Catalog {
+    /// Returns why a command with this guard is refused, if it is.
+    pub(crate) fn refusal(&self, guard: &Guard, identity: &str, command: &Command) -> Option<Refusal> {
+        match command {
+            _ if !self.permits(guard, identity, command) => Some(Refusal::Forbidden),
+            Command::Register { spec, .. } if self.feature_level >= LEVEL_4 => {
+                match self.conflict(spec, guard)? {
+                    Conflict::Check { .. } => Some(Refusal::CheckTaken),
+                    _ => Some(Refusal::Forbidden),
+                }
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether `guard` allows every service that `command` touches, and `identity` owns its participant.
-    pub(crate) fn permits(&self, guard: &Guard, identity: &str, command: &Command) -> bool {
+    fn permits(&self, guard: &Guard, identity: &str, command: &Command) -> bool {
         let may_change = |id: &InstanceId| self.service_of(id).is_none_or(|service| guard.allows(service));
         let owns = |id: &str| self.roster.get(id).is_none_or(|participant| participant.belongs_to(identity));
         match command {

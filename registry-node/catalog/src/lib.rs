@@ -7,7 +7,8 @@
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
 //! catalog. `maintenance`, `roster`, `settings` and `tokens` hold state that changes without a revision, because
-//! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order. `revisions`
+//! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
+//! `conflict` for the names that services share. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
 //! is the map that makes a catalog cheap to clone.
 //!
@@ -16,6 +17,7 @@
 
 pub mod barriers;
 mod codec;
+mod conflict;
 mod cow_map;
 mod execute;
 mod grants;
@@ -44,6 +46,7 @@ pub use codec::{
     AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, decode_foreign, decode_outcome,
     decode_proposal, encode_foreign, encode_outcome, encode_proposal,
 };
+pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
 use failpoints::Bug;
 pub use grants::{GRANTS_MAX, Grant, Grants, Guard, Role, Scope};
@@ -124,11 +127,10 @@ impl Catalog {
         if let Some(outcome) = ticket.and_then(|(origin, digest)| self.sessions.recall(origin, digest)) {
             return Applied { revision: self.revision, outcome, events: Vec::new() };
         }
-        let (outcome, events) = match guard {
-            Some(guard) if !self.permits(guard, &cause.identity, command) => {
-                (Outcome::Refused(Refusal::Forbidden), Vec::new())
-            }
-            _ => self.execute(entry_term, command, spec, cause),
+        let refusal = guard.as_ref().and_then(|guard| self.refusal(guard, &cause.identity, command));
+        let (outcome, events) = match refusal {
+            Some(refusal) => (Outcome::Refused(refusal), Vec::new()),
+            None => self.execute(entry_term, command, spec, cause),
         };
         if self.feature_level >= HEALTH_LEVEL {
             events.iter().for_each(|event| self.update_service_revision(event));

@@ -1,8 +1,12 @@
-//! The replicated settings of services: the disruption budget and the shares of traffic by version.
+//! The replicated settings of services: the disruption budget, the least drain time and the shares of traffic by version.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
+    Catalog, LEVEL_4, Status,
     hash::{chain, item_hash, tag},
     types::{Invalid, ServiceName, Traffic, check_name},
 };
@@ -11,6 +15,10 @@ use super::{
 pub const MIN_READY_MAX: u32 = 3_000;
 /// Maximum number of versions in one traffic split.
 pub const VERSIONS_MAX: usize = 32;
+/// Maximum value of `min_drain_ms`, which is the longest wait for a barrier.
+pub const MIN_DRAIN_MS_MAX: u32 = 3_600_000;
+/// Maximum number of previous traffic splits of one service.
+pub const PREVIOUS_TRAFFIC_MAX: usize = 4;
 /// Maximum size of all settings, counted as the length of each name plus 16 bytes. Balancers fetch them in one message.
 pub const SETTINGS_BYTES_MAX: usize = 2 << 20;
 
@@ -21,6 +29,54 @@ pub struct Settings {
     pub min_ready: u32,
     /// Empty if traffic is not split.
     pub traffic: Traffic,
+    /// The least duration of a drain. Needs feature level 4, like the field below.
+    pub min_drain_ms: u32,
+    /// Earlier values of `traffic`, newest first. While no version with a share is healthy, balancers follow the first
+    /// of them that gives a share to a healthy version.
+    pub previous_traffic: Vec<Traffic>,
+}
+
+impl Settings {
+    /// Returns whether a field of feature level 4 is set.
+    pub(crate) fn needs_level_4(&self) -> bool {
+        self.min_drain_ms > 0 || !self.previous_traffic.is_empty()
+    }
+
+    /// Returns the previous splits after a change to `traffic`. Splits that can never decide are dropped. At the limit, so
+    /// is the oldest one without a version that `is_up`, so that a series of mistakes keeps the split that works.
+    fn previous_after(&self, traffic: &Traffic, is_up: impl Fn(&str) -> bool) -> Vec<Traffic> {
+        if traffic.is_empty() {
+            return Vec::new();
+        }
+        let mut seen: BTreeSet<&str> = with_share(traffic).collect();
+        let mut previous = Vec::new();
+        for earlier in [&self.traffic].into_iter().chain(&self.previous_traffic) {
+            let before = seen.len();
+            seen.extend(with_share(earlier));
+            if seen.len() > before {
+                previous.push(earlier.clone());
+            }
+        }
+        if previous.len() > PREVIOUS_TRAFFIC_MAX {
+            let unused = previous.iter().rposition(|earlier| !with_share(earlier).any(&is_up));
+            previous.remove(unused.unwrap_or(PREVIOUS_TRAFFIC_MAX));
+        }
+        previous
+    }
+
+    /// Returns these settings with the fields that `change` sets.
+    fn with(&self, change: &SettingsChange) -> Settings {
+        Settings {
+            min_ready: change.min_ready.unwrap_or(self.min_ready),
+            traffic: change.traffic.as_ref().unwrap_or(&self.traffic).clone(),
+            min_drain_ms: change.min_drain_ms.unwrap_or(self.min_drain_ms),
+            previous_traffic: change.previous_traffic.as_ref().unwrap_or(&self.previous_traffic).clone(),
+        }
+    }
+}
+
+fn with_share(traffic: &Traffic) -> impl Iterator<Item = &str> {
+    traffic.iter().filter(|(_, share)| **share > 0).map(|(version, _)| version.as_str())
 }
 
 /// A change to the settings of one service. A field that is `None` keeps its value.
@@ -30,29 +86,74 @@ pub struct SettingsChange {
     pub min_ready: Option<u32>,
     /// The new shares. An empty map ends the split.
     pub traffic: Option<Traffic>,
+    /// The new least duration of a drain. Needs feature level 4, like the field below.
+    pub min_drain_ms: Option<u32>,
+    /// The previous shares from a backup. Without them, a change of `traffic` updates the previous shares.
+    pub previous_traffic: Option<Vec<Traffic>>,
 }
 
 impl SettingsChange {
+    /// Returns whether a field of feature level 4 is set.
+    pub fn needs_level_4(&self) -> bool {
+        self.min_drain_ms.is_some() || self.previous_traffic.is_some()
+    }
+
     /// Checks the limits, and reports the first invalid field by its API name.
     pub fn validate(&self) -> Result<(), Invalid> {
         if let Some(min_ready) = self.min_ready.filter(|min_ready| *min_ready > MIN_READY_MAX) {
             return Err(Invalid::new("min_ready", format!("is {min_ready}; the maximum is {MIN_READY_MAX}")));
         }
-        let Some(traffic) = self.traffic.as_ref().filter(|traffic| !traffic.is_empty()) else {
-            return Ok(());
-        };
-        if traffic.len() > VERSIONS_MAX {
-            let why = format!("has {} versions; at most {VERSIONS_MAX} are allowed", traffic.len());
-            return Err(Invalid::new("traffic", why));
+        if let Some(ms) = self.min_drain_ms.filter(|ms| *ms > MIN_DRAIN_MS_MAX) {
+            return Err(Invalid::new("min_drain_ms", format!("is {ms}; the maximum is {MIN_DRAIN_MS_MAX}")));
         }
-        for version in traffic.keys() {
-            check_name("traffic", version)
-                .map_err(|invalid| Invalid::new("traffic", format!("has a version that {}", invalid.why)))?;
+        let previous = self.previous_traffic.as_deref().unwrap_or_default();
+        if previous.len() > PREVIOUS_TRAFFIC_MAX {
+            let why = format!("has {} entries; at most {PREVIOUS_TRAFFIC_MAX} are allowed", previous.len());
+            return Err(Invalid::new("previous_traffic", why));
         }
-        match traffic.values().map(|share| u64::from(*share)).sum::<u64>() {
-            100 => Ok(()),
-            sum => Err(Invalid::new("traffic", format!("adds up to {sum}; the shares must add up to 100"))),
+        previous.iter().try_for_each(|traffic| check_shares("previous_traffic", traffic))?;
+        self.traffic.iter().filter(|it| !it.is_empty()).try_for_each(|it| check_shares("traffic", it))
+    }
+}
+
+fn check_shares(field: &'static str, traffic: &Traffic) -> Result<(), Invalid> {
+    if traffic.len() > VERSIONS_MAX {
+        let why = format!("has {} versions; at most {VERSIONS_MAX} are allowed", traffic.len());
+        return Err(Invalid::new(field, why));
+    }
+    for version in traffic.keys() {
+        check_name(field, version)
+            .map_err(|invalid| Invalid::new(field, format!("has a version that {}", invalid.why)))?;
+    }
+    match traffic.values().map(|share| u64::from(*share)).sum::<u64>() {
+        100 => Ok(()),
+        sum => Err(Invalid::new(field, format!("adds up to {sum}; the shares must add up to 100"))),
+    }
+}
+
+impl Catalog {
+    /// Applies a change and returns the resulting settings. Returns `None`, changing nothing, if they do not fit.
+    pub(crate) fn change_settings(
+        &mut self,
+        service: &ServiceName,
+        change: &SettingsChange,
+    ) -> Option<Settings> {
+        let old = self.settings.get(service).cloned().unwrap_or_default();
+        let mut new = old.with(change);
+        if self.feature_level >= LEVEL_4 && change.previous_traffic.is_none() && new.traffic != old.traffic {
+            let up = self.members(service).filter(|record| record.spec.effective_status() == Status::Up);
+            let versions: BTreeSet<&str> = up.map(|record| record.spec.version.as_str()).collect();
+            new.previous_traffic = old.previous_after(&new.traffic, |version| versions.contains(version));
         }
+        let table = &mut self.settings;
+        if table.bytes - bytes(service, &old) + bytes(service, &new) > SETTINGS_BYTES_MAX {
+            return None;
+        }
+        if new != old {
+            table.revision += 1;
+            table.insert(service, new.clone());
+        }
+        Some(new)
     }
 }
 
@@ -82,26 +183,14 @@ impl SettingsTable {
         self.get(service).map_or(0, |settings| settings.min_ready)
     }
 
+    /// Returns the least duration of a drain in a service.
+    pub fn min_drain(&self, service: &ServiceName) -> Duration {
+        Duration::from_millis(self.get(service).map_or(0, |settings| settings.min_drain_ms).into())
+    }
+
     /// Iterates over the services that have settings, in name order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&ServiceName, &Settings)> {
         self.services.iter()
-    }
-
-    /// Applies a change and returns the resulting settings. Returns `None`, changing nothing, if they do not fit.
-    pub(crate) fn change(&mut self, service: &ServiceName, change: &SettingsChange) -> Option<Settings> {
-        let old = self.get(service).cloned().unwrap_or_default();
-        let new = Settings {
-            min_ready: change.min_ready.unwrap_or(old.min_ready),
-            traffic: change.traffic.as_ref().unwrap_or(&old.traffic).clone(),
-        };
-        if self.bytes - bytes(service, &old) + bytes(service, &new) > SETTINGS_BYTES_MAX {
-            return None;
-        }
-        if new != old {
-            self.revision += 1;
-            self.insert(service, new.clone());
-        }
-        Some(new)
     }
 
     /// Stores the settings of a service without changing the revision.
@@ -135,10 +224,16 @@ fn bytes(service: &ServiceName, settings: &Settings) -> usize {
     if *settings == Settings::default() {
         return 0;
     }
-    let names = settings.traffic.keys().map(String::as_str).chain([service.as_str()]);
+    let versions = [&settings.traffic].into_iter().chain(&settings.previous_traffic).flat_map(Traffic::keys);
+    let names = versions.map(String::as_str).chain([service.as_str()]);
     names.map(|name| name.len() + 16).sum()
 }
 
 fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
-    item_hash(tag::SETTINGS, &(service.as_str(), settings.min_ready, &settings.traffic))
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings;
+    let hash = item_hash(tag::SETTINGS, &(service.as_str(), min_ready, traffic));
+    match settings.needs_level_4() {
+        true => chain(&[hash, item_hash(tag::SETTINGS, &(min_drain_ms, previous_traffic))]),
+        false => hash,
+    }
 }

@@ -135,7 +135,11 @@ impl Restoring {
                 }
                 ItemV1::Settings { service, min_ready, traffic } => {
                     let service = ServiceName::new(service).map_err(invalid)?;
-                    catalog.settings.insert(&service, Settings { min_ready, traffic: traffic.into_owned() });
+                    let traffic = traffic.into_owned();
+                    catalog.settings.insert(&service, Settings { min_ready, traffic, ..Settings::default() });
+                }
+                ItemV1::SettingsV5 { service, settings } => {
+                    catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
                 }
                 ItemV1::Identity(identity) => *next_identity = identity.into(),
                 ItemV1::Tokens { version, revoked_floor } => catalog.tokens.set_state(version, revoked_floor),

@@ -8,6 +8,7 @@ mod drain;
 mod latency;
 mod message;
 mod nodes;
+mod readers;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -27,9 +28,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-use self::latency::Observed;
-pub use self::message::NodeReport;
 pub(crate) use self::message::{Call, Reply, Response};
+use self::{latency::Observed, readers::Readers};
+pub use self::{message::NodeReport, readers::ReadApi};
 use crate::{
     audit::AuditLog,
     cause::Cause,
@@ -65,6 +66,7 @@ struct Inner {
     memory: Mutex<Option<Term>>,
     /// Wakes the waiting calls when the tracker changes.
     changed: ordered_watch::Sender<()>,
+    readers: Mutex<Readers>,
 }
 
 /// The leader's memory for one term.
@@ -107,8 +109,18 @@ impl Coordinator {
         lost_after: Duration,
     ) -> Self {
         let (changed, _) = ordered_watch::channel(());
-        let (audit, memory) = (OnceLock::new(), Mutex::default());
-        Self(Arc::new(Inner { consensus, watchable, metrics, checks, audit, lost_after, memory, changed }))
+        let (audit, memory, readers) = (OnceLock::new(), Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner {
+            consensus,
+            watchable,
+            metrics,
+            checks,
+            audit,
+            lost_after,
+            memory,
+            changed,
+            readers,
+        }))
     }
 
     /// Sets the log that records the removal of lost participants.
@@ -170,6 +182,7 @@ impl Coordinator {
             )),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
+            Call::Readers(service) => Ok(Response::Readers(self.own_readers(service))),
             Call::MoveLeader { to } => {
                 Ok(Box::pin(inner.consensus.transfer(*to)).await.map(|()| Response::Moved)?)
             }
@@ -291,11 +304,13 @@ impl Inner {
         let (mut wakeups, mut removed_at) = (self.wakeups(), None);
         loop {
             let now = Instant::now();
+            let min_drain_left = self.min_drain_left(barrier);
             let pending = self.look(term, |term, catalog| {
                 if let Some(cause) = cause.take() {
                     term.log.begin(catalog, barrier, &cause.now(), now.into_std(), until.into_std());
                 }
-                let Ok(goal) = barrier.goal(catalog, &mut removed_at) else { return false };
+                let Ok(mut goal) = barrier.goal(catalog, &mut removed_at) else { return false };
+                goal.min_drain_left = min_drain_left;
                 term.log.set_goal(barrier, &goal, now.into_std());
                 let pending = !term.tracker.holds(&goal);
                 if pending {
@@ -304,15 +319,18 @@ impl Inner {
                 pending
             })?;
             if pending && now < until {
-                wakeups.next(until).await;
+                wakeups
+                    .next(if min_drain_left.is_zero() { until } else { until.min(now + min_drain_left) })
+                    .await;
                 continue;
             }
             self.confirm(term).await?;
-            let now = Instant::now();
+            let (now, min_drain_left) = (Instant::now(), self.min_drain_left(barrier));
             let looked = self.look(term, |Term { tracker, log, .. }, catalog| {
                 let now = now.into_std();
                 let goal = barrier.goal(catalog, &mut removed_at);
-                let goal = goal.inspect_err(|failure| log.failed(tracker, barrier, failure, now))?;
+                let mut goal = goal.inspect_err(|failure| log.failed(tracker, barrier, failure, now))?;
+                goal.min_drain_left = min_drain_left;
                 let verdict = tracker.verdict(&goal, now);
                 log.set_goal(barrier, &goal, now);
                 log.responded(tracker, barrier, verdict.holds, now);
@@ -328,6 +346,14 @@ impl Inner {
                 }
                 Err(failure) => return Ok(Err(failure)),
             }
+        }
+    }
+
+    /// Call it outside [`Inner::look`], which holds the catalog's lock.
+    fn min_drain_left(&self, barrier: &Barrier) -> Duration {
+        match barrier {
+            Barrier::Drained { id, service, .. } => self.watchable.min_drain_left(id, service),
+            Barrier::Ready { .. } | Barrier::Settings { .. } => Duration::ZERO,
         }
     }
 

@@ -11,6 +11,7 @@ mod admin;
 mod backup;
 mod blocking;
 mod checks;
+mod conflicts;
 mod deploys;
 mod gate;
 mod handle;
@@ -56,7 +57,7 @@ use crate::{
 };
 pub use crate::{
     consensus::{Address, Header, Member, NodeStatus, Role},
-    deploys::NodeReport,
+    deploys::{NodeReport, ReadApi},
     error::Error,
     watch::{Batch, InstanceHistory, Shared, Snapshot, Update},
 };
@@ -149,7 +150,7 @@ impl Core {
             "{features} need feature level {level}, but the cluster is at {current}: upgrade all nodes, and start or \
              remove those that are stopped"
         );
-        Err(crate::consensus::Error::Refused { why }.into())
+        Err(consensus::Error::Refused { why }.into())
     }
 
     /// Returns whether every member of the cluster supports feature level `level`.

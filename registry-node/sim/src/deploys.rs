@@ -18,6 +18,8 @@ use crate::{actor::Actor, cluster::Cluster, params::deployed_service, trace::Tra
 const EVERY: u64 = 5;
 /// The number of instances that are replaced concurrently.
 const INSTANCES: u32 = 3;
+/// The least drain time in half of those seeds.
+const MIN_DRAIN_MS: u32 = 200;
 
 /// Starts the workload if `seed` has one. It runs until `stop` is set.
 pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>) {
@@ -26,12 +28,23 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
     }
     let mut actor = Actor::new(600, seed, cluster, trace, stop);
     tokio::spawn(async move {
-        let change = SettingsChange { min_ready: Some(actor.rng.u32(1..INSTANCES)), traffic: None };
-        let set = |registry: Registry| {
-            let change = change.clone();
-            async move { registry.set_settings(deployed_service(), change, Caller::default()).await }
-        };
-        while !actor.stopped() && actor.call("set", Duration::ZERO, set).await.is_none() {}
+        let mut changes =
+            vec![SettingsChange { min_ready: Some(actor.rng.u32(1..INSTANCES)), ..Default::default() }];
+        if seed.is_multiple_of(2 * EVERY) {
+            // The second change of the shares leaves previous ones.
+            changes.extend(["v1", "v2"].map(|version| SettingsChange {
+                traffic: Some([(version.to_owned(), 100)].into()),
+                min_drain_ms: Some(MIN_DRAIN_MS),
+                ..Default::default()
+            }));
+        }
+        for change in changes {
+            let set = |registry: Registry| {
+                let change = change.clone();
+                async move { registry.set_settings(deployed_service(), change, Caller::default()).await }
+            };
+            while !actor.stopped() && actor.call("set", Duration::ZERO, set).await.is_none() {}
+        }
         for number in 0..actor.rng.u64(1..=2) {
             tokio::spawn(participant::run(actor.fork(610 + number)));
         }

@@ -17,7 +17,7 @@ use std::{ops::Deref, sync::Arc};
 
 use axum::{Router, middleware};
 
-use super::{Context, cache::Cache};
+use super::{Context, cache::Cache, throttle::Throttle};
 
 /// State shared by the handlers. It is a single pointer, because every blocking query holds a clone.
 #[derive(Clone)]
@@ -26,6 +26,7 @@ struct Consul(Arc<Shared>);
 struct Shared {
     context: Context,
     cache: Cache<reads::Key, Arc<reads::Bodies>>,
+    key_warning: Throttle,
 }
 
 impl Deref for Consul {
@@ -38,7 +39,8 @@ impl Deref for Consul {
 
 /// Builds the router of the Consul port.
 pub fn router(context: Context) -> Router {
-    let consul = Consul(Arc::new(Shared { context, cache: reads::cache() }));
+    let consul =
+        Consul(Arc::new(Shared { context, cache: reads::cache(), key_warning: Throttle::default() }));
     Router::new()
         .merge(reads::routes())
         .merge(servers::routes())

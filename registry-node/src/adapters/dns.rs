@@ -3,7 +3,6 @@
 mod cache;
 mod recursors;
 mod resolver;
-mod throttle;
 
 use std::{
     io,

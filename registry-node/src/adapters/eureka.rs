@@ -16,7 +16,7 @@ use axum::{
 };
 use registry_core::{
     access::Credential,
-    registry::{Caller, Client, Error, Registry},
+    registry::{Caller, Client, Error, ReadApi, Registry},
 };
 use registry_formats::eureka::{BODY_BYTES_MAX, Call, Format, PathError, basic_token, read_registration};
 
@@ -69,6 +69,13 @@ impl Eureka {
         let by = peer(request.extensions()).map_or_else(|| "eureka".into(), |ip| format!("eureka {ip}"));
         let caller = Caller { by, ..Caller::default() };
         let body = read_body(&context.limits, request.into_body()).await?;
+        match &call {
+            Call::Applications | Call::Delta => registry.note_read(ReadApi::Eureka, None),
+            Call::Application(name) | Call::VirtualHost { name, .. } => {
+                registry.note_read(ReadApi::Eureka, Some(name))
+            }
+            _ => {}
+        }
         match call {
             Call::Applications => reader.list(cache, List::All, gzip).await,
             Call::Delta => reader.list(cache, List::Delta, gzip).await,

@@ -202,7 +202,9 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let mut extras = Extras::default();
-    extras.settings = backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect();
+    extras.set_all_settings(
+        backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect(),
+    );
     extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
     let (encoder, first) = Encoder::begin_with(&head, &extras);
     let records = backup.records().into_iter();
@@ -295,9 +297,13 @@ pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
 }
 
 /// Converts the settings of a service.
-pub fn settings(service: &ServiceName, settings: &Settings) -> pb::ServiceSettings {
-    let Settings { min_ready, traffic } = settings.clone();
-    pb::ServiceSettings { service: service.to_string(), min_ready, traffic }
+pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry {
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings.clone();
+    let mut entry =
+        pb::SettingsEntry::from(pb::ServiceSettings { service: service.to_string(), min_ready, traffic });
+    entry.min_drain_ms = min_drain_ms;
+    entry.previous_traffic = previous_traffic.into_iter().map(Into::into).collect();
+    entry
 }
 
 /// Converts a cluster member.

@@ -1,11 +1,10 @@
 //! The deploy API: the roster, barriers and service settings. Each call is one function from a request message to a
-//! response message, which gRPC and REST share. `overview` adds the views for operators.
+//! response message, which gRPC and REST share. `settings` serves the service settings, and `overview` adds the views for operators.
 
 mod client;
 mod convert;
 mod overview;
-
-use std::time::Duration;
+mod settings;
 
 use axum::{
     Router, extract,
@@ -15,7 +14,7 @@ use proto::registry::v1::{
     self as pb,
     deploys_server::{Deploys, DeploysServer},
 };
-use registry_catalog::{InstanceId, ServiceName, barriers::Barrier, check_label, check_name};
+use registry_catalog::{InstanceId, barriers::Barrier, check_label, check_name};
 use registry_core::{consensus, registry::Error};
 use tonic::codec::CompressionEncoding::Gzip;
 use tower::util::MapRequest;
@@ -23,12 +22,9 @@ use tower::util::MapRequest;
 use self::client::{Client, grpc, rest};
 use super::{
     Api,
-    convert::{header, reg_rev, service_filter, settings},
+    convert::{header, reg_rev, service_filter},
     request::within,
 };
-
-/// Maximum duration of a long poll of the settings. A longer `wait_ms` is shortened.
-const POLL_MAX: Duration = Duration::from_secs(60);
 
 /// Routes for the REST calls and the gRPC service.
 pub fn routes(api: &Api) -> Router<Api> {
@@ -43,10 +39,9 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/balancers/{id}/acknowledge", post(rest!(acknowledge)))
         .route("/v1/instances/{id}/wait", post(rest!(wait_ready)))
         .route("/v1/instances/{id}/drain", post(rest!(drain)))
-        .route("/v1/services/{service}/settings", get(rest!(get_settings)).patch(rest!(set_settings)))
-        .route("/v1/settings", get(rest!(list_settings)))
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
+        .merge(settings::routes(api))
         .merge(overview::routes(api))
 }
 
@@ -61,9 +56,11 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
         "ListParticipants" | "/v1/balancers" => "list_participants",
         "WaitReady" | "/v1/instances/{id}/wait" => "wait_ready",
         "Drain" | "/v1/instances/{id}/drain" => "drain",
-        "SetServiceSettings" => "set_settings",
-        "GetServiceSettings" | "/v1/services/{service}/settings" => "get_settings",
-        "ListServiceSettings" | "/v1/settings" => "list_settings",
+        "SetServiceSettings" | "/registry.v1.Settings/UpdateSettings" => "set_settings",
+        "GetServiceSettings" | "/registry.v1.Settings/GetSettings" | "/v1/services/{service}/settings" => {
+            "get_settings"
+        }
+        "ListServiceSettings" | "/registry.v1.Settings/ListSettings" | "/v1/settings" => "list_settings",
         "WaitSettings" | "/v1/settings/wait" => "wait_settings",
         _ => overview::operation(path)?,
     })
@@ -140,32 +137,21 @@ async fn set_settings(
     request: pb::SetServiceSettingsRequest,
     client: Client,
 ) -> Result<pb::ServiceSettingsResponse, Error> {
-    let pb::SetServiceSettingsRequest { service, min_ready, traffic, clear_traffic, by, why } = request;
-    let service = ServiceName::new(service)?;
-    let change = convert::settings_change(min_ready, traffic, clear_traffic)?;
-    let answer = client.registry.set_settings(service.clone(), change, client.caller(by, why)?).await?;
-    Ok(convert::service_settings(&service, &answer))
+    settings::update(request.into(), client).await.map(Into::into)
 }
 
 async fn get_settings(
     request: pb::GetServiceSettingsRequest,
     client: Client,
 ) -> Result<pb::ServiceSettingsResponse, Error> {
-    let service = ServiceName::new(request.service)?;
-    Ok(convert::service_settings(&service, &client.registry.settings(&service).await?))
+    settings::get(request.into(), client).await.map(Into::into)
 }
 
 async fn list_settings(
     request: pb::ListServiceSettingsRequest,
     client: Client,
 ) -> Result<pb::ListServiceSettingsResponse, Error> {
-    let wait = Duration::from_millis(request.wait_ms.into()).min(POLL_MAX);
-    let answer = client.until_shutdown(client.registry.all_settings(request.after_revision, wait)).await?;
-    Ok(pb::ListServiceSettingsResponse {
-        header: Some(header(&answer.header)),
-        settings: answer.value.settings.iter().map(|(service, of)| settings(service, of)).collect(),
-        settings_revision: answer.value.revision,
-    })
+    settings::list(request.into(), client).await.map(Into::into)
 }
 
 async fn wait_settings(

@@ -12,7 +12,7 @@ use tonic_reflection::{pb, server::Builder};
 use super::{Api, auth, request::within};
 
 /// The gRPC services of the client ports. The descriptors also contain the services of the peer port.
-pub const SERVICES: [&str; 10] = [
+pub const SERVICES: [&str; 11] = [
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
@@ -22,6 +22,7 @@ pub const SERVICES: [&str; 10] = [
     "registry.v1.Deploys",
     "registry.v1.Overview",
     "registry.v1.Registry",
+    "registry.v1.Settings",
     "serviceregistry.ServiceRegistry",
 ];
 

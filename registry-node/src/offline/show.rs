@@ -199,7 +199,10 @@ fn command(command: &Command) -> Value {
         }
         Command::Leave { id } => json!({ "do": "leave", "id": id }),
         Command::SetSettings { service, change } => {
-            json!({ "do": "set_settings", "service": service, "min_ready": change.min_ready, "traffic": change.traffic })
+            json!({
+                "do": "set_settings", "service": service, "min_ready": change.min_ready, "traffic": change.traffic,
+                "min_drain_ms": change.min_drain_ms, "previous_traffic": change.previous_traffic,
+            })
         }
         Command::Drain { term, id, reg_rev, ready } => {
             json!({ "do": "drain", "term": term, "id": id, "reg_rev": reg_rev, "ready_mod_revs": ready })
@@ -256,7 +259,10 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
     };
     let instances: Vec<Value> = catalog.records().map(|it| record(it)).collect();
     let settings = catalog.settings().iter().map(|(service, settings)| {
-        json!({ "service": service, "min_ready": settings.min_ready, "traffic": settings.traffic })
+        json!({
+            "service": service, "min_ready": settings.min_ready, "traffic": settings.traffic,
+            "min_drain_ms": settings.min_drain_ms, "previous_traffic": settings.previous_traffic,
+        })
     });
     let participants = catalog.roster().iter().map(
         |(id, it)| json!({ "id": id, "name": it.name, "service": it.service, "owner": identity(&it.owner) }),

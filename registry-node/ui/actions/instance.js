@@ -14,8 +14,8 @@ import { reasonAt } from "../views/summary.js";
 import { checkbox, confirmAction } from "./dialog.js";
 
 const DRAIN_DEADLINE_MS = 30_000;
-/** The node may extend the wait for `minReady` to an hour. */
-const DRAIN_TIMEOUT_MS = 3_600_000 + 2 * DRAIN_DEADLINE_MS;
+/** The node may extend the wait for `minReady` to an hour, and `minDrain` may be another. */
+const DRAIN_TIMEOUT_MS = 2 * 3_600_000 + 2 * DRAIN_DEADLINE_MS;
 
 /**
  * Returns the buttons for the actions that the instance's status and the user's grants allow.
@@ -78,13 +78,14 @@ function deregister({ id, regRev }) {
 
 /** @param {Instance} instance */
 function drain({ id, service, regRev }) {
-  const minReady = session.settings.byService.get(service)?.minReady ?? 0;
+  const { minReady = 0, minDrainMs = 0 } = session.settings.byService.get(service) ?? {};
   let force = false;
   confirmAction({
     title: ["Drain ", text(id), "?"],
     effect: [
       "The balancers send it no new requests, and confirm when its open requests have finished.",
       minReady > 0 && ` The drain first waits until ${plural(minReady, "other instance is", "other instances are")} ready.`,
+      minDrainMs > 0 && ` It lasts at least ${minDrainMs / 1000} s.`,
     ],
     verb: "Drain",
     fields: () => minReady > 0 && checkbox("Drain even if too few instances remain", force, (checked) => (force = checked)),
@@ -105,7 +106,7 @@ function drain({ id, service, regRev }) {
  * @param {BarrierResult} result
  * @returns {Notice}
  */
-function drained(id, { outcome, confirmed = 0, unconfirmed = [], lost = [], budget }) {
+function drained(id, { outcome, confirmed = 0, unconfirmed = [], lost = [], budget, warnings = [] }) {
   if (outcome === "BUDGET_NOT_MET") {
     const counts = `The service needs ${plural(budget?.minReady ?? 0, "other ready instance")} and has ${budget?.ready?.length ?? 0}.`;
     return { tone: "bad", message: [text(id), ` is still up. ${counts} Start another instance, or drain anyway.`] };
@@ -114,6 +115,8 @@ function drained(id, { outcome, confirmed = 0, unconfirmed = [], lost = [], budg
   if (missing.length > 0) {
     return { tone: "warn", message: [text(id), ` is draining, but ${plural(missing.length, "balancer")} did not confirm and may still use it. `, reasonAt(missing[0]), "."] };
   }
+  const readers = warnings.find((warning) => warning.includes("--min-drain"));
+  if (readers) return { tone: "warn", message: [text(id), " is draining, but ", text(readers), "."] };
   if (confirmed === 0) return { tone: "warn", message: [text(id), " is draining. No balancer has joined, so none confirmed that its requests have finished."] };
   return { tone: "good", message: [text(id), ` is drained and safe to stop. ${plural(confirmed, "balancer")} confirmed.`] };
 }

@@ -6,7 +6,7 @@
 /** @typedef {{ id: string, name?: string, rest?: string, role?: string }} Member */
 /** @typedef {{ clusterId?: string, nodeId?: string, term?: string, revision?: string, leader?: Member, ageMs?: string }} Header */
 /** @typedef {{ authenticationEnabled?: boolean, name?: string, grants?: string[] }} Identity */
-/** @typedef {{ service: string, minReady?: number, traffic?: Record<string, number> }} ServiceSettings */
+/** @typedef {{ service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number> }} ServiceSettings */
 
 /**
  * @typedef {{
@@ -45,7 +45,7 @@
 /**
  * @typedef {{
  *   outcome: string, confirmed?: number, unconfirmed?: Confirmation[], lost?: Confirmation[],
- *   budget?: { minReady?: number, ready?: string[] },
+ *   budget?: { minReady?: number, ready?: string[] }, warnings?: string[],
  * }} BarrierResult
  */
 

@@ -33,6 +33,7 @@ export function servicePage(catalog, name) {
   const facts = joined(
     `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
+    settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
     h("a", { href: `${href("deploys")}?${new URLSearchParams({ q: name })}` }, "deploys of this service"));
   const versions = versionsCard(name, group);
   const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
@@ -55,6 +56,7 @@ function versionsCard(service, group) {
   const named = versions.filter(({ version }) => version !== "");
   if (named.length === 0) return card(title, null, empty("No instance has a version. Register instances with a version to split traffic between them."));
   const { loaded, error } = session.settings;
+  const anyShareIsUp = versions.some(({ share = 0, counts }) => share > 0 && counts.UP > 0);
   const change = loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
   return card(title, change,
     !loaded && error && h("p", { key: "stale", class: "stale" }, "The traffic shares are unknown. ", explain(error)),
@@ -64,7 +66,9 @@ function versionsCard(service, group) {
         ? h("span", { class: "dim" }, loaded ? "not split by version" : "unknown")
         : [
           h("span", { class: "share num" }, h("b", {}, `${share}%`), h("span", { class: "bar", "aria-hidden": "true" }, h("i", { "--size": `${share}%` }))),
-          share > 0 && counts.UP === 0 && note("No instance is up, so the other versions get this share."),
+          share > 0 && counts.UP === 0 && note(anyShareIsUp
+            ? "No instance is up, so the other versions get this share."
+            : "No instance is up, so the previous shares decide, or else all versions get traffic."),
         ] },
       { title: "Up", kind: "n", cell: ({ counts }) => [integer(counts.UP), counts.UNHEALTHY > 0 && note(`${integer(counts.UNHEALTHY)} unhealthy`)] },
       { title: "Draining", kind: "n", cell: ({ counts }) => integer(counts.DRAINING) },

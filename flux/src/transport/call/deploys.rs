@@ -1,4 +1,4 @@
-//! The gRPC and REST encodings of the calls of the `Deploys` service. All of them are safe to repeat.
+//! The gRPC and REST encodings of the calls of the `Deploys` and `Settings` services. All of them are safe to repeat.
 
 use std::time::Duration;
 
@@ -6,16 +6,17 @@ use http::Method;
 use proto::registry::v1 as wire;
 use tonic::{Response, Status};
 use wire::deploys_client::DeploysClient;
+use wire::settings_client::SettingsClient;
 
 use super::{Call, positive, some, timed};
 use crate::metrics::Operation;
 use crate::transport::grpc_channel::Channel;
 use crate::transport::{RESPONSE_BYTES_MAX, rest_request::Request};
 
-/// Implements [`Call`] for a request of the `Deploys` service.
+/// Implements [`Call`] for a request of the `Deploys` or `Settings` service.
 macro_rules! deploys_call {
     (
-        $request:ident -> $reply:ident, $method:ident, $operation:ident, read_only: $read_only:literal,
+        $request:ident -> $reply:ident, $client:ident::$method:ident, $operation:ident, read_only: $read_only:literal,
         |$call:ident| $rest:expr $(, waits_ms: $waits:expr)? $(,)?
     ) => {
         impl Call for wire::$request {
@@ -30,7 +31,7 @@ macro_rules! deploys_call {
             })?
 
             async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
-                let mut client = DeploysClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                let mut client = $client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 client.$method(timed(self, limit)).await
             }
 
@@ -47,58 +48,76 @@ macro_rules! deploys_call {
 }
 
 deploys_call!(
-    JoinRequest -> JoinResponse, join, Roster, read_only: false,
+    JoinRequest -> JoinResponse, DeploysClient::join, Roster, read_only: false,
     |call| Request::new(Method::PUT, &["balancers", &call.id]).json(call),
 );
 
 deploys_call!(
-    LeaveRequest -> LeaveResponse, leave, Roster, read_only: false,
+    LeaveRequest -> LeaveResponse, DeploysClient::leave, Roster, read_only: false,
     |call| Request::new(Method::DELETE, &["balancers", &call.id])
         .query("by", some(&call.by))
         .query("why", some(&call.why)),
 );
 
 deploys_call!(
-    AcknowledgeRequest -> AcknowledgeResponse, acknowledge, Acknowledge, read_only: false,
+    AcknowledgeRequest -> AcknowledgeResponse, DeploysClient::acknowledge, Acknowledge, read_only: false,
     |call| Request::new(Method::POST, &["balancers", &call.id, "acknowledge"]).json(call),
 );
 
 deploys_call!(
-    ListParticipantsRequest -> ListParticipantsResponse, list_participants, Roster, read_only: true,
+    ListParticipantsRequest -> ListParticipantsResponse, DeploysClient::list_participants, Roster, read_only: true,
     |_call| Request::new(Method::GET, &["balancers"]),
 );
 
 deploys_call!(
-    WaitReadyRequest -> BarrierResponse, wait_ready, Barrier, read_only: true,
+    WaitReadyRequest -> BarrierResponse, DeploysClient::wait_ready, Barrier, read_only: true,
     |call| Request::new(Method::POST, &["instances", &call.id, "wait"]).json(call),
     waits_ms: call.deadline_ms(),
 );
 
 deploys_call!(
-    DrainRequest -> BarrierResponse, drain, Barrier, read_only: false,
+    DrainRequest -> BarrierResponse, DeploysClient::drain, Barrier, read_only: false,
     |call| Request::new(Method::POST, &["instances", &call.id, "drain"]).json(call),
     // The node waits once for the budget, and once for the participants.
     waits_ms: call.deadline_ms().saturating_mul(2),
 );
 
 deploys_call!(
-    WaitSettingsRequest -> BarrierResponse, wait_settings, Barrier, read_only: true,
+    WaitSettingsRequest -> BarrierResponse, DeploysClient::wait_settings, Barrier, read_only: true,
     |call| Request::new(Method::POST, &["settings", "wait"]).json(call),
     waits_ms: call.deadline_ms(),
 );
 
 deploys_call!(
-    SetServiceSettingsRequest -> ServiceSettingsResponse, set_service_settings, Settings, read_only: false,
+    SetServiceSettingsRequest -> ServiceSettingsResponse, DeploysClient::set_service_settings, Settings, read_only: false,
     |call| Request::new(Method::PATCH, &["services", &call.service, "settings"]).json(call),
 );
 
 deploys_call!(
-    GetServiceSettingsRequest -> ServiceSettingsResponse, get_service_settings, Settings, read_only: true,
+    GetServiceSettingsRequest -> ServiceSettingsResponse, DeploysClient::get_service_settings, Settings, read_only: true,
     |call| Request::new(Method::GET, &["services", &call.service, "settings"]),
 );
 
 deploys_call!(
-    ListServiceSettingsRequest -> ListServiceSettingsResponse, list_service_settings, Settings, read_only: true,
+    ListServiceSettingsRequest -> ListServiceSettingsResponse, DeploysClient::list_service_settings, Settings, read_only: true,
+    |call| Request::new(Method::GET, &["settings"])
+        .query("after_revision", positive(call.after_revision))
+        .query("wait_ms", positive(call.wait_ms.into())),
+    waits_ms: call.wait_ms,
+);
+
+deploys_call!(
+    UpdateSettingsRequest -> SettingsResponse, SettingsClient::update_settings, Settings, read_only: false,
+    |call| Request::new(Method::PATCH, &["services", &call.service, "settings"]).json(call),
+);
+
+deploys_call!(
+    GetSettingsRequest -> SettingsResponse, SettingsClient::get_settings, Settings, read_only: true,
+    |call| Request::new(Method::GET, &["services", &call.service, "settings"]),
+);
+
+deploys_call!(
+    ListSettingsRequest -> ListSettingsResponse, SettingsClient::list_settings, Settings, read_only: true,
     |call| Request::new(Method::GET, &["settings"])
         .query("after_revision", positive(call.after_revision))
         .query("wait_ms", positive(call.wait_ms.into())),

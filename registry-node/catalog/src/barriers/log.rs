@@ -336,8 +336,10 @@ impl Open {
         });
         record.participants = named.collect();
         let [waiting, lost, confirmed] = record.counts;
-        record.detail =
-            tracker.warning(goal, waiting + confirmed == 0, lost > 0).unwrap_or_default().to_owned();
+        record.detail = match goal.describe_min_drain() {
+            Some(left) => format!("waiting for minDrain: {left}"),
+            None => tracker.warning(goal, waiting + confirmed == 0, lost > 0).unwrap_or_default().to_owned(),
+        };
         record.revision = goal.revision;
         record
     }

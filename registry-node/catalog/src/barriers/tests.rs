@@ -30,7 +30,7 @@ impl Leader {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut leader = Leader { tracker: Tracker::new(&catalog, LOST_AFTER, now), catalog, now, seq: 0 };
         leader.apply(Command::SetFeatureLevel { level: 1 });
-        let change = SettingsChange { min_ready: Some(min_ready), traffic: None };
+        let change = SettingsChange { min_ready: Some(min_ready), ..SettingsChange::default() };
         leader.apply(Command::SetSettings { service: web(), change });
         ["a", "b", "c"].into_iter().for_each(|name| leader.register(name));
         for participant in participants {

@@ -1,6 +1,9 @@
 //! Decides whether the ready, drained and settings barriers hold, and explains why they do not.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use failpoints::Bug;
 use serde::{Deserialize, Serialize};
@@ -54,6 +57,8 @@ pub struct Goal {
     pub kind: BarrierKind,
     /// The revision to acknowledge. For the settings barrier it is a settings revision.
     pub revision: u64,
+    /// What is left of the service's least drain time. [`Barrier::goal`] has no clock, so its caller sets this.
+    pub min_drain_left: Duration,
     instance: Option<(InstanceId, ServiceName)>,
     reachable_only: bool,
     /// Set if the instance's status or health prevents the barrier from holding.
@@ -77,7 +82,14 @@ pub struct Verdict {
     pub warnings: Vec<String>,
 }
 
-/// A participant that has not confirmed a barrier.
+impl Verdict {
+    /// Returns whether a drain has not yet lasted for its service's least drain time.
+    pub fn waits_for_min_drain(&self) -> bool {
+        self.unconfirmed.first().is_some_and(|first| first.id.is_empty())
+    }
+}
+
+/// A participant that has not confirmed a barrier. The entry without an id stands for the least drain time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unconfirmed {
     /// Its id.
@@ -118,6 +130,7 @@ impl Barrier {
         let goal = |kind, revision, instance| Goal {
             kind,
             revision,
+            min_drain_left: Duration::ZERO,
             instance,
             reachable_only: false,
             blocked: None,
@@ -164,6 +177,12 @@ impl Barrier {
 }
 
 impl Goal {
+    /// Describes what is left of the least drain time, if anything. Clients read the number at the start.
+    pub(super) fn describe_min_drain(&self) -> Option<String> {
+        let left = self.min_drain_left;
+        (!left.is_zero()).then(|| format!("{} s left", left.as_nanos().div_ceil(1_000_000_000)))
+    }
+
     pub(super) fn concerns(&self, entry: &Entry) -> bool {
         self.instance.as_ref().is_none_or(|(_, service)| entry.sends_to(service))
     }
@@ -220,7 +239,9 @@ impl Tracker {
     /// Returns whether the barrier holds. This is cheaper than [`Tracker::verdict`].
     pub fn holds(&self, goal: &Goal) -> bool {
         let mut awaited = self.entries.values().filter(|entry| goal.concerns(entry) && goal.waits_for(entry));
-        goal.blocked.is_none() && awaited.all(|entry| goal.missing(entry).is_none())
+        goal.blocked.is_none()
+            && goal.min_drain_left.is_zero()
+            && awaited.all(|entry| goal.missing(entry).is_none())
     }
 
     /// Returns the state of the barrier, with a reason for each participant that has not confirmed.
@@ -237,6 +258,11 @@ impl Tracker {
         }
         let unattended = verdict.confirmed == 0 && verdict.unconfirmed.is_empty();
         verdict.warnings.extend(self.warning(goal, unattended, !verdict.lost.is_empty()).map(str::to_owned));
+        if let Some(reason) = goal.describe_min_drain() {
+            verdict
+                .unconfirmed
+                .insert(0, Unconfirmed { id: String::new(), name: "minDrain".to_owned(), reason });
+        }
         verdict
     }
 

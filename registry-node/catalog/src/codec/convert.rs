@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use super::{
     CommandV1, ForeignV4, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProposalV4, ProvenanceV1,
-    RecordTailV1, RecordV1, SpecV1,
+    RecordTailV1, RecordV1, SettingsV5, SpecV1,
 };
 use crate::{
     Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
@@ -60,6 +60,13 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 service: service.as_ref().map(|service| service.as_str().into()),
             },
             Command::Leave { id } => CommandV1::Leave { id: id.into() },
+            Command::SetSettings { service, change } if change.needs_level_4() => CommandV1::SetSettingsV5 {
+                service: service.as_str().into(),
+                min_ready: change.min_ready,
+                traffic: change.traffic.as_ref().map(Cow::Borrowed),
+                min_drain_ms: change.min_drain_ms,
+                previous_traffic: change.previous_traffic.as_deref().map(Cow::Borrowed),
+            },
             Command::SetSettings { service, change } => CommandV1::SetSettings {
                 service: service.as_str().into(),
                 min_ready: change.min_ready,
@@ -112,8 +119,18 @@ impl CommandV1<'_> {
             CommandV1::Leave { id } => Command::Leave { id: id.into() },
             CommandV1::SetSettings { service, min_ready, traffic } => Command::SetSettings {
                 service: ServiceName::new(service)?,
-                change: SettingsChange { min_ready, traffic: traffic.map(Cow::into_owned) },
+                change: SettingsChange {
+                    min_ready,
+                    traffic: traffic.map(Cow::into_owned),
+                    ..SettingsChange::default()
+                },
             },
+            CommandV1::SetSettingsV5 { service, min_ready, traffic, min_drain_ms, previous_traffic } => {
+                let (traffic, previous_traffic) =
+                    (traffic.map(Cow::into_owned), previous_traffic.map(Cow::into_owned));
+                let change = SettingsChange { min_ready, traffic, min_drain_ms, previous_traffic };
+                Command::SetSettings { service: ServiceName::new(service)?, change }
+            }
             CommandV1::Drain { term, id, reg_rev, ready } => {
                 Command::Drain { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
             }
@@ -126,6 +143,30 @@ impl CommandV1<'_> {
                 Command::SetHealth { term, id: InstanceId::new(id)?, reg_rev, check, health, output }
             }
         })
+    }
+}
+
+impl<'a> From<&'a Settings> for SettingsV5<'a> {
+    fn from(settings: &'a Settings) -> SettingsV5<'a> {
+        let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings;
+        SettingsV5 {
+            min_ready: *min_ready,
+            traffic: Cow::Borrowed(traffic),
+            min_drain_ms: *min_drain_ms,
+            previous_traffic: Cow::Borrowed(previous_traffic),
+        }
+    }
+}
+
+impl From<SettingsV5<'_>> for Settings {
+    fn from(settings: SettingsV5<'_>) -> Settings {
+        let SettingsV5 { min_ready, traffic, min_drain_ms, previous_traffic } = settings;
+        Settings {
+            min_ready,
+            traffic: traffic.into_owned(),
+            min_drain_ms,
+            previous_traffic: previous_traffic.into_owned(),
+        }
     }
 }
 
@@ -219,6 +260,9 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
             Outcome::Joined => OutcomeV1::Joined,
             Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } if settings.needs_level_4() => {
+                OutcomeV1::SettingsSetV5 { settings: settings.into(), revision: *revision }
+            }
             Outcome::SettingsSet { settings, revision } => OutcomeV1::SettingsSet {
                 min_ready: settings.min_ready,
                 traffic: Cow::Borrowed(&settings.traffic),
@@ -245,9 +289,12 @@ impl OutcomeV1<'_> {
             OutcomeV1::Joined => Outcome::Joined,
             OutcomeV1::Left { found } => Outcome::Left { found },
             OutcomeV1::SettingsSet { min_ready, traffic, revision } => Outcome::SettingsSet {
-                settings: Settings { min_ready, traffic: traffic.into_owned() },
+                settings: Settings { min_ready, traffic: traffic.into_owned(), ..Settings::default() },
                 revision,
             },
+            OutcomeV1::SettingsSetV5 { settings, revision } => {
+                Outcome::SettingsSet { settings: settings.into(), revision }
+            }
             OutcomeV1::TokenCreated => Outcome::TokenCreated,
             OutcomeV1::TokenRevoked { found } => Outcome::TokenRevoked { found },
         })

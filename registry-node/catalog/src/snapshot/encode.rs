@@ -9,7 +9,7 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, Participant, Record, Settings,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, Participant, Record,
     codec::{self, RecordV1},
 };
 
@@ -117,9 +117,12 @@ impl Catalog {
             };
             annotated(owner, None, item)
         });
-        let settings = self.settings.iter().map(|(service, Settings { min_ready, traffic })| {
-            let (service, traffic) = (service.as_str().into(), Cow::Borrowed(traffic));
-            ItemV1::Settings { service, min_ready: *min_ready, traffic }
+        let settings = self.settings.iter().map(|(service, settings)| {
+            if settings.needs_level_4() {
+                return ItemV1::SettingsV5 { service: service.as_str(), settings: settings.into() };
+            }
+            let (service, traffic) = (service.as_str().into(), Cow::Borrowed(&settings.traffic));
+            ItemV1::Settings { service, min_ready: settings.min_ready, traffic }
         });
         expired.chain([versions]).chain(roster).chain(settings)
     }

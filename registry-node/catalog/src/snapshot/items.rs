@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    codec::{ForeignV4, OutcomeV1, RecordV1, TokenV3},
+    codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, TokenV3},
     types::Traffic,
 };
 
@@ -82,6 +82,11 @@ pub enum ItemV1<'a> {
         name: &'a str,
         revision: u64,
     },
+    /// Since version 6.
+    SettingsV5 {
+        service: &'a str,
+        settings: SettingsV5<'a>,
+    },
 }
 
 impl ItemV1<'_> {
@@ -96,6 +101,7 @@ impl ItemV1<'_> {
             | Self::Settings { .. } => 3,
             Self::Identity(_) | Self::Tokens { .. } | Self::Token(_) | Self::RevokedToken { .. } => 4,
             Self::Foreign(_) | Self::AbsentRevision(_) | Self::ServiceRevision { .. } => 5,
+            Self::SettingsV5 { .. } => 6,
         }
     }
 }

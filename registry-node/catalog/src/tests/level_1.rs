@@ -19,7 +19,11 @@ fn join(id: &str) -> Proposal {
 }
 
 fn set(service: &str, min_ready: u32) -> Proposal {
-    let change = SettingsChange { min_ready: Some(min_ready), traffic: Some([("v1".into(), 100)].into()) };
+    let change = SettingsChange {
+        min_ready: Some(min_ready),
+        traffic: Some([("v1".into(), 100)].into()),
+        ..SettingsChange::default()
+    };
     propose(Command::SetSettings { service: ServiceName::new(service).expect("valid"), change })
 }
 

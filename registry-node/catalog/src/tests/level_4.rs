@@ -1,5 +1,7 @@
 //! Tests of what feature level 4 adds.
 
+mod conflicts;
+
 use expect_test::expect_file;
 
 use super::{
@@ -37,6 +39,66 @@ fn checked_by(kind: CheckKind) -> Spec {
     consul("web", "a", vec![new_check("c", kind, Health::Critical)])
 }
 
+fn web() -> ServiceName {
+    ServiceName::new("web").expect("valid")
+}
+
+fn set(change: SettingsChange) -> Proposal {
+    Proposal::new(Command::SetSettings { service: web(), change }, Arc::default())
+}
+
+/// Reads `VERSION=PERCENT,...`. Other text gives no shares.
+fn shares(text: &str) -> Traffic {
+    let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(version, share)| (version.to_owned(), share.parse().expect("a number"))).collect()
+}
+
+fn set_traffic(text: &str) -> Proposal {
+    set(SettingsChange { traffic: Some(shares(text)), ..SettingsChange::default() })
+}
+
+#[test]
+fn previous_shares_keep_those_that_can_decide() {
+    for (level, changes, previous) in [
+        (3, "v1=100 v9=100", ""),
+        (4, "v1=100 v9=100 v9=100", "v1=100"),
+        (4, "v1=100 v9=100 v8=100", "v9=100 v1=100"),
+        (4, "v1=100 v9=100 v1=100", "v9=100"),
+        (4, "v1=100 none v9=100", ""),
+        (4, "v1=100 v1=90,v2=10 v1=50,v2=50 v1=0,v2=100", "v1=50,v2=50"),
+        (4, "v1=100 a=100 b=100 c=100 d=100 e=100 f=100", "e=100 d=100 c=100 v1=100"),
+        (4, "a=100 b=100 c=100 d=100 e=100 f=100", "e=100 d=100 c=100 b=100"),
+    ] {
+        let mut catalog = at_level(level);
+        catalog.apply(7, &register(Spec { version: "v1".into(), ..spec("web", "a") }));
+        changes.split(' ').for_each(|text| drop(catalog.apply(7, &set_traffic(text))));
+        let found = restarted(&catalog).settings().get(&web()).expect("settings").previous_traffic.clone();
+        assert_eq!(found, previous.split_whitespace().map(shares).collect::<Vec<_>>(), "{changes}");
+    }
+}
+
+#[test]
+fn new_settings_are_hashed_and_bounded() {
+    let change = |ms, previous: &[&str]| SettingsChange {
+        min_ready: Some(1),
+        min_drain_ms: Some(ms),
+        previous_traffic: Some(previous.iter().copied().map(shares).collect()),
+        ..SettingsChange::default()
+    };
+    let hash = |change| {
+        let mut catalog = at_level(4);
+        catalog.apply(7, &set(change));
+        restarted(&catalog).hash()
+    };
+    let changes =
+        [change(0, &[]), change(1, &[]), change(2, &[]), change(0, &["a=100"]), change(0, &["b=100"])];
+    assert_eq!(BTreeSet::from(changes.map(hash)).len(), 5);
+    assert_eq!(change(3_600_000, &["a=100"; 4]).validate(), Ok(()));
+    let invalid = [change(3_600_001, &[]), change(0, &["a=100"; 5]), change(0, &["a=99"])];
+    let fields = invalid.map(|change| change.validate().expect_err("invalid").field);
+    assert_eq!(fields, ["min_drain_ms", "previous_traffic", "previous_traffic"]);
+}
+
 #[test]
 fn new_output_is_stored_from_level_4() {
     for (level, stored, revision) in [(3, "", 1), (4, "connection refused", 2)] {
@@ -68,7 +130,16 @@ fn new_kinds_of_check_are_hashed_and_validated() {
 
 #[test]
 fn bytes_of_level_4_are_frozen() {
-    let proposals = [register(checked_by(grpc("shop.Cart"))), register(checked_by(without_redirects()))];
+    let same_check = consul("db", "b", vec![new_check("c", TTL, Health::Passing)]);
+    let proposals = [
+        register(checked_by(grpc("shop.Cart"))),
+        register(checked_by(without_redirects())),
+        Proposal { guard: Some(Guard::any_service()), ..register(same_check) },
+        set_traffic("v1=100"),
+        set_traffic("v2=100"),
+        set(SettingsChange { min_drain_ms: Some(70_000), ..SettingsChange::default() }),
+        set(SettingsChange { previous_traffic: Some(vec![shares("v0=100")]), ..SettingsChange::default() }),
+    ];
     let (mut catalog, mut frozen, mut versions) = (at_level(4), Vec::new(), Vec::new());
     let version = |bytes: &[u8], kind| envelope::open(bytes, kind).expect("valid").0;
     for proposal in proposals {
@@ -78,7 +149,7 @@ fn bytes_of_level_4_are_frozen() {
         versions.push((version(&command, Kind::COMMAND), version(&result, Kind::OUTCOME)));
         frozen.extend([hex(&command), hex(&result)]);
     }
-    assert_eq!(versions, [(5, 5), (5, 5)]);
+    assert_eq!(versions, [(5, 5), (5, 5), (4, 5), (2, 2), (2, 5), (5, 5), (5, 5)]);
     let foreign = checked_by(grpc("")).foreign.expect("foreign");
     let saved = encode_foreign(&foreign);
     assert_eq!((version(&saved, Kind::FOREIGN), decode_foreign(&saved)), (2, Ok(foreign)));

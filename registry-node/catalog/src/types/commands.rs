@@ -137,7 +137,8 @@ pub struct Proposal {
     pub cause: Arc<Provenance>,
     /// Set if the client requests deduplication of retries.
     pub origin: Option<Origin>,
-    /// Set if the caller may touch only some services or participants. It must be `None` below feature level 2.
+    /// Set if the caller may touch only some services or participants. It must be `None` below feature level 2. From
+    /// level 4, a registration with a guard is also refused if it has a [`Conflict`](crate::Conflict).
     pub guard: Option<Guard>,
 }
 
@@ -242,6 +243,8 @@ pub enum Refusal {
     TokenExists,
     /// The token was revoked.
     Revoked,
+    /// Another instance on the same Consul node has the id of one of the checks.
+    CheckTaken,
 }
 
 /// A change to one record.

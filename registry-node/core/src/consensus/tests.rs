@@ -24,6 +24,7 @@ use crate::watch::WatchableStore;
 
 mod channels;
 mod checks;
+mod conflicts;
 mod crash;
 mod disk_space;
 mod early_elections;
@@ -37,6 +38,7 @@ mod leases;
 mod lookups;
 mod malformed_messages;
 mod membership;
+mod min_drain;
 mod one_way_partition;
 mod packing;
 mod quarantine;

@@ -12,6 +12,7 @@ use registry_catalog::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::readers::Reader;
 use crate::{
     cause::Cause,
     consensus::{NodeStatus, Role},
@@ -42,6 +43,8 @@ pub enum Call {
     MoveLeader { to: Option<u64> },
     /// Returns [`Response::Checked`]. Needs feature level 3.
     Check(CheckCall),
+    /// Returns [`Response::Readers`]. Every node serves it. Needs feature level 4.
+    Readers(ServiceName),
 }
 
 /// The leader's reply.
@@ -75,6 +78,8 @@ pub enum Response {
     Checked {
         found: bool,
     },
+    /// The clients that have recently read a service on one node.
+    Readers(Vec<Reader>),
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

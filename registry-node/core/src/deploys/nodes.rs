@@ -50,7 +50,7 @@ impl Coordinator {
         }
     }
 
-    async fn call(&self, member: &Member, call: Call, limit: Duration) -> Result<Reply, Error> {
+    pub(super) async fn call(&self, member: &Member, call: Call, limit: Duration) -> Result<Reply, Error> {
         let Member { id, peer, .. } = member;
         let late =
             |_| Error::Unknown { why: format!("node {id} did not respond within {limit:?} at {peer}") };

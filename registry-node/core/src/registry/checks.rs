@@ -94,6 +94,7 @@ impl Registry {
     ) -> Result<Answer<Arc<Record>>, Error> {
         let core = self.authorize("register", Need::OneOf(REGISTER, Some(&spec.service)))?;
         core.require_support(&spec).await?;
+        self.require_hosts(core, &spec).await?;
         let answer = self.propose_registration(spec.clone(), expected, caller.clone()).await?;
         if core.restart_timers(&answer.value).await.map_err(in_doubt)? {
             return Ok(answer);

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use registry_catalog::{
-    Command, DEPLOYS_LEVEL, Effect, InstanceId, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
+    Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
     ServiceName, Settings, SettingsChange,
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
 };
@@ -32,6 +32,9 @@ use crate::{
 pub const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// A call that the leader held for this long before it failed shows that the leader was reachable.
 const WAS_HELD: Duration = Duration::from_secs(1);
+
+/// A drain with at most this timeout is one of a series of calls, by a client that cannot wait longer for a response.
+const POLL_MAX: Duration = Duration::from_millis(500);
 
 /// The result of a drain.
 #[derive(Debug, Clone)]
@@ -96,7 +99,7 @@ impl Registry {
         }
         let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
         let cause = self.cause(by, String::new());
-        let wait = Box::pin(core.await_barrier(barrier, &cause, Instant::now() + timeout));
+        let wait = Box::pin(core.await_barrier(barrier, &cause, timeout));
         let mut answer = self.while_valid(wait).await?;
         core.watchable.read(|catalog| {
             let is_visible = |named: &Unconfirmed| {
@@ -111,7 +114,8 @@ impl Registry {
     }
 
     /// Sets an instance to draining once `min_ready` allows it, and waits for the drained barrier. Each of the two
-    /// waits gets `timeout`, and the first restarts whenever another instance of the service becomes ready.
+    /// waits gets `timeout`, and the first restarts whenever another instance of the service becomes ready. The
+    /// second also lasts for the service's least drain time, unless `timeout` is at most 500 ms.
     pub async fn drain(
         &self,
         id: InstanceId,
@@ -154,9 +158,12 @@ impl Registry {
         };
         entry.set("service", service.as_str());
         entry.finish_as("ok");
-        let barrier = Barrier::Drained { id, reg_rev, service };
-        let wait = Box::pin(core.await_barrier(barrier, &cause, Instant::now() + timeout));
-        let Answer { header, value } = self.while_valid(wait).await.map_err(in_doubt)?;
+        let barrier = Barrier::Drained { id, reg_rev, service: service.clone() };
+        let wait = Box::pin(core.await_barrier(barrier, &cause, timeout));
+        let Answer { header, mut value } = self.while_valid(wait).await.map_err(in_doubt)?;
+        if value.holds {
+            value.warnings.extend(Box::pin(core.deploys.coordinator.readers_warning(&service)).await);
+        }
         Ok(Answer { header, value: Drained::Barrier(value) })
     }
 
@@ -169,6 +176,9 @@ impl Registry {
     ) -> Result<Answer<Revised<Settings>>, Error> {
         let core = self.authorize("set_settings", Need::Service(Role::Operate, &service))?;
         core.require_deploys().await?;
+        if change.needs_level_4() {
+            core.require_level(LEVEL_4, "least drain times and previous shares").await?;
+        }
         let Effect { revision, outcome } =
             self.propose(core, Command::SetSettings { service, change }, caller).await?;
         match outcome {
@@ -285,11 +295,15 @@ impl Core {
         &self,
         barrier: Barrier,
         cause: &Cause,
-        until: Instant,
+        timeout: Duration,
     ) -> Result<Answer<Verdict>, Error> {
+        let mut until = Instant::now() + timeout;
         loop {
             let call = Call::Wait { barrier: barrier.clone(), cause: cause.clone(), hold: Duration::ZERO };
             match self.ask_leader(call, until, &mut false).await? {
+                (_, Response::Verdict(verdict)) if verdict.waits_for_min_drain() && timeout > POLL_MAX => {
+                    until = until.max(Instant::now() + WAS_HELD);
+                }
                 (_, Response::Verdict(verdict)) if !verdict.holds && Instant::now() < until => {}
                 (revision, Response::Verdict(verdict)) => return Ok(self.answer_at(revision, verdict)),
                 _ => return Err(unexpected()),

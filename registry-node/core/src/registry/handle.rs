@@ -14,7 +14,7 @@ use std::{
 use registry_catalog::{AUTH_LEVEL, Catalog};
 use serde_json::{Value, json};
 
-use super::{Core, Error, Header};
+use super::{Core, Error, Header, ReadApi};
 use crate::{
     access::{self, Access, Credential, Identity, Need, Rejection},
     audit::Entry,
@@ -113,6 +113,14 @@ impl Registry {
     /// Returns a response header for this node's current state.
     pub fn header(&self) -> Header {
         self.0.core.header()
+    }
+
+    /// Records that the caller has read the instances of `service`, or of all services, so that drains can name it.
+    pub fn note_read(&self, api: ReadApi, service: Option<&str>) {
+        let Session { core, client, identity, .. } = &*self.0;
+        if let Some(address) = client.address {
+            core.deploys.coordinator.note_read((api, address.to_canonical()), identity.grants(), service);
+        }
     }
 
     /// Runs expensive work on the node's blocking thread, after the work that is already waiting. Fails as overloaded

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use registry_catalog::{
-    Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Status,
+    Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Spec, Status,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Caller, Core, Error, Registry};
+use super::{Caller, Core, Error, Registry, conflicts::check_taken};
 use crate::{
     access::{CHANGE_STATUS, Need, REGISTER},
     audit::Entry,
@@ -29,6 +29,8 @@ pub(super) struct Attempt {
 enum Guarded {
     /// The caller needs one of the roles for the service that holds the id.
     Instance(InstanceId, &'static [Role]),
+    /// As for an instance, and the registration must have no conflict.
+    Registration(Arc<Spec>),
     /// The caller must own the participant.
     Participant(String),
 }
@@ -65,7 +67,12 @@ impl Registry {
             guard = None;
             self.require(operation, Need::OneOf(roles, core.service_of(id).as_ref()))?;
         }
-        let guard = guard.map(|guard| (guard, Guarded::Instance(id.clone(), roles)));
+        let guard = match &command {
+            Command::Register { spec, .. } => self
+                .registration_guard(core, spec, guard)?
+                .map(|guard| (guard, Guarded::Registration(spec.clone()))),
+            _ => guard.map(|guard| (guard, Guarded::Instance(id.clone(), roles))),
+        };
         let (encoded, attempt) = self.encode(core, command, caller, guard);
         Ok((core, encoded, attempt))
     }
@@ -108,10 +115,20 @@ impl Registry {
                 return entry.record(Err(self.not_owner(operation, &id)));
             }
             (Outcome::Refused(Refusal::Forbidden), Some(Guarded::Instance(id, roles))) => {
-                // If this node does not know the holder, the error names the grant for all services.
-                let holder = core.service_of(&id);
-                let holder = holder.filter(|holder| !self.identity().meets(Need::OneOf(roles, Some(holder))));
+                let holder = self.other_holder(core, &id, roles);
                 return entry.record(Err(self.lacks(operation, Need::OneOf(roles, holder.as_ref()))));
+            }
+            (
+                Outcome::Refused(refusal @ (Refusal::Forbidden | Refusal::CheckTaken)),
+                Some(Guarded::Registration(spec)),
+            ) => {
+                let holder = self.other_holder(core, &spec.id, REGISTER);
+                let conflict = holder.is_none().then(|| self.conflict(core, &spec)).flatten();
+                let error = conflict.unwrap_or_else(|| match refusal {
+                    Refusal::CheckTaken => check_taken("a check ID belongs to another service on this node"),
+                    _ => self.lacks(operation, Need::OneOf(REGISTER, holder.as_ref())),
+                });
+                return entry.record(Err(error));
             }
             (Outcome::Refused(_), _) => {
                 entry.finish_as("REFUSED");
@@ -127,6 +144,12 @@ impl Registry {
         }
         entry.set("revision", *revision);
         entry.record(result)
+    }
+
+    /// Returns the service that holds `id`, if the caller has none of `roles` for it. If this node does not know the
+    /// holder, an error names the grant for all services.
+    fn other_holder(&self, core: &Core, id: &InstanceId, roles: &'static [Role]) -> Option<ServiceName> {
+        core.service_of(id).filter(|holder| !self.identity().meets(Need::OneOf(roles, Some(holder))))
     }
 
     fn encode(
@@ -173,7 +196,9 @@ impl Registry {
             }
             next = EncodedProposal::for_retry(&bytes);
         };
-        if let Ok(Effect { revision, outcome: Outcome::Refused(Refusal::Forbidden) }) = &result {
+        if let Ok(Effect { revision, outcome: Outcome::Refused(Refusal::Forbidden | Refusal::CheckTaken) }) =
+            &result
+        {
             let _ = core.watchable.reached(*revision, deadline).await; // only lets the error name the service
         }
         self.finish_write(core, attempt, result)
@@ -228,7 +253,13 @@ fn describe(core: &Core, command: &Command) -> Value {
         }
         Command::Leave { id } => json!({ "participant": id }),
         Command::SetSettings { service, change } => {
-            json!({ "service": service.as_str(), "minReady": change.min_ready, "traffic": change.traffic })
+            json!({
+                "service": service.as_str(),
+                "minReady": change.min_ready,
+                "traffic": change.traffic,
+                "minDrainMs": change.min_drain_ms,
+                "previousTraffic": change.previous_traffic,
+            })
         }
         Command::CreateToken { token, .. } => json!({
             "token": token.name.as_str(),

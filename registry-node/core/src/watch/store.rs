@@ -2,6 +2,7 @@
 //! change affects.
 
 mod commit_times;
+mod drain_starts;
 mod historical;
 mod waiter;
 mod watcher;
@@ -12,16 +13,17 @@ use std::{
         Arc, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use failpoints::Bug;
 use registry_catalog::{
-    Catalog, Effect, Proposal, ServiceName,
+    Catalog, Effect, InstanceId, Proposal, ServiceName,
     history::{Batch, History},
 };
 use tokio::{sync::Semaphore, time::Instant};
 
-use self::{commit_times::CommitTimes, waiter::Waiters};
+use self::{commit_times::CommitTimes, drain_starts::DrainStarts, waiter::Waiters};
 pub use self::{
     historical::{Changes, InstanceHistory, Recent},
     waiter::Waiter,
@@ -72,6 +74,7 @@ struct State {
     swept: u64,
     commit_times: CommitTimes,
     settings_commit_times: CommitTimes,
+    drain_starts: DrainStarts,
 }
 
 impl WatchableStore {
@@ -114,6 +117,8 @@ impl WatchableStore {
                 let applied = Arc::make_mut(&mut state.catalog).apply(term, proposal);
                 if !applied.events.is_empty() {
                     let batch = Arc::new(Batch { revision: applied.revision, events: applied.events });
+                    let State { drain_starts, catalog, .. } = &mut *state;
+                    batch.events.iter().for_each(|event| drain_starts.note(event, catalog));
                     state.notify_topics(&batch, &mut notifiers);
                     state.waiters.collect(&batch, &mut waiting);
                     state.history.push(batch);
@@ -147,9 +152,10 @@ impl WatchableStore {
     /// Replaces the catalog with a snapshot taken at log index `index`. Watchers that are behind it are reset.
     pub fn install(&self, index: u64, catalog: Catalog) {
         let (revision, settings_revision) = revisions(&catalog);
+        let drain_starts = DrainStarts::after_snapshot(&catalog, Instant::now());
         let notifiers: Vec<_> = {
             let mut state = self.write();
-            (state.catalog, state.index) = (Arc::new(catalog), index);
+            (state.catalog, state.index, state.drain_starts) = (Arc::new(catalog), index, drain_starts);
             state.commit_times = CommitTimes::after_snapshot(revision, Instant::now());
             state.settings_commit_times = CommitTimes::default();
             if failpoints::is(Bug::SilentInstall) {
@@ -183,6 +189,14 @@ impl WatchableStore {
     /// Returns when this node applied a recent revision.
     pub fn applied_at(&self, revision: u64) -> Option<Instant> {
         self.state().commit_times.get(revision)
+    }
+
+    /// Returns what is left of the least drain time of an instance of `service` that is not up.
+    pub fn min_drain_left(&self, id: &InstanceId, service: &ServiceName) -> Duration {
+        let state = self.state();
+        let left =
+            |start: Instant| state.catalog.settings().min_drain(service).saturating_sub(start.elapsed());
+        state.drain_starts.get(id).map_or(Duration::ZERO, left)
     }
 
     /// Returns when this node applied a recent settings revision.

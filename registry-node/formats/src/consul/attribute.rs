@@ -11,7 +11,7 @@ pub const WEIGHT_WARNING: &str = "weight_warning";
 /// `true` if `EnableTagOverride` was set.
 pub const TAG_OVERRIDE: &str = "enable_tag_override";
 /// `true` if the instance was registered through `catalog/register`.
-pub const EXTERNAL: &str = "external";
+pub const EXTERNAL: &str = registry_catalog::EXTERNAL_ATTRIBUTE;
 /// The prefix of each key of `NodeMeta`.
 pub const NODE_META: &str = "node_meta.";
 /// The prefix of each key of an external node's `TaggedAddresses`.

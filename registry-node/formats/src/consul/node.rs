@@ -20,10 +20,11 @@ pub fn server(host: &str) -> Arc<Record> {
     Arc::new(Record { spec, reg_rev: 0, mod_rev: 0, changed: Arc::default() })
 }
 
-/// Returns the instance that describes each node, sorted by node: the latest that was registered through Consul's API, or
-/// else the latest of another API.
+/// Returns the instance that describes each node, sorted by node: the latest of `catalog/register`, or else of an agent,
+/// or else of another API. Only the first kind needs a grant for the other services on the node.
 pub fn one_per_node<'a>(instances: impl Iterator<Item = Instance<'a>>) -> impl Iterator<Item = Instance<'a>> {
-    let rank = |instance: Instance<'_>| (instance.is_consul(), instance.record().reg_rev);
+    let rank =
+        |instance: Instance<'_>| (instance.is_external(), instance.is_consul(), instance.record().reg_rev);
     let mut nodes = BTreeMap::new();
     for instance in instances {
         let best = nodes.entry(registry_catalog::fold_name(instance.node())).or_insert(instance);

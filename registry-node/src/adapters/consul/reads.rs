@@ -14,7 +14,7 @@ use bytes::Bytes;
 use registry_catalog::Record;
 use registry_core::{
     consensus,
-    registry::{Answer, Consistency, Error, Header, Registry, Visibility},
+    registry::{Answer, Consistency, Error, Header, ReadApi, Registry, Visibility},
 };
 use registry_formats::consul::{
     Blocking,
@@ -140,6 +140,9 @@ async fn read(
     let key = Key { listing, visibility: registry.visibility() };
     let key_bytes = ENTRY_BYTES + KEY_BYTES_PER_URL_BYTE * transfer.url_bytes;
     let (header, index, bodies) = current(&consul, &registry, &key, key_bytes, consistency).await?;
+    if let Some(service) = key.listing.service() {
+        registry.note_read(ReadApi::Consul, Some(service));
+    }
     let gzip = match transfer.accepts_gzip {
         true => {
             bodies.gzip.get_or_init(|| compress(&consul, &key, index, bodies.plain.clone())).await.clone()

@@ -3,11 +3,12 @@
 use axum::{
     Router,
     extract::{Request, State},
-    http::StatusCode,
+    http::{StatusCode, Uri},
     response::{IntoResponse, Response},
     routing::get,
 };
 use registry_formats::consul::quote;
+use tracing::warn;
 
 use super::{Consul, call::Call, empty, reply::Failure};
 use crate::adapters;
@@ -54,8 +55,19 @@ pub(super) fn routes() -> Router<Consul> {
     Router::new().route("/v1/kv/", kv()).route("/v1/kv/{*key}", kv())
 }
 
-/// Reports that the key does not exist. Clients such as Fabio watch optional keys.
-async fn read_key(State(consul): State<Consul>, call: Call) -> Result<Response, Failure> {
+/// Reports that the key does not exist. Clients such as Fabio watch optional keys. Others start without their
+/// configuration and report nothing, so the node counts and logs these reads.
+async fn read_key(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Response, Failure> {
+    let reads = consul.metrics.consul_key_read();
+    if consul.0.key_warning.is_due() {
+        consul.0.key_warning.restart();
+        warn!(
+            key = %quote(uri.path().trim_start_matches("/v1/kv/")),
+            client = call.peer.map(tracing::field::display),
+            reads,
+            "a client reads Consul's key-value store, which is always empty here: it gets no configuration from the registry"
+        );
+    }
     empty::respond(&consul, &call.query, StatusCode::NOT_FOUND.into_response()).await
 }
 

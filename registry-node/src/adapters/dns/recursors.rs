@@ -14,8 +14,8 @@ use tokio::{net::UdpSocket, sync::Semaphore, time::timeout};
 use tracing::warn;
 use uuid::Uuid;
 
-use super::throttle::Throttle;
 use crate::adapters::cache::{Cache, CacheLimits};
+use crate::adapters::throttle::Throttle;
 
 /// Maximum number of concurrent lookups. Each uses one socket.
 pub const LOOKUPS_MAX: usize = 64;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::join_all};
-use registry_core::registry::{Consistency, Error, Registry};
+use registry_core::registry::{Consistency, Error, ReadApi, Registry};
 use registry_formats::{
     consul::node,
     dns::{Family, HostName, Records, Request, Response, ResponseCode, Selector, Subject, Zone},
@@ -15,8 +15,8 @@ use registry_formats::{
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
-use super::{cache::Cache, recursors::Recursors, throttle::Throttle};
-use crate::adapters::{Context, peer_host};
+use super::{cache::Cache, recursors::Recursors};
+use crate::adapters::{Context, peer_host, throttle::Throttle};
 
 /// Maximum length of a chain of aliases within the zone. It ends a cycle.
 const ALIASES_MAX: usize = 8;
@@ -121,6 +121,7 @@ impl Search<'_> {
             Subject::Service(selector) if registry.may_look_up(&selector.service) => {
                 let records = resolver.cache.service(context, zone, registry, selector).await?;
                 if !records.is_empty() {
+                    registry.note_read(ReadApi::Dns, Some(&selector.service));
                     return Ok(records);
                 }
                 if selector.service == node::SERVERS && selector.tag.is_none() {

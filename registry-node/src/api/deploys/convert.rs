@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use proto::registry::v1::{self as pb, barrier_response::Outcome};
 use registry_catalog::{
-    InstanceId, Invalid, NAME_BYTES_MAX, ServiceName, Settings, SettingsChange, Traffic,
+    InstanceId, Invalid, NAME_BYTES_MAX,
     barriers::{
         Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, SELECTOR_BYTES_MAX,
         Selectors, State, Unconfirmed, Verdict,
     },
     check_name,
 };
-use registry_core::registry::{Answer, Drained, Error, Revised, WAIT_MAX};
+use registry_core::registry::{Answer, Drained, Error, WAIT_MAX};
 
-use crate::api::convert::{header, invalid, settings};
+use crate::api::convert::{header, invalid};
 
 /// The deadline of a barrier whose request sets none.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -90,21 +90,6 @@ fn instance_id(field: &'static str, id: String) -> Result<InstanceId, Invalid> {
     InstanceId::new(id).map_err(|invalid| Invalid { field, ..invalid })
 }
 
-/// Converts and validates a change of settings.
-pub fn settings_change(
-    min_ready: Option<u32>,
-    traffic: Traffic,
-    clear_traffic: bool,
-) -> Result<SettingsChange, Error> {
-    if clear_traffic && !traffic.is_empty() {
-        return Err(invalid("clear_traffic", "is set together with traffic; send only one of them"));
-    }
-    let change =
-        SettingsChange { min_ready, traffic: (clear_traffic || !traffic.is_empty()).then_some(traffic) };
-    change.validate()?;
-    Ok(change)
-}
-
 /// Builds the response to an acknowledgement.
 pub fn receipt(answer: Answer<Receipt>) -> pb::AcknowledgeResponse {
     let result = match answer.value {
@@ -169,17 +154,5 @@ pub fn drained(answer: Answer<Drained>) -> pb::BarrierResponse {
         warnings: unreported.iter().map(warning).collect(),
         budget: Some(pb::Budget { min_ready, ready: ready.iter().map(InstanceId::to_string).collect() }),
         ..Default::default()
-    }
-}
-
-/// Builds the response with the settings of one service.
-pub fn service_settings(
-    service: &ServiceName,
-    answer: &Answer<Revised<Settings>>,
-) -> pb::ServiceSettingsResponse {
-    pb::ServiceSettingsResponse {
-        header: Some(header(&answer.header)),
-        settings: Some(settings(service, &answer.value.settings)),
-        settings_revision: answer.value.revision,
     }
 }

@@ -14,7 +14,7 @@ const CONDITIONS: [&str; 4] = ["reg_rev", "expected_revision", "dry_run", "beats
 const READ_CONDITIONS: [&str; 2] = ["at", "at_revision"];
 
 /// Fields without which a call still succeeds, but does something else. A body that misspells one is rejected.
-const CRITICAL: [&str; 13] = [
+const CRITICAL: [&str; 14] = [
     "reg_rev",
     "expected_revision",
     "client",
@@ -26,6 +26,7 @@ const CRITICAL: [&str; 13] = [
     "deadline_ms",
     "reachable_only",
     "min_ready",
+    "min_drain_ms",
     "traffic",
     "clear_traffic",
 ];

@@ -66,7 +66,8 @@ fn the_state_of_an_instance_follows_routes_and_shares() {
     assert_eq!(leader.states("a"), [InRotation, NotRouted, NotRouted, InRotation]);
     assert_eq!(leader.states("new"), [InRotation, InRotation, NotRouted, InRotation]);
 
-    let change = SettingsChange { min_ready: None, traffic: Some([("v1".to_owned(), 100)].into()) };
+    let change =
+        SettingsChange { traffic: Some([("v1".to_owned(), 100)].into()), ..SettingsChange::default() };
     leader.apply(Command::SetSettings { service: web(), change });
     assert_eq!(leader.states("new"), [Standby, InRotation, NotRouted, Standby]);
 

@@ -4,11 +4,9 @@ use axum::{
     body::Body,
     extract::{Path, State},
 };
-use registry_catalog::{Check, Health, Spec, Status, clip_output};
+use registry_catalog::{Health, Spec, Status, clip_output};
 use registry_core::registry::{Consistency, Error};
-use registry_formats::consul::{
-    Instance, MAINTENANCE_CHECK_PREFIX, NODE_MAINTENANCE_CHECK, quote, registration,
-};
+use registry_formats::consul::{Instance, MAINTENANCE_CHECK_PREFIX, NODE_MAINTENANCE_CHECK, registration};
 
 use super::{find, host, store};
 use crate::adapters::{
@@ -23,7 +21,6 @@ pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> R
     let foreign = spec.foreign.as_deref().expect("the reader returns a Consul instance");
     let replaces = call.query.flag("replace-existing-checks")?.unwrap_or(false);
     consul.permit_checks(&spec)?;
-    refuse_taken(&call, &foreign.node, &foreign.client_id, spec.checks()).await?;
     let inherited = host::inherited(&call).await?;
     let change = |stored: Option<&Spec>| {
         let spec = match stored.filter(|_| !replaces) {
@@ -68,7 +65,6 @@ pub async fn register_check(State(consul): State<Consul>, call: Call, body: Body
     let agent = find::agent(&call)?;
     let added = registration::service_check(&body, agent, &limits)?;
     let (node, service) = (agent.to_string(), &added.service_id);
-    refuse_taken(&call, &node, service, std::slice::from_ref(&added.check)).await?;
     let change = |stored: Option<&Spec>| {
         let spec = added.add_to(stored.ok_or_else(|| find::unknown_service(service))?, &limits)?;
         consul.permit_checks(&spec)?;
@@ -141,19 +137,4 @@ async fn beat(call: &Call, id: &str, health: Health, output: &str) -> Result<(),
         Err(Error::NotFound { .. }) => Err(find::unknown_check(id)),
         result => Ok(result.map(drop)?),
     }
-}
-
-/// Fails if another service on `node` has the id of one of `checks`, because a report could then reach only one of them.
-async fn refuse_taken(call: &Call, node: &str, service: &str, checks: &[Check]) -> Result<(), Failure> {
-    for check in checks {
-        let records = call.registry.find_check(&check.id, Consistency::Linearizable).await?.value;
-        let mut holders = records.iter().map(|record| Instance::of(record));
-        if let Some(holder) = holders.find(|one| one.is_consul() && one.node() == node && one.id() != service)
-        {
-            let (check, holder) = (quote(&check.id), quote(holder.id()));
-            let why = format!("the check ID {check} belongs to the service {holder}; choose another ID");
-            return Err(Failure::bad_request(why));
-        }
-    }
-    Ok(())
 }

@@ -1,0 +1,100 @@
+//! The `Settings` service and its REST routes. The older calls of `Deploys` use the same functions.
+
+use std::time::Duration;
+
+use axum::{Router, extract, routing};
+use proto::registry::v1::{
+    self as pb,
+    settings_server::{Settings, SettingsServer},
+};
+use registry_catalog::{ServiceName, SettingsChange};
+use registry_core::registry::{Answer, Error, Revised};
+use tonic::codec::CompressionEncoding::Gzip;
+use tower::util::MapRequest;
+
+use super::client::{Client, grpc, rest};
+use crate::api::{
+    Api,
+    convert::{header, invalid, settings},
+    request::within,
+};
+
+/// Maximum duration of a long poll of the settings. A longer `wait_ms` is shortened.
+const POLL_MAX: Duration = Duration::from_secs(60);
+
+/// Routes for the REST calls and the gRPC service.
+pub fn routes(api: &Api) -> Router<Api> {
+    let service = SettingsServer::new(api.clone()).max_decoding_message_size(api.limits.message_bytes_max);
+    let limit = api.limits.body_timeout;
+    let timed = move |request: extract::Request| request.map(|body| within(limit, body));
+    Router::new()
+        .route("/v1/services/{service}/settings", routing::get(rest!(get)).patch(rest!(update)))
+        .route("/v1/settings", routing::get(rest!(list)))
+        .route_service(
+            "/registry.v1.Settings/{*call}",
+            MapRequest::new(service.accept_compressed(Gzip), timed),
+        )
+}
+
+pub async fn get(request: pb::GetSettingsRequest, client: Client) -> Result<pb::SettingsResponse, Error> {
+    let service = ServiceName::new(request.service)?;
+    Ok(response(&service, &client.registry.settings(&service).await?))
+}
+
+pub async fn update(
+    request: pb::UpdateSettingsRequest,
+    client: Client,
+) -> Result<pb::SettingsResponse, Error> {
+    let service = ServiceName::new(request.service)?;
+    let (has_traffic, has_previous) = (!request.traffic.is_empty(), !request.previous_traffic.is_empty());
+    if request.clear_traffic && has_traffic {
+        return Err(invalid("clear_traffic", "is set together with traffic; send only one of them"));
+    }
+    if request.clear_previous_traffic && has_previous {
+        return Err(invalid(
+            "clear_previous_traffic",
+            "is set together with previous_traffic; send only one of them",
+        ));
+    }
+    let previous = request.previous_traffic.into_iter().map(|earlier| earlier.shares).collect();
+    let change = SettingsChange {
+        min_ready: request.min_ready,
+        traffic: (request.clear_traffic || has_traffic).then_some(request.traffic),
+        min_drain_ms: request.min_drain_ms,
+        previous_traffic: (request.clear_previous_traffic || has_previous).then_some(previous),
+    };
+    change.validate()?;
+    let caller = client.caller(request.by, request.why)?;
+    Ok(response(&service, &client.registry.set_settings(service.clone(), change, caller).await?))
+}
+
+pub async fn list(
+    request: pb::ListSettingsRequest,
+    client: Client,
+) -> Result<pb::ListSettingsResponse, Error> {
+    let wait = Duration::from_millis(request.wait_ms.into()).min(POLL_MAX);
+    let answer = client.until_shutdown(client.registry.all_settings(request.after_revision, wait)).await?;
+    let mut response = pb::ListSettingsResponse::default();
+    response.header = Some(header(&answer.header));
+    response.settings = answer.value.settings.iter().map(|(service, of)| settings(service, of)).collect();
+    response.settings_revision = answer.value.revision;
+    Ok(response)
+}
+
+fn response(
+    service: &ServiceName,
+    answer: &Answer<Revised<registry_catalog::Settings>>,
+) -> pb::SettingsResponse {
+    let mut response = pb::SettingsResponse::default();
+    response.header = Some(header(&answer.header));
+    response.settings = Some(settings(service, &answer.value.settings));
+    response.settings_revision = answer.value.revision;
+    response
+}
+
+grpc! {
+    Settings:
+    get_settings: get(GetSettingsRequest) -> SettingsResponse,
+    update_settings: update(UpdateSettingsRequest) -> SettingsResponse,
+    list_settings: list(ListSettingsRequest) -> ListSettingsResponse,
+}
