@@ -291,12 +291,13 @@ impl Control {
 
     fn apply_settings(&mut self, settings: flux::Settings) {
         let revision = settings.revision;
-        let traffic = discovery::traffic(settings);
-        if traffic != *self.state.traffic() {
+        let (previous, traffic) = (discovery::previous_traffic(&settings), discovery::traffic(settings));
+        if traffic != *self.state.traffic() || previous != *self.state.previous_traffic() {
             info!(revision, services = traffic.len(), "traffic shares changed");
             self.unsaved = true;
         }
         self.state.set_traffic(traffic, revision);
+        self.state.set_previous_traffic(previous);
     }
 
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
@@ -381,6 +382,7 @@ impl Control {
         self.unsaved = false;
         let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
         saved.traffic = self.state.traffic().clone();
+        saved.previous_traffic = self.state.previous_traffic().clone();
         saved.addresses = self.state.hosts().known();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
@@ -412,6 +414,7 @@ impl Control {
                 let reset = Change::Reset { revision: saved.revision, records: saved.records };
                 self.state.apply(reset, Instant::now());
                 self.state.set_traffic(saved.traffic, 0);
+                self.state.set_previous_traffic(saved.previous_traffic);
                 self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));

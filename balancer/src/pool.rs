@@ -35,7 +35,7 @@ pub use maglev::{Maglev, SLOTS};
 pub use networks::{AllowedNetworks, Forbidden};
 pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
 pub use protocol::Protocol;
-pub use split::{Split, Splits, Version};
+pub use split::{Shares, Split, Splits, Version};
 pub use tls::{TlsProfile, TlsSettings, TlsTarget, UpstreamTls};
 pub use zones::Zones;
 

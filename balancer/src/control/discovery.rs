@@ -3,7 +3,7 @@
 use failpoints::Bug;
 use flux_probe::{Definition, key};
 
-use super::record::{Change, Event, InstanceStatus, Record, TTL_MS_DEFAULT, Traffic};
+use super::record::{Change, Event, InstanceStatus, PreviousTraffic, Record, TTL_MS_DEFAULT, Traffic};
 use crate::pool::Protocol;
 
 /// The metadata key for the IP address to use if the host name of the URL does not resolve.
@@ -26,6 +26,12 @@ pub fn change(update: flux::Update) -> Change {
 pub fn traffic(settings: flux::Settings) -> Traffic {
     let shares = settings.services.into_iter().map(|(service, settings)| (service, settings.traffic));
     shares.filter(|(_, shares)| !shares.is_empty()).collect()
+}
+
+/// Returns the previous traffic shares of the services that have any.
+pub fn previous_traffic(settings: &flux::Settings) -> PreviousTraffic {
+    let services = settings.services.iter().filter(|(_, settings)| !settings.previous_traffic.is_empty());
+    services.map(|(service, settings)| (service.clone(), settings.previous_traffic.clone())).collect()
 }
 
 fn event(event: &flux::Event) -> Event {

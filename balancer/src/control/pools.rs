@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
-use super::record::Traffic;
-use crate::pool::{Pool, Split, Splits, Version};
+use super::record::{PreviousTraffic, Traffic};
+use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
@@ -32,6 +32,7 @@ pub struct Pools {
     ejectable: BTreeMap<usize, Option<bool>>,
     /// The `traffic` settings.
     traffic: Traffic,
+    previous_traffic: PreviousTraffic,
     /// The splits of the last table: one for each service that has both a setting and endpoints.
     splits: Splits,
 }
@@ -46,6 +47,7 @@ impl Pools {
             former_until: None,
             ejectable: BTreeMap::new(),
             traffic: Traffic::new(),
+            previous_traffic: PreviousTraffic::new(),
             splits: Splits::new(),
         }
     }
@@ -81,6 +83,21 @@ impl Pools {
         self.is_current = false;
     }
 
+    /// Returns the earlier `traffic` settings.
+    pub fn previous_traffic(&self) -> &PreviousTraffic {
+        &self.previous_traffic
+    }
+
+    /// Replaces the earlier `traffic` settings.
+    pub fn set_previous_traffic(&mut self, previous: PreviousTraffic) {
+        let services = self.previous_traffic.keys().chain(previous.keys());
+        let changed =
+            services.filter(|service| self.previous_traffic.get(*service) != previous.get(*service));
+        self.touched.extend(changed.map(|service| Arc::from(service.as_str())));
+        self.previous_traffic = previous;
+        self.is_current = false;
+    }
+
     /// Drops the pools of the previous routes once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
@@ -111,14 +128,14 @@ impl Pools {
             let before = self.splits.remove(service);
             let Some(shares) = self.traffic.get(&**service) else { continue };
             let selector = |version| Selector { service: Some(service.clone()), version };
-            let version = |(name, &percent): (&String, &u32)| {
-                let before = before.iter().flat_map(|split| &split.versions).find(|v| v.name == *name);
-                let pool = plain(&selector(Some(name.as_str().into())), before.map(|version| &version.pool));
-                Version::new(name.clone(), percent, pool)
+            let pool_of = |name: &str| {
+                let before = before.iter().flat_map(|split| &split.versions).find(|v| v.name == name);
+                plain(&selector(Some(name.into())), before.map(|version| &version.pool))
             };
             let endpoints = endpoints.matching(&selector(None)).count();
             if endpoints > 0 {
-                let split = Split { versions: shares.iter().map(version).collect(), endpoints };
+                let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
+                let split = Split::new(shares, previous, endpoints, pool_of);
                 self.splits.insert(service.clone(), Arc::new(split));
             }
         }

@@ -7,13 +7,16 @@ use std::time::Duration;
 use flux_probe::Definition;
 pub use flux_probe::Kind as Probe;
 
-use crate::pool::Protocol;
+use crate::pool::{Protocol, Shares};
 
-/// The TTL of records that were saved without one: the registry's default.
+/// The TTL of records that were saved without one: the SDK's default.
 pub const TTL_MS_DEFAULT: u64 = 10_000;
 
 /// The `traffic` settings: percentages by service and version.
-pub type Traffic = BTreeMap<String, BTreeMap<String, u32>>;
+pub type Traffic = BTreeMap<String, Shares>;
+
+/// The earlier `traffic` settings by service, newest first.
+pub type PreviousTraffic = BTreeMap<String, Vec<Shares>>;
 
 /// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

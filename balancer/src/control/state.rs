@@ -23,7 +23,7 @@ use super::hosts::Hosts;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Event, Record, Traffic};
+use super::record::{Change, Event, PreviousTraffic, Record, Traffic};
 use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
@@ -320,6 +320,16 @@ impl State {
     /// Returns the `traffic` settings.
     pub fn traffic(&self) -> &Traffic {
         self.pools.traffic()
+    }
+
+    /// Returns the earlier `traffic` settings.
+    pub fn previous_traffic(&self) -> &PreviousTraffic {
+        self.pools.previous_traffic()
+    }
+
+    /// Replaces the earlier `traffic` settings.
+    pub fn set_previous_traffic(&mut self, previous: PreviousTraffic) {
+        self.pools.set_previous_traffic(previous);
     }
 
     /// Replaces the `traffic` settings with those of the settings revision `revision`.

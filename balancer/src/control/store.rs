@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
-use super::record::{Record, Traffic};
+use super::record::{PreviousTraffic, Record, Traffic};
 use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
@@ -29,6 +29,9 @@ pub struct Saved {
     /// The traffic shares of the services that have any.
     #[serde(default, skip_serializing_if = "Traffic::is_empty")]
     pub traffic: Traffic,
+    /// The previous shares of those services.
+    #[serde(default, skip_serializing_if = "PreviousTraffic::is_empty")]
+    pub previous_traffic: PreviousTraffic,
     /// The last addresses of the host names in `records`.
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
@@ -46,6 +49,7 @@ impl Saved {
             revision,
             records,
             traffic: Traffic::new(),
+            previous_traffic: PreviousTraffic::new(),
             addresses: KnownAddresses::new(),
         }
     }

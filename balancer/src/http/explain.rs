@@ -286,7 +286,9 @@ fn version_shares(pool: &Pool, entry: &Entry) -> Option<String> {
     let split = pool.splits().get(service)?;
     let shares: Vec<String> =
         split.active().map(|v| format!("{} {:.0} %", v.name, split.fraction(v) * 100.0)).collect();
-    (!shares.is_empty()).then(|| format!("the traffic setting of {service} gives {}", shares.join(", ")))
+    let which =
+        if split.follows_previous() { "no version with a share is healthy, so the previous" } else { "the" };
+    (!shares.is_empty()).then(|| format!("{which} traffic setting of {service} gives {}", shares.join(", ")))
 }
 
 /// Describes why the strategy picked `entry`.

@@ -69,8 +69,8 @@ fn pick_version<'a>(
         Some(Key::Sticky(session)) => mix(session.key() ^ KEY_SALT),
     };
     let pick_from = |pool: &'a Pool| pick(settings, pool, &PickRequest { turn: turn_of(pool), ..*request });
-    // Draw by the configured shares first, so that only the keys of an unhealthy version move.
-    let mut drawn = split.drawn(draw, |version| version.percent).ok_or(PickError::NoEndpoint)?;
+    // Draw by the deciding shares first, so that only the keys of an unhealthy version move.
+    let mut drawn = split.drawn(draw, |version| version.deciding_percent).ok_or(PickError::NoEndpoint)?;
     if drawn.active_percent == 0 {
         if let Some(entry) = pick_from(&drawn.pool).ok().filter(|entry| entry.keeps_sessions) {
             return Ok(entry);

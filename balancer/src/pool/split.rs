@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use super::{Endpoint, HealthStatus, Pool};
 
+/// Percentages by version.
+pub type Shares = BTreeMap<String, u32>;
+
 /// Splits by service name.
 pub type Splits = BTreeMap<Arc<str>, Arc<Split>>;
 
-/// The versions of a service that the setting names.
+/// The versions of a service that the setting names, or the previous shares while they decide.
 #[derive(Debug)]
 pub struct Split {
     /// Ordered by name, so that all balancers map a key to the same version.
@@ -24,21 +27,46 @@ pub struct Version {
     pub name: String,
     /// The configured share.
     pub percent: u32,
-    /// The configured share, or 0 while no endpoint is up.
+    /// The configured share or, while no version with one is healthy, that of the previous shares.
+    pub deciding_percent: u32,
+    /// The deciding share, or 0 while no endpoint is up.
     pub active_percent: u32,
     /// The endpoints of this version.
     pub pool: Pool,
 }
 
-impl Version {
-    /// Creates a version whose endpoints are `pool`.
-    pub fn new(name: String, percent: u32, pool: Pool) -> Version {
-        let is_healthy = pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
-        Version { name, percent, active_percent: if is_healthy { percent } else { 0 }, pool }
-    }
-}
-
 impl Split {
+    /// Creates the split of a service with `endpoints`. `pool_of` returns the endpoints of a version. While no version
+    /// with a share is healthy, the first of the `previous` shares that has such a version decides.
+    pub fn new(
+        shares: &Shares,
+        previous: &[Shares],
+        endpoints: usize,
+        pool_of: impl Fn(&str) -> Pool,
+    ) -> Split {
+        let is_healthy = |pool: &Pool| pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
+        let mut pools: BTreeMap<&String, Pool> = BTreeMap::new();
+        let deciding = std::iter::once(shares).chain(previous).find(|candidate| {
+            for name in candidate.keys() {
+                pools.entry(name).or_insert_with(|| pool_of(name));
+            }
+            candidate.iter().any(|(name, percent)| *percent > 0 && is_healthy(&pools[name]))
+        });
+        let deciding = deciding.unwrap_or(shares);
+        pools.retain(|name, _| shares.contains_key(*name) || deciding.contains_key(*name));
+        let version = |(name, pool): (&String, Pool)| {
+            let [percent, deciding_percent] = [shares, deciding].map(|of| of.get(name).copied().unwrap_or(0));
+            let active_percent = if is_healthy(&pool) { deciding_percent } else { 0 };
+            Version { name: name.clone(), percent, deciding_percent, active_percent, pool }
+        };
+        Split { versions: pools.into_iter().map(version).collect(), endpoints }
+    }
+
+    /// Whether the previous shares decide.
+    pub fn follows_previous(&self) -> bool {
+        self.versions.iter().any(|version| version.percent != version.deciding_percent)
+    }
+
     /// Iterates over the versions that get traffic. If there are none, the split does not apply.
     pub fn active(&self) -> impl Iterator<Item = &Version> {
         self.versions.iter().filter(|version| version.active_percent > 0)

@@ -115,3 +115,20 @@ fn signed_session_stays_until_its_version_has_no_share() {
         }
     }
 }
+
+#[test]
+fn previous_shares_decide_while_no_version_with_a_share_is_healthy() {
+    let mut s = system(&["web-v1-a", "web-v2-a", "web-v3-a", "web-v4-a"], &[("v4", 100)]);
+    let shares =
+        |pairs: &[(&str, u32)]| pairs.iter().map(|(name, share)| ((*name).to_owned(), *share)).collect();
+    let previous = vec![shares(&[("v9", 100)]), shares(&[("v1", 80), ("v2", 20)])];
+    s.state.set_previous_traffic(PreviousTraffic::from([("web".to_owned(), previous)]));
+    let mut after = |line| {
+        s.line(line);
+        spread(picker::Strategy::RoundRobin, &s.state.table().pools[0])
+    };
+    assert_eq!(after("2 tick"), "web-v4 100");
+    assert_eq!(after("3 gone web-v4-a"), "web-v1 80, web-v2 20");
+    assert_eq!(after("4 fail web-v1-a refused"), "web-v2 100");
+    assert_eq!(after("5 gone web-v2-a"), "web-v3 100");
+}
