@@ -37,7 +37,7 @@ fi
 if selected test_differential.py; then
   PATH=$(need --conda consul=1.7.3):$PATH
 fi
-if selected test_spring.py || selected test_kiwi.py; then
+if selected test_spring.py || selected test_spring_restart.py || selected test_kiwi.py; then
   need javac:default-jdk-headless mvn:maven
 fi
 python=$(python_env)

@@ -1,24 +1,29 @@
 package example;
 
+import java.io.IOException;
+import java.io.InputStream;
 import java.util.List;
 
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.cloud.client.discovery.DiscoveryClient;
+import org.springframework.cloud.client.loadbalancer.LoadBalancerClient;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.RestController;
 
-/** Reports what its discovery client sees. The starter on the class path registers it. */
+/** Reports what its discovery client sees, and calls other services. The starter on the class path registers it. */
 @SpringBootApplication
 @RestController
 public class Application {
     private final DiscoveryClient discovery;
+    private final LoadBalancerClient balancer;
     private final String port;
 
-    Application(DiscoveryClient discovery, @Value("${server.port}") String port) {
+    Application(DiscoveryClient discovery, LoadBalancerClient balancer, @Value("${server.port}") String port) {
         this.discovery = discovery;
+        this.balancer = balancer;
         this.port = port;
     }
 
@@ -29,6 +34,14 @@ public class Application {
     @GetMapping("/port")
     String port() {
         return port;
+    }
+
+    /** Calls the instance that Spring's load balancer chooses from its cached list, as OpenFeign does. */
+    @GetMapping("/call/{service}")
+    byte[] call(@PathVariable String service) throws IOException {
+        try (InputStream body = balancer.choose(service).getUri().toURL().openStream()) {
+            return body.readAllBytes();
+        }
     }
 
     @GetMapping("/services")
