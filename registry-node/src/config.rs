@@ -1,6 +1,7 @@
 //! Combines the file, the environment and the flags into a validated setup, and implements `registry-node check`.
 
 mod file;
+mod passing;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -29,6 +30,8 @@ pub struct Error {
     message: String,
     /// 64 if only the command line and the environment are at fault, and otherwise 78.
     pub exit_code: u8,
+    /// Whether the cause may end without an operator, so that a restart can succeed.
+    pub is_passing: bool,
 }
 
 /// Everything that a node needs in order to start, except its data directory.
@@ -43,22 +46,32 @@ pub struct Setup {
 impl Setup {
     /// Reads and validates the configuration file, the certificates and the root token. Changes nothing.
     pub fn load(given: &Args, streams: Streams) -> Result<Self, Error> {
-        let (args, file) =
-            file::apply(given, streams).map_err(|message| Error { message, exit_code: EX_CONFIG })?;
+        let (args, file) = file::apply(given, streams).map_err(|message| Error {
+            message,
+            exit_code: EX_CONFIG,
+            is_passing: false,
+        })?;
         let fail = |exit_code, error: &dyn std::error::Error| Error {
             message: file.attribute(&error.to_string()),
             exit_code,
+            is_passing: false,
         };
         let usage = if given.config.is_some() { EX_CONFIG } else { EX_USAGE };
         let mut config = args.clone().check().map_err(|error| fail(usage, &error))?;
         let security = &args.security;
         if let Some((files, client_mode)) = security.tls_files(args.id).zip(security.client_mode()) {
+            // Decide first: the condition could end just after the failure.
+            let is_passing = passing::affects_tls(&files);
             let certificates = Reloading::load(files);
-            let certificates =
-                certificates.map_err(|error| Error { message: error.to_string(), exit_code: EX_CONFIG })?;
+            let certificates = certificates.map_err(|error| Error {
+                message: error.to_string(),
+                exit_code: EX_CONFIG,
+                is_passing,
+            })?;
             config.tls = Some(Arc::new(Tls { certificates, client_mode, peer_mode: security.peer_mode() }));
         }
-        security.access().check().map_err(|error| fail(EX_CONFIG, &error))?;
+        let is_passing = passing::affects_access(&security.access());
+        security.access().check().map_err(|error| Error { is_passing, ..fail(EX_CONFIG, &error) })?;
         Ok(Self { args, config })
     }
 

@@ -1,6 +1,7 @@
 //! Node startup and shutdown: opens the store, joins the cluster, serves clients and stops in order.
 
 mod listeners;
+mod mounts;
 mod reload;
 
 use std::{
@@ -14,7 +15,7 @@ use anyhow::Context;
 use flux_config::input_file::Streams;
 use flux_runtime::{Lines, LogFormat, log_to_stderr, systemd};
 use registry_core::{
-    access::{Access, ConfigError},
+    access::Access,
     config::{Config, Origin},
     consensus::{BootstrapError, Consensus, Parts, PeerServer, StartError, identity_in, over_tcp, verify},
     lease::LeaseKeeper,
@@ -68,7 +69,7 @@ pub fn main(args: Args) -> ExitCode {
         Ok(setup) => setup,
         Err(error) => {
             report(args.log_format, &error.to_string());
-            return ExitCode::from(error.exit_code);
+            return if error.is_passing { ExitCode::FAILURE } else { ExitCode::from(error.exit_code) };
         }
     };
     let (threads, log_format) = (setup.args.worker_threads(), setup.args.log_format);
@@ -129,7 +130,6 @@ fn exit_code(error: &anyhow::Error) -> u8 {
         // The `--join` peer may be temporarily unreachable or have no leader.
         (_, Some(StartError::Bootstrap(BootstrapError::Join { .. }))) => 1,
         (Some(_), _) | (_, Some(StartError::Bootstrap(_) | StartError::Damaged { .. })) => EX_CONFIG,
-        _ if error.is::<ConfigError>() => EX_CONFIG,
         _ => 1,
     }
 }
@@ -137,6 +137,7 @@ fn exit_code(error: &anyhow::Error) -> u8 {
 async fn run(given: Args, setup: Setup) -> anyhow::Result<()> {
     let signals = Signals::install().context("cannot handle signals")?;
     let (config, metrics) = (setup.config.clone(), Arc::new(Metrics::new()));
+    block_in_place(|| mounts::check_mounted(&config.dir))?;
     let access = block_in_place(|| Access::open(&setup.args.security.access(), metrics.clone()))?;
     let reloader = Reloader { given, started: setup, access: access.clone() };
     let outcome = Box::pin(serve(config, metrics, reloader, signals)).await;

@@ -59,6 +59,8 @@ fn wall_clock_is_used_only_for_timestamps() {
         "core/src/consensus/writes.rs: let at_ms = crate::sim_context::wall_ms();",
         // The creation and expiry dates of tokens.
         "core/src/access.rs: crate::sim_context::wall_ms()",
+        // The validity dates of certificates.
+        "src/config/passing.rs: let now = SystemTime::now();",
         // The timestamp of an audit line.
         "core/src/audit.rs: fields[\"time\"] =",
         // The timestamp of a backup.

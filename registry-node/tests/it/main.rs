@@ -10,6 +10,7 @@ mod adapters;
 mod config_file;
 mod data_directory;
 mod describe;
+mod exit_codes;
 mod format1;
 mod maintenance;
 mod malformed;
