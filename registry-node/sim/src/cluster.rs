@@ -309,11 +309,14 @@ impl Cluster {
         }
     }
 
-    /// Clears the damage flag of running nodes that are not in quarantine.
+    /// Clears the damage flag of running nodes that are not in quarantine. Any other node must have that flag.
     pub fn note_repaired(&self, observed: &[Observed]) {
-        let state = &mut *self.state();
-        for node in observed.iter().filter(|node| !node.status.quarantined) {
-            state.nodes.get_mut(&node.id).expect("a known node").damaged = false;
+        for node in observed {
+            if !node.status.quarantined {
+                self.state().nodes.get_mut(&node.id).expect("a known node").damaged = false;
+            } else if !self.state().nodes[&node.id].damaged {
+                self.note_quarantine(node.id, node.status.alarm.as_deref().unwrap_or_default());
+            }
         }
     }
 

@@ -212,12 +212,29 @@ impl SnapshotHandle {
 /// The state of a node that is running but must be repaired before it participates in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quarantine {
-    /// A description of the damage to the database that was set aside.
+    /// A description of the damage to the database that was set aside, or of the rollback.
     pub why: String,
     /// All entries below this index were once durable. The log must contain them again before the quarantine ends.
     pub floor: u64,
-    /// The newest vote when the database was set aside.
+    /// The newest vote when the quarantine began.
     pub vote_before: Option<Vec<u8>>,
+}
+
+impl Quarantine {
+    /// Describes a directory that was replaced by an older copy of itself. It lacks the entry at `index`, which this node
+    /// had acknowledged to the leader with `vote`.
+    pub fn rolled_back(index: u64, vote: Vec<u8>) -> Self {
+        let why = format!(
+            "{}: it lacks log entry {index}, which this node had acknowledged",
+            manifest::ROLLED_BACK
+        );
+        Self { why, floor: index + 1, vote_before: Some(vote) }
+    }
+
+    /// Returns whether the directory was rolled back. The node may then have lost votes as well as entries.
+    pub fn is_rollback(&self) -> bool {
+        self.why.starts_with(manifest::ROLLED_BACK)
+    }
 }
 
 /// The state read from the store at startup.
@@ -475,6 +492,11 @@ impl Store {
     /// Durably marks the database as corrupt. At the next startup it is set aside and the node enters quarantine.
     pub async fn mark_corrupt(&self, why: &str) -> io::Result<()> {
         self.wait(|done| Job::MarkCorrupt { why: why.into(), done }).await
+    }
+
+    /// Durably begins a quarantine that keeps the database. Does nothing if the database is marked as corrupt.
+    pub async fn begin_quarantine(&self, quarantine: Quarantine) -> io::Result<()> {
+        self.wait(|done| Job::BeginQuarantine { quarantine, done }).await
     }
 
     /// Durably ends the quarantine if the log again contains every entry that was once durable here, or if `regardless`

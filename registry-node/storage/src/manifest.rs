@@ -26,6 +26,9 @@ pub const SYNC_EVERY: Duration = Duration::from_millis(100);
 /// The maximum length of a reason in bytes, so that the record fits in a slot.
 const WHY_BYTES_MAX: usize = 1_024;
 
+/// The start of the reason in [`State::Repairing`] after a rollback. It is part of the stored format.
+pub const ROLLED_BACK: &str = "the data directory was rolled back";
+
 /// The envelope version of a slot, which names the log store. The sled store's equals its directory format, because a
 /// binary without that store reports an unknown version as the directory's format, before it opens the database.
 const fn version(kind: StoreKind) -> u16 {
@@ -61,9 +64,9 @@ pub enum State {
         /// The previously unused `N` in `sled.damaged-N`.
         number: u32,
     },
-    /// The database was set aside, and the new one is not complete yet.
+    /// The database was set aside or rolled back, and is not complete yet.
     Repairing {
-        /// A description of the damage to the old database.
+        /// A description of the damage to the old database, or of the rollback.
         why: String,
     },
 }

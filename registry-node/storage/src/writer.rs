@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    Completion, Purged, Slot, StoreKind,
+    Completion, Purged, Quarantine, Slot, StoreKind,
     disk::{Backend, CHANGE_OVERHEAD_BYTES, Disk, Tree, catch_panic, invalid_data},
     frame::{self, PACK_BYTES},
     fsync_latency::{FsyncLatency, FsyncObserver},
@@ -93,6 +93,10 @@ pub(super) enum Job {
         why: String,
         done: Completion,
     },
+    BeginQuarantine {
+        quarantine: Quarantine,
+        done: Completion,
+    },
     Rejoin {
         regardless: bool,
         reply: oneshot::Sender<bool>,
@@ -117,6 +121,7 @@ impl Job {
             | Self::Purge { done, .. }
             | Self::SaveChunks { done, .. }
             | Self::SaveSnapshot { done, .. }
+            | Self::BeginQuarantine { done, .. }
             | Self::MarkCorrupt { done, .. } => Some(done),
             Self::DropChunks { .. }
             | Self::FindSnapshot { .. }
@@ -387,6 +392,15 @@ impl<M: Backend> Writer<M> {
                 waiting.push(done);
                 self.manifest.record.state = State::Corrupt { why: manifest::bounded(why) };
                 self.sync_manifest = true;
+            }
+            Job::BeginQuarantine { quarantine: Quarantine { why, floor, vote_before }, done } => {
+                waiting.push(done);
+                let record = &mut self.manifest.record;
+                if !matches!(record.state, State::Corrupt { .. }) {
+                    record.state = State::Repairing { why: manifest::bounded(why) };
+                    (record.floor, record.vote_before) = (floor, vote_before);
+                    self.sync_manifest = true;
+                }
             }
             Job::Rejoin { regardless, reply } => {
                 let rejoined = self.rejoin(regardless)?;

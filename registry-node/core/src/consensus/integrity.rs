@@ -5,19 +5,24 @@ pub mod repair;
 
 use std::sync::{Arc, Mutex};
 
-use registry_storage::Store;
+use registry_storage::{self as storage, Store};
 use tracing::error;
 
+use self::repair::Repair;
 use super::{
+    codec,
     leadership::Leadership,
     node::Node,
+    reads::Reads,
     store::hash_checkpoints::{HashCheckpoint, HashCheckpoints},
+    types::{LogId, Vote},
 };
 
 /// The evidence about this node's state, and the way into quarantine.
 pub struct Integrity {
     node: Arc<Node>,
     leadership: Arc<Leadership>,
+    reads: Arc<Reads>,
     store: Store,
     /// This node's catalog hashes, for the corruption check.
     checkpoints: HashCheckpoints,
@@ -28,10 +33,11 @@ impl Integrity {
     pub fn new(
         node: Arc<Node>,
         leadership: Arc<Leadership>,
+        reads: Arc<Reads>,
         store: Store,
         checkpoints: HashCheckpoints,
     ) -> Arc<Self> {
-        Arc::new(Self { node, leadership, store, checkpoints, alarm: Alarm::default() })
+        Arc::new(Self { node, leadership, reads, store, checkpoints, alarm: Alarm::default() })
     }
 
     /// Describes an unresolved hash mismatch, if there is one.
@@ -48,6 +54,33 @@ impl Integrity {
     #[cfg(test)]
     pub fn falsify_checkpoint(&self, index: u64, hash: u64) {
         self.checkpoints.note(index, hash);
+    }
+
+    /// Spawns the task that ends `quarantine` once a leader has repaired this node.
+    pub fn start_repair(&self, quarantine: &storage::Quarantine) {
+        self.node.spawn(self.repair(quarantine).leave_quarantine());
+    }
+
+    /// Takes this node out of service until it is repaired, because it lacks the entry `lost`, which it had acknowledged
+    /// to the leader with `vote`. The database is intact, so it is kept. Does nothing in quarantine.
+    pub fn note_rollback(&self, vote: &Vote, lost: LogId) {
+        let quarantine = storage::Quarantine::rolled_back(lost.index, codec::encode_vote(vote));
+        if !self.node.quarantine().begin_rollback(&quarantine) {
+            return;
+        }
+        self.node.raft().runtime_config().elect(false);
+        error!(leader = vote.leader_id.node_id, "{}", self.node.quarantine().reason().unwrap_or_default());
+        let (store, repair) = (self.store.clone(), self.repair(&quarantine));
+        self.node.spawn(async move {
+            // The store reports its own failure.
+            if store.begin_quarantine(quarantine).await.is_ok() {
+                repair.leave_quarantine().await;
+            }
+        });
+    }
+
+    fn repair(&self, quarantine: &storage::Quarantine) -> Repair {
+        Repair::new(self.node.clone(), self.reads.clone(), self.store.clone(), quarantine)
     }
 
     /// Durably takes this node out of service because its state is corrupt. The node transfers leadership, grants no

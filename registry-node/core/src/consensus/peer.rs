@@ -5,6 +5,8 @@ pub mod clients;
 pub mod deploy_calls;
 pub mod dialer;
 mod disk_space;
+mod known_commit;
 pub mod message;
 pub mod metadata;
 pub mod network;
+mod reverts;

@@ -223,7 +223,10 @@ impl PeerServer {
             // A failed append would stop this node, whereas the leader retries a rejected one.
             self.0.store.space().for_replication(0).map_err(full)?;
         }
+        consensus.0.node.peers().known_commit().note(append.leader_commit);
         consensus.0.leadership.elections().record_contact(append.vote, lease).await;
+        // A request without entries always follows an entry that this node has acknowledged to that leader.
+        let (leader, acknowledged) = (append.vote, append.prev_log_id.filter(|_| append.entries.is_empty()));
         let answer = self.0.disk_wait.append(&consensus.0.node, append).await.map_err(stopped)?;
         use pb::append_response::{Conflict, Result as Answer, Success};
         let result = match answer {
@@ -232,7 +235,10 @@ impl PeerServer {
                 Answer::Partial(id.as_ref().map(to_log_id).unwrap_or_default())
             }
             AppendEntriesResponse::Conflict => {
-                Answer::Conflict(Conflict { log_lost: consensus.0.node.quarantine().is_on() })
+                if let Some(lost) = acknowledged {
+                    consensus.0.integrity.note_rollback(&leader, lost);
+                }
+                Answer::Conflict(Conflict { log_lost: consensus.0.node.quarantine().is_for_damage() })
             }
             AppendEntriesResponse::HigherVote(vote) => Answer::HigherVote(to_vote(&vote)),
         };
@@ -251,6 +257,20 @@ fn shares_history(node: &Node, vote: &Vote, told: impl IntoIterator<Item = LogId
         let deposed = *vote < node.raft().server_metrics().borrow_watched().vote;
         if deposed { Ok(()) } else { Err(refusal) }
     })
+}
+
+/// Rejects a candidate whose log ends at `last`, if that lacks a committed entry. If this node has the entry, the request
+/// goes on to Raft, which rejects it with a response that the candidate can learn from.
+async fn check_candidate(node: &Node, last: Option<LogId>) -> Result<(), Status> {
+    let committed = node.peers().known_commit();
+    if committed.is_after(last) {
+        let own =
+            node.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)?;
+        if committed.is_after(own) {
+            return Err(Status::failed_precondition("the candidate lacks committed entries"));
+        }
+    }
+    Ok(())
 }
 
 fn full(error: registry_storage::Full) -> Status {
@@ -293,6 +313,7 @@ impl raft_server::Raft for PeerServer {
         let consensus = self.voting(sender, request.header.as_ref())?;
         let vote = message::vote(&request)?;
         sender.must_own(&vote.vote)?;
+        check_candidate(&consensus.0.node, vote.last_log_id).await?;
         consensus.0.leadership.elections().vote(vote).await.map(vote_response).map_err(stopped)
     }
 
@@ -304,6 +325,7 @@ impl raft_server::Raft for PeerServer {
         let consensus = self.voting(sender, request.header.as_ref())?;
         let vote = message::vote(&request)?;
         sender.must_own(&vote.vote)?;
+        check_candidate(&consensus.0.node, vote.last_log_id).await?;
         consensus.0.leadership.elections().pre_vote(vote).await.map(vote_response).map_err(stopped)
     }
 

@@ -12,11 +12,7 @@ use super::{
     bootstrap::{self, Error as BootstrapError, identity_in},
     codec,
     disk::{Disk, low_disk_transfer::LowDiskTransfer},
-    integrity::{
-        Integrity,
-        corruption_check::CorruptionCheck,
-        repair::{self, Repair},
-    },
+    integrity::{Integrity, corruption_check::CorruptionCheck, repair},
     leadership::Leadership,
     membership::{
         Members,
@@ -120,14 +116,15 @@ impl Consensus {
         let reads = Reads::start(node.clone(), leadership.clone());
         let members = Members::new(node.clone(), leadership.clone(), reads.clone(), level.clone());
         let disk = Disk::new(node.clone(), store.clone(), snapshot_disk_full);
-        let integrity = Integrity::new(node.clone(), leadership.clone(), store.clone(), checkpoints);
+        let integrity =
+            Integrity::new(node.clone(), leadership.clone(), reads.clone(), store.clone(), checkpoints);
 
         node.spawn(reads.clone().catch_up());
         node.spawn(level.clone().raise_initial_level());
-        node.spawn(repair::track_other_voters(raft, store.clone(), config.id));
+        node.spawn(repair::track_other_voters(raft, store, config.id));
         node.spawn(members.clone().complete_changes());
         if let Some(quarantine) = recovered.quarantine {
-            node.spawn(Repair::new(node.clone(), reads.clone(), store, &quarantine).leave_quarantine());
+            integrity.start_repair(&quarantine);
         }
         let low_disk = LowDiskTransfer::new(node.clone(), leadership.clone(), disk.space().clone());
         node.spawn(CorruptionCheck::new(integrity.clone(), level, low_disk).run());
@@ -188,7 +185,7 @@ pub(super) fn settings(config: &config::Config) -> Result<Config, StartError> {
         enable_pre_vote: Some(true),
         // A restarted leader must win an election first: its state may be behind.
         enable_leader_restore: Some(false),
-        // A follower whose log got shorter has lost acknowledged entries.
+        // A follower whose log got shorter has lost acknowledged entries. `peer::reverts` decides about each case.
         allow_log_reversion: None,
         ..Config::default()
     };

@@ -42,6 +42,7 @@ mod min_drain;
 mod one_way_partition;
 mod packing;
 mod quarantine;
+mod rollback;
 mod slow_disk;
 mod snapshots;
 mod stale_stream;

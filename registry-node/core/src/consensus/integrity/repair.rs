@@ -21,8 +21,8 @@ use crate::consensus::{
     types::Types,
 };
 
-/// The background task of a node that started in quarantine.
-pub struct Repair {
+/// The background task of a node in quarantine.
+pub(super) struct Repair {
     node: Arc<Node>,
     reads: Arc<Reads>,
     store: Store,

@@ -1,9 +1,9 @@
-//! The quarantine state of a node whose database was corrupt. The node does not vote, campaign or serve requests, and
-//! reports the reason. It still accepts entries and snapshots from a leader, and returns to service once it cannot be
-//! missing anything that it had acknowledged as durable.
+//! The quarantine state of a node whose database was corrupt or rolled back. The node does not vote, campaign or serve
+//! requests, and reports the reason. It still accepts entries and snapshots from a leader, and returns to service once it
+//! cannot be missing anything that it had acknowledged as durable.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc, Mutex, MutexGuard,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -19,26 +19,62 @@ pub struct Quarantine(Arc<Inner>);
 struct Inner {
     /// Read on every call, so not behind the lock.
     on: AtomicBool,
-    why: Mutex<String>,
+    cause: Mutex<Cause>,
+}
+
+#[derive(Debug, Default)]
+struct Cause {
+    why: String,
+    is_rollback: bool,
 }
 
 impl Quarantine {
     /// Creates the state from the quarantine record recovered at startup.
     pub fn found(quarantine: Option<&storage::Quarantine>) -> Self {
         let this = Self::default();
-        if let Some(found) = quarantine {
-            this.begin(format!(
+        match quarantine {
+            Some(found) if found.is_rollback() => { this.begin_rollback(found); }
+            Some(found) => this.begin(format!(
                 "the database was damaged and set aside ({}); waiting for a leader to repair this node, until the log holds \
                  all entries below index {} again",
                 found.why, found.floor
-            ));
+            )),
+            None => {}
         }
         this
     }
 
+    /// Begins a quarantine because the database is damaged or wrong.
     pub fn begin(&self, why: String) {
-        *self.0.why.lock().expect("the lock is not poisoned") = why;
+        let mut cause = self.cause();
+        *cause = Cause { why, is_rollback: false };
         self.0.on.store(true, Ordering::Release);
+    }
+
+    /// Begins a quarantine because the directory was rolled back. Returns false if the node is in quarantine already.
+    pub fn begin_rollback(&self, found: &storage::Quarantine) -> bool {
+        let mut cause = self.cause();
+        if self.is_on() {
+            return false;
+        }
+        let why = format!(
+            "{}; waiting for the leader to repair this node, for which the other voters must be running. If the leader \
+             has an older version, transfer its leadership, or replace this node",
+            found.why
+        );
+        *cause = Cause { why, is_rollback: true };
+        self.0.on.store(true, Ordering::Release);
+        true
+    }
+
+    /// Returns whether this node is in quarantine with all of its votes intact, so that any leader may repair it.
+    pub fn is_for_damage(&self) -> bool {
+        let cause = self.cause();
+        self.is_on() && !cause.is_rollback
+    }
+
+    fn cause(&self) -> MutexGuard<'_, Cause> {
+        self.0.cause.lock().expect("the lock is not poisoned")
     }
 
     pub fn end(&self) {
@@ -60,7 +96,7 @@ impl Quarantine {
         match self.is_on() {
             false => Ok(()),
             true => {
-                let why = self.0.why.lock().expect("the lock is not poisoned");
+                let why = &self.cause().why;
                 Err(Error::NotReady { why: format!("the node is in quarantine: {why}") })
             }
         }

@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 
 use super::{
     dialer::{Dial, Dialer, Wire},
+    known_commit::KnownCommit,
     metadata,
 };
 use crate::{
@@ -76,13 +77,22 @@ struct Inner {
     redirects: Mutex<BTreeMap<u64, String>>,
     dialer: Dialer,
     channels: Mutex<BTreeMap<(u64, Purpose), (String, Wire)>>,
+    known_commit: KnownCommit,
 }
 
 impl Peers {
     pub fn new(config: &Config, cluster_id: Arc<str>, dial: Dial) -> Self {
         let (overrides, dialer) = (config.peer_override.clone(), Dialer::new(config, &dial));
-        let (redirects, channels) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { id: config.id, cluster_id, overrides, redirects, dialer, channels }))
+        let (redirects, channels, known_commit) = Default::default();
+        Self(Arc::new(Inner {
+            id: config.id,
+            cluster_id,
+            overrides,
+            redirects,
+            dialer,
+            channels,
+            known_commit,
+        }))
     }
 
     /// Returns the URL for calls to node `id`: its override, its redirect or else the `recorded` one.
@@ -90,6 +100,11 @@ impl Peers {
         let redirect = || self.0.redirects.lock().expect("the lock is not poisoned").get(&id).cloned();
         let overridden = self.0.overrides.get(&id).map(|to| format!("http://{to}"));
         overridden.or_else(redirect).unwrap_or_else(|| recorded.to_owned())
+    }
+
+    /// The newest commit index that a peer has reported.
+    pub fn known_commit(&self) -> &KnownCommit {
+        &self.0.known_commit
     }
 
     /// Returns whether `--peer-override` lists node `id`.

@@ -1,8 +1,7 @@
 //! openraft's network layer: the clients for Raft RPCs, their timeouts, and the leader's handling of the responses.
 
 use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     task::Poll,
     time::Duration,
 };
@@ -30,6 +29,7 @@ use super::{
     dialer::Wire,
     disk_space::Refusals,
     message::{self, to_log_id, to_vote},
+    reverts::Reverts,
 };
 use crate::{
     config::{Config, Timers},
@@ -55,15 +55,14 @@ struct Inner {
     peers: Peers,
     /// The local Raft instance, which a leader updates from its peers' responses.
     raft: OnceLock<Raft<Types, StateMachine>>,
-    /// Peers that reported a lost log, and whose matched index may therefore decrease.
-    reverting: Mutex<BTreeSet<u64>>,
+    reverts: Reverts,
     refusals: Refusals,
 }
 
 impl Network {
     pub fn new(config: &Config, peers: Peers) -> Self {
-        let (raft, reverting, refusals) = (OnceLock::new(), Mutex::default(), Refusals::default());
-        Self(Arc::new(Inner { timers: config.timers, peers, raft, reverting, refusals }))
+        let (raft, reverts, refusals) = (OnceLock::new(), Reverts::default(), Refusals::default());
+        Self(Arc::new(Inner { timers: config.timers, peers, raft, reverts, refusals }))
     }
 
     /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
@@ -85,25 +84,6 @@ impl Network {
             id,
             purpose,
             answered: Instant::now(),
-        }
-    }
-
-    /// Allows the log of a peer that has lost acknowledged entries to revert. Otherwise openraft treats the loss as a
-    /// protocol violation and never resends them. Must be called before openraft sees the conflict.
-    async fn allow_revert(&self, id: u64) {
-        let Some(raft) = self.0.raft.get() else { return };
-        if matches!(raft.trigger().allow_next_revert(&id, true).await, Ok(Ok(())))
-            && self.0.reverting.lock().expect("the lock is not poisoned").insert(id)
-        {
-            tracing::warn!(peer = id, "the peer has lost its log: repairing it");
-        }
-    }
-
-    /// Withdraws the permission to revert once the peer accepts entries again.
-    async fn end_revert(&self, id: u64) {
-        let ended = self.0.reverting.lock().expect("the lock is not poisoned").remove(&id);
-        if let Some(raft) = self.0.raft.get().filter(|_| ended) {
-            let _ = raft.trigger().allow_next_revert(&id, false).await; // fails only on a former leader
         }
     }
 
@@ -140,8 +120,9 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, address: &Address) -> Link {
-        // Called after every election. A rejection from an earlier term may be out of date.
+        // Called after every election. What a peer reported in an earlier term may be out of date.
         self.0.refusals.forget(target);
+        self.0.reverts.forget(target);
         self.link(target, address, Purpose::Log)
     }
 
@@ -202,6 +183,9 @@ impl Link {
         option: RPCOption,
         pre: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        if self.network.0.peers.known_commit().is_after(request.last_log_id) {
+            return Err(unreachable("this node lacks committed entries, so it must not be elected"));
+        }
         let request = pb::VoteRequest {
             header: self.header.clone(),
             vote: Some(to_vote(&request.vote)),
@@ -232,6 +216,11 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        // openraft reads the commit index after it has checked its vote, so the index can be that of a later term. The
+        // follower would apply entries that have been overwritten since. See openraft's issue 2245.
+        if request.leader_commit.is_some_and(|commit| commit.leader_id > request.vote.leader_id) {
+            return Err(unreachable("the request is from an earlier term"));
+        }
         let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
         let is_silent = self.answered.elapsed() >= self.network.0.timers.election_max;
         if is_silent && self.purpose == Purpose::Log {
@@ -262,9 +251,14 @@ impl RaftNetworkV2<Types> for Link {
         let answer = within(timeout, sent).await?;
         self.answered = Instant::now();
         let appended = message::appended(&request, &answer).map_err(malformed_response)?;
-        match answer.result {
-            Some(Answer::Success(_)) if replicates => self.network.end_revert(self.id).await,
-            Some(Answer::Conflict(conflict)) if conflict.log_lost => self.network.allow_revert(self.id).await,
+        let Inner { raft, reverts, .. } = &*self.network.0;
+        match (raft.get(), answer.result) {
+            (Some(raft), Some(Answer::Success(_))) => reverts.note_success(raft, self.id, replicates).await,
+            (Some(raft), Some(Answer::Conflict(conflict)))
+                if !reverts.accepts_conflict(raft, self.id, &request, conflict.log_lost).await =>
+            {
+                return Err(unreachable("the peer was rolled back, and cannot be repaired yet"));
+            }
             _ => {}
         }
         Ok(appended)
@@ -362,11 +356,16 @@ async fn within<T>(
 ) -> Result<T, RPCError<Types>> {
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(RPCError::Unreachable(Unreachable::from_string(status.to_string()))),
+        Ok(Err(status)) => Err(unreachable(status)),
         Err(_) => {
             Err(RPCError::Network(NetworkError::from_string(format!("no response within {timeout:?}"))))
         }
     }
+}
+
+/// An error after which openraft backs off.
+fn unreachable(why: impl std::fmt::Display) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::from_string(why.to_string()))
 }
 
 /// Feeds a snapshot into the request stream, at the rate at which the peer accepts chunks.

@@ -403,6 +403,53 @@ async fn snapshot_within_log_only_advances_commit_index() {
     assert!(matches!(taken.result, Some(Answer::Success(_))), "{taken:?}");
 }
 
+/// The entries of an earlier replication stream can arrive during the transfer. The check at its start has given openraft
+/// the commit index, despite the conflict, so openraft commits those entries and ignores the snapshot.
+#[tokio::test(start_paused = true)]
+async fn snapshot_that_the_log_overtakes_is_not_installed() {
+    let victim = Victim::new().await;
+    let [first, second] = [1, 2].map(|n| LogId { index: victim.last.index + n, ..victim.last });
+    let mut snapshot = victim.snapshot();
+    snapshot[0].meta.as_mut().expect("the first chunk has metadata").last_log = Some(to_log_id(&first));
+    let before = victim.held().log;
+    let (chunks, stream) = tokio::sync::mpsc::channel(snapshot.len());
+    let sends = async {
+        for chunk in snapshot {
+            if chunk.last {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                let both =
+                    pb::AppendRequest { entries: vec![entry(first), entry(second)], ..victim.append() };
+                victim.appended(both).await.expect("a valid message is accepted");
+            }
+            chunks.send(chunk).await.expect("the transfer is running");
+        }
+    };
+    let mut client = victim.client();
+    let (installed, ()) =
+        tokio::join!(client.install_snapshot(tokio_stream::wrappers::ReceiverStream::new(stream)), sends);
+    installed.expect("a valid message is accepted");
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    victim.is_alive().await;
+    assert_eq!(victim.held().log, [second.index, first.index, before[2], before[3]]);
+}
+
+/// openraft builds such a request if the node loses and regains the leadership between two of its reads.
+#[tokio::test(start_paused = true)]
+async fn commit_index_of_a_later_term_is_not_sent_with_an_old_vote() {
+    let success = Answer::Success(pb::append_response::Success {});
+    let mut link = link_with_response(&pb::AppendResponse { result: Some(success) }).await;
+    for (commit_term, is_sent) in [(4, true), (5, true), (7, false)] {
+        let request = AppendEntriesRequest {
+            vote: Vote::new_committed(5, 1),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: Some(LogId { leader_id: LeaderId::new(commit_term, 1), index: 9 }),
+        };
+        let response = link.append_entries(request, RPCOption::new(TEST_TIMEOUT)).await;
+        assert_eq!(response.is_ok(), is_sent, "term {commit_term}: {response:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn malformed_forwarded_request_is_rejected() {
     let victim = Victim::new().await;

@@ -22,7 +22,9 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use super::super::{
     Consensus, Dial, EncodedProposal, LeaderState, NoConnection, Outcome, Parts, PeerServer, PeerService,
-    WireError, identity_in, verify,
+    WireError, identity_in,
+    peer::{clients::Peers, network::Network},
+    verify,
 };
 use crate::{
     config::{Config, Origin},
@@ -97,10 +99,27 @@ impl Trio {
     pub async fn understanding(levels: [u32; 3]) -> Self {
         let net = Arc::<Mutex<Net>>::default();
         let programs = IDS.into_iter().zip(levels);
-        let nodes = join_all(programs.map(|(id, level)| Node::start(id, level, net.clone()))).await;
+        let nodes =
+            join_all(programs.map(|(id, level)| Node::start(id, level, Memory::default(), net.clone())))
+                .await;
         let trio = Self { nodes, net };
         trio.leader().await;
         trio
+    }
+
+    /// Stops node `id`, and starts it again from `disk`.
+    pub async fn restart(&mut self, id: u64, disk: Memory) {
+        let node = self.nodes.iter_mut().find(|node| node.id == id).expect("one of the three");
+        node.consensus.stop().await;
+        *node = Node::start(id, FEATURE_LEVEL, disk, self.net.clone()).await;
+    }
+
+    /// Returns a network on which a test can call node `to` in the name of node `from`, even if that is cut off.
+    pub fn network(&self, from: u64, to: u64) -> Network {
+        let (config, node) = (Config { id: from, ..Config::default() }, self.node(to));
+        let wire = BoxCloneSyncService::new(node.server.service().map_err(|never| match never {}));
+        let peers = Peers::new(&config, node.consensus.cluster_id(), Arc::new(move |_: &str| wire.clone()));
+        Network::new(&config, peers)
     }
 
     /// Returns node `id`.
@@ -195,7 +214,7 @@ impl Net {
 }
 
 impl Node {
-    async fn start(id: u64, feature_level: u32, net: Arc<Mutex<Net>>) -> Self {
+    async fn start(id: u64, feature_level: u32, disk: Memory, net: Arc<Mutex<Net>>) -> Self {
         let members = IDS.iter().map(|id| (*id, format!("127.0.0.1:{}", 7_000 + id))).collect();
         let mut config = Config {
             id,
@@ -207,7 +226,7 @@ impl Node {
         };
         config.peer.set_port(7_000 + id as u16);
         config.advertise.peer = format!("http://{}", config.peer);
-        Self::run(config, Memory::default(), net).await
+        Self::run(config, disk, net).await
     }
 
     /// Starts a single-node cluster from the contents of `disk`.
