@@ -140,6 +140,12 @@ impl Balancer {
         testkit::http::metric(&self.metrics().await, series).expect("the series should exist")
     }
 
+    /// Waits until the catalog is watched over `transport`, which is `grpc` or `rest`.
+    pub async fn wait_for_transport(&self, transport: &str) {
+        let series = format!("flux_watch_connected{{transport=\"{transport}\"}}");
+        eventually(&series, async || testkit::http::metric(&self.metrics().await, &series) == Some(1)).await;
+    }
+
     /// Returns the age of the catalog according to the metrics.
     pub async fn pool_age_seconds(&self) -> f64 {
         self.metric("balancer_pool_age_seconds").await

@@ -153,3 +153,29 @@ async fn traffic_shares_are_acknowledged_shown_and_kept_across_a_restart() {
     registry.deploys().set_traffic(json!({}));
     lb.wait_for_rotation(&["v1", "v2", "v3"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn barriers_settings_and_outages_work_without_grpc() {
+    let (registry, backend) = (Registry::start().await.over("rest"), Backend::start("b0"));
+    registry.register("b0", &backend.url());
+    let mut lb = Balancer::start(&registry, &[]).await;
+    lb.wait_for_transport("rest").await;
+    let registry = registry.stop().await.restart().await;
+    registry.deploys().enable();
+    wait_for(&registry, "b0", None).await;
+    let request = tokio::spawn(client::get(lb.http, "/held"));
+    eventually("the request arrives", async || backend.requests() == 1).await;
+    registry.put("b0", &backend.url(), "DRAINING");
+    assert_eq!(acknowledged(&registry, "b0").await.as_deref(), Some("IN_USE: 1 request in flight"));
+    backend.release();
+    wait_for(&registry, "b0", None).await;
+    assert_eq!(request.await.unwrap().unwrap().status, 200);
+    let revision = registry.deploys().set_traffic(json!({"v1": 100}));
+    eventually("the settings are acknowledged", async || {
+        registry.deploys().roster().settings_revision == revision
+    })
+    .await;
+    lb.signal(Signal::SIGTERM);
+    assert!(lb.exited().await.success());
+    assert_eq!(registry.deploys().roster().name, None);
+}

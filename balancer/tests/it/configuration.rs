@@ -5,8 +5,9 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::balancer::{Balancer, command, eventually, system};
+use crate::balancer::{Balancer, command, eventually};
 use crate::client;
+use crate::registry::Registry;
 
 /// Keeps a balancer off the default ports. No registry listens at this address.
 const BASE: &str = "serviceRegistryURL: 127.0.0.1:1\nworkers: 1\n";
@@ -243,7 +244,14 @@ async fn file_with_the_other_extension_causes_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pool_is_kept_when_the_registry_url_answers_as_another_server() {
-    let (registry, _backends, lb) = system(1, &[]).await;
-    registry.become_another_server().await;
-    assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
+    for transport in ["grpc", "rest"] {
+        let (registry, backend) =
+            (Registry::start().await.over(transport), crate::backend::Backend::start("b0"));
+        registry.register("b0", &backend.url());
+        let lb = Balancer::start(&registry, &[]).await;
+        lb.wait_for_rotation(&["b0"]).await;
+        lb.wait_for_transport(transport).await;
+        registry.become_another_server().await;
+        assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
+    }
 }

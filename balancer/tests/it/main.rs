@@ -36,7 +36,6 @@ mod registry;
 mod registry_tls;
 mod reload;
 mod rfc9113;
-mod roster;
 mod routes;
 mod routing;
 mod scripted;

@@ -1,6 +1,6 @@
 //! TLS, a client certificate and a token towards the registry.
 
-use testkit::pki::{Pki, server};
+use testkit::pki::Pki;
 
 use crate::backend::Backend;
 use crate::balancer::{Balancer, command, eventually};
@@ -10,8 +10,12 @@ use crate::tls_backend::replace;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancer_uses_a_secured_registry_and_follows_rotated_files() {
+    tokio::join!(Box::pin(rotate_files("grpc")), Box::pin(rotate_files("rest")));
+}
+
+async fn rotate_files(transport: &str) {
     let (pki, other_pki, backend) = (Pki::new(), Pki::new(), Backend::start("a"));
-    let registry = Registry::with_tls(server(pki.issue_for("node", &["127.0.0.1"]), Some(&pki), &[])).await;
+    let registry = Registry::with_tls(pki.server("node", Some(&pki))).await.over(transport);
     registry.require_token("first-token");
     registry.register("a", &backend.url());
     let (dir, identity) = (tempfile::tempdir().unwrap(), pki.issue_for("lb", &[]));
@@ -38,11 +42,13 @@ async fn balancer_uses_a_secured_registry_and_follows_rotated_files() {
     registry.require_token("second-token");
     replace(&token_file, "second-token");
     // A request with the first token may still be waiting for the first of these changes.
+    let second = Backend::start("b");
+    registry.register("b", &second.url());
+    lb.wait_for_rotation(&["a", "b"]).await;
     registry.deregister("a");
-    lb.wait_for_rotation(&[]).await;
-    registry.register("b", &backend.url());
     lb.wait_for_rotation(&["b"]).await;
 
+    lb.wait_for_transport(transport).await;
     let metrics = lb.metrics().await;
     assert!(
         metrics.contains(&format!("expiry_timestamp_seconds{{certificate={:?}}}", identity.cert)),

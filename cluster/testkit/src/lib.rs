@@ -5,6 +5,7 @@ pub mod http;
 pub mod middlebox;
 pub mod pki;
 pub mod ports;
+pub mod registry;
 pub mod wait;
 
 use std::io::{PipeReader, PipeWriter, Write};

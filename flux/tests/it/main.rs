@@ -3,7 +3,6 @@
 
 mod cli;
 mod credentials;
-mod fake;
 mod misreads;
 mod outcomes;
 mod pipeline;
@@ -15,8 +14,8 @@ mod watch;
 use std::future::Future;
 use std::time::Duration;
 
-use testkit::middlebox;
 use testkit::wait::eventually;
+use testkit::{middlebox, registry as fake};
 
 /// Much longer than any expected wait, so that only a failing test reaches it.
 const DEADLINE: Duration = Duration::from_secs(20);

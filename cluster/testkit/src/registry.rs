@@ -1,0 +1,13 @@
+//! A fake registry: one [`Catalog`], served by one or more [`Node`]s over gRPC and REST on a single port.
+
+mod catalog;
+mod deploys;
+mod grpc;
+mod node;
+mod pipeline;
+mod rest;
+mod server;
+
+pub use self::catalog::Catalog;
+pub use self::deploys::{Deploys, Roster};
+pub use self::node::{Node, Settings};

@@ -1,0 +1,59 @@
+//! The fake registry's roster and service settings. It records what one balancer acknowledges.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use proto::registry::v1 as wire;
+use serde_json::{Value, json};
+
+/// The roster and the service settings. Until they are enabled, the registry acts as one without barriers.
+#[derive(Default)]
+pub struct Deploys(Mutex<Roster>);
+
+/// What the registry knows of its one participant.
+#[derive(Clone, Debug, Default)]
+pub struct Roster {
+    pub(super) is_enabled: bool,
+    /// The name of the balancer, while it is on the roster.
+    pub name: Option<String>,
+    /// The acknowledged catalog revision.
+    pub revision: u64,
+    /// The acknowledged settings revision.
+    pub settings_revision: u64,
+    /// `KIND: reason` by instance id.
+    pub obstacles: BTreeMap<String, String>,
+    /// Each `traffic` setting that the service `web` has had. Their number is the settings revision.
+    pub(super) traffic: Vec<wire::ServiceSettings>,
+}
+
+impl Deploys {
+    /// Makes the registry support barriers and settings, as after an upgrade.
+    pub fn enable(&self) {
+        self.roster().is_enabled = true;
+    }
+
+    /// Locks the roster.
+    pub fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.0.lock().expect("no test panics while it holds the roster")
+    }
+
+    /// Sets the shares of the service `web`, and returns the settings revision.
+    pub fn set_traffic(&self, shares: Value) -> u64 {
+        let mut roster = self.roster();
+        roster
+            .traffic
+            .push(serde_json::from_value(json!({"service": "web", "traffic": shares})).expect("shares"));
+        roster.traffic.len() as u64
+    }
+}
+
+impl Roster {
+    pub(super) fn acknowledge(&mut self, request: wire::AcknowledgeRequest) {
+        (self.revision, self.settings_revision) = (request.revision, request.settings_revision);
+        self.obstacles.retain(|id, _| request.base_seq != 0 && !request.cleared.contains(id));
+        for obstacle in request.obstacles {
+            let description = format!("{}: {}", obstacle.kind().as_str_name(), obstacle.reason);
+            self.obstacles.insert(obstacle.instance_id, description);
+        }
+    }
+}
