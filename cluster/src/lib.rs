@@ -25,6 +25,7 @@ mod error;
 mod files;
 mod http;
 mod launch;
+mod load;
 mod options;
 mod output;
 mod partition_proxy;
@@ -57,6 +58,11 @@ pub mod internal {
         signals::Signals,
         stats::quantile,
     };
+
+    /// Load generation.
+    pub mod load {
+        pub use crate::load::{Client, Failure, Sample, open_loop, pace, read};
+    }
 
     /// A minimal HTTP client.
     pub mod http {

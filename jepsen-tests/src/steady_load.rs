@@ -14,19 +14,17 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
-use cluster::{Cluster, Kind, internal::http::get_with};
+use cluster::{
+    Cluster, Kind,
+    internal::{http::get_with, load},
+};
 use flux::{Client, Instance, Status, Transport, WriteOptions};
 use http::{Method, Request};
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use http_body_util::Full;
 use tokio::{
     sync::{RwLock, RwLockWriteGuard, watch},
     task::JoinSet,
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -199,26 +197,18 @@ impl Shared {
     }
 
     async fn send_requests(&self, balancer: &Balancer, method: Method) -> Result<()> {
-        let new_client = || legacy::Client::builder(TokioExecutor::new()).build_http();
-        let mut client: legacy::Client<HttpConnector, Full<Bytes>> = new_client();
+        let mut client = load::Client::default();
         while !self.stop.is_cancelled() {
             let in_service = match balancer.in_service.try_read() {
                 Ok(guard) => guard,
                 Err(_) => {
-                    client = new_client(); // the balancer restarts, which closes its connections
+                    client = load::Client::default(); // the balancer restarts, which closes its connections
                     balancer.in_service.read().await
                 }
             };
             let (path, body) = if method == Method::POST { ("/echo", "payload") } else { ("/", "") };
             let request = Request::builder().method(&method).uri(format!("{}{path}", balancer.url));
-            let exchange = async {
-                let response = client.request(request.body(Full::from(body))?).await?;
-                let (status, received) =
-                    (response.status(), response.into_body().collect().await?.to_bytes());
-                ensure!(status == 200, "{status}: {}", String::from_utf8_lossy(&received));
-                Ok(())
-            };
-            let result = timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+            let result = client.send(request.body(Full::from(body))?, TIMEOUT).await;
             result.with_context(|| format!("a {method} request through {} failed", balancer.name))?;
             balancer.requests.fetch_add(1, Ordering::Relaxed);
             drop(in_service);

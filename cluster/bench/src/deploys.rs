@@ -19,17 +19,19 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use cluster::{Cluster, Kind, Options, Ports, internal::http};
-use http_body_util::{BodyExt as _, Empty};
-use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
+use cluster::{
+    Cluster, Kind, Options, Ports,
+    internal::{
+        http,
+        load::{self, Failure},
+    },
+};
+use http_body_util::Empty;
+use hyper::{Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
-use tokio::{
-    net::TcpStream,
-    task::JoinSet,
-    time::{Instant, MissedTickBehavior},
-};
+use tokio::{net::TcpStream, task::JoinSet, time::Instant};
 use tonic::transport::Channel;
 
 use super::{
@@ -129,15 +131,6 @@ enum Allowed {
     FullSpeed,
 }
 
-/// The outcome of one request.
-enum Outcome {
-    Success,
-    Truncated,
-    /// The connection failed before the response began.
-    Lost(String),
-    Failed(String),
-}
-
 type Sender = http1::SendRequest<Empty<Bytes>>;
 
 async fn open(address: &str) -> Result<Sender> {
@@ -149,41 +142,29 @@ async fn open(address: &str) -> Result<Sender> {
 }
 
 /// Sends one request with this id, reusing the connection in `kept` if there is one.
-async fn send_request(kept: &mut Option<Sender>, address: &str, id: &str) -> Outcome {
+async fn send_request(kept: &mut Option<Sender>, address: &str, id: &str) -> Result<(), Failure> {
     let mut sender = match kept.take() {
         Some(sender) => sender,
-        None => match open(address).await {
-            Ok(sender) => sender,
-            Err(error) => return Outcome::Lost(format!("{address}: {error:#}")),
-        },
+        None => open(address).await.map_err(|error| Failure::Lost(format!("{error:#}")))?,
     };
     let request = Request::get("/").header("host", "hello").header(REQUEST_ID, id).body(Empty::new());
-    let request = request.expect("a valid request");
-    let response = match sender.send_request(request).await {
-        Ok(response) => response,
-        Err(error) => return Outcome::Lost(format!("{address}: {error}")),
-    };
-    let status = response.status();
-    let response_id = response.headers().get(REQUEST_ID).cloned();
-    let Ok(body) = response.into_body().collect().await else { return Outcome::Truncated };
-    if status != StatusCode::OK {
-        return Outcome::Failed(format!("{address}: {status} {}", String::from_utf8_lossy(&body.to_bytes())));
-    }
-    if response_id.as_ref().is_none_or(|response_id| response_id != id) {
-        return Outcome::Failed(format!("{address}: request {id} got the response to {response_id:?}"));
+    let response = sender.send_request(request.expect("a valid request")).await;
+    let response = load::read(response.map_err(|error| Failure::Lost(error.to_string()))?).await?;
+    let response_id = response.headers().get(REQUEST_ID);
+    if response_id.is_none_or(|response_id| response_id != id) {
+        return Err(Failure::Other(format!("request {id} got the response to {response_id:?}")));
     }
     if sender.ready().await.is_ok() {
         *kept = Some(sender);
     }
-    Outcome::Success
+    Ok(())
 }
 
 /// Runs one client, which sends a request at the interval `every`.
 async fn client(nth: u32, balancers: Vec<String>, every: Duration, stats: Arc<Mutex<Arc<PhaseStats>>>) {
     let mut at = nth as usize % balancers.len();
     let mut kept = None;
-    let mut ticks = tokio::time::interval_at(Instant::now() + every * nth / CLIENTS, every);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    let mut ticks = load::pace(every * nth / CLIENTS, every);
     for sequence in 0_u64.. {
         let current = || stats.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if !current().full_speed {
@@ -193,19 +174,18 @@ async fn client(nth: u32, balancers: Vec<String>, every: Duration, stats: Arc<Mu
         let begun = Instant::now();
         loop {
             let outcome = tokio::time::timeout(TIMEOUT, send_request(&mut kept, &balancers[at], &id)).await;
-            match outcome.unwrap_or_else(|_| Outcome::Failed(format!("{}: timed out", balancers[at]))) {
-                Outcome::Success => {
+            match outcome.unwrap_or_else(|_| Err(Failure::Other("timed out".into()))) {
+                Ok(()) => {
                     stats.succeeded.fetch_add(1, Relaxed);
                 }
-                Outcome::Truncated if stats.allow_truncated => {
+                Err(Failure::Truncated(_)) if stats.allow_truncated => {
                     stats.truncated.fetch_add(1, Relaxed);
                 }
-                Outcome::Truncated => stats.fail(format!("{}: truncated response", balancers[at])),
-                Outcome::Lost(_) if stats.reconnects && begun.elapsed() < TIMEOUT => {
+                Err(Failure::Lost(_)) if stats.reconnects && begun.elapsed() < TIMEOUT => {
                     at = (at + 1) % balancers.len();
                     continue;
                 }
-                Outcome::Lost(why) | Outcome::Failed(why) => stats.fail(why),
+                Err(failure) => stats.fail(format!("{}: {failure}", balancers[at])),
             }
             break;
         }

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use flux::{Barrier, Client, Code, DEADLINE_DEFAULT, Status};
 
-use super::load::{CALL_TIMEOUT, SharedStats, open_loop};
+use super::load::{CALL_TIMEOUT, SharedStats, generate, outcome};
 use crate::{
     Cluster, Kind, http,
     output::{note, print_line},
@@ -47,16 +47,13 @@ pub(super) async fn deploy(cluster: &Cluster) -> Result<()> {
     // A balancer never retries a POST that it has sent, so no failure stays hidden.
     let request = |nth: u64| {
         let url = format!("{}/echo", balancers[nth as usize % balancers.len()]);
-        async move {
-            let response = http::post(&url, CALL_TIMEOUT).await.map_err(|error| format!("{url}: {error}"))?;
-            if response.is_ok() { Ok(()) } else { Err(format!("{url}: {}", response.status)) }
-        }
+        async move { outcome(&url, http::post(&url, CALL_TIMEOUT).await) }
     };
     let registry = cluster.security().root()?.client(nodes).name("cluster deploy").build()?;
     let stats = SharedStats::default();
     let mut deploy = Deploy { cluster, registry, stats: &stats, totals: (0, 0), last_error: String::new() };
     tokio::select! {
-        () = open_loop(RATE, &stats, request) => {}
+        () = generate(RATE, &stats, request) => {}
         replaced = Box::pin(deploy.replace_all(&backends)) => replaced?,
     }
     deploy.count_failures();

@@ -1,18 +1,23 @@
 //! `load`: sends requests through the balancers and writes to the registry, and prints the results every second.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    future::pending,
+    io,
+    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Result, ensure};
 use flux::{Instance, WriteOptions};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval},
-};
+use tokio::time::{Instant, interval};
 
-use crate::{Cluster, Kind, http, output::print_line, signals::Signals, stats::quantile};
+use crate::{
+    Cluster, Kind, http,
+    load::{Failure, open_loop},
+    output::print_line,
+    signals::Signals,
+    stats::quantile,
+};
 
 /// Arguments of `load`.
 #[derive(Debug, clap::Args)]
@@ -52,7 +57,7 @@ pub(super) struct Stats {
     pub error: String,
 }
 
-pub(super) type SharedStats = Arc<Mutex<Stats>>;
+pub(super) type SharedStats = Mutex<Stats>;
 
 pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let specs = cluster.specs()?;
@@ -66,56 +71,46 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     let [requests, writes] = [SharedStats::default(), SharedStats::default()];
     let request = |nth: u64| {
         let url = format!("{}/", balancers[nth as usize % balancers.len()]);
-        async move {
-            let response = http::get(&url, CALL_TIMEOUT).await.map_err(|error| format!("{url}: {error}"))?;
-            if response.is_ok() { Ok(()) } else { Err(format!("{url}: {}", response.status)) }
-        }
+        async move { outcome(&url, http::get(&url, CALL_TIMEOUT).await) }
     };
     let write = |nth: u64| {
         let instance = Instance::new("load", "127.0.0.1", 1).id(format!("load-{}", nth % RECORDS));
         let registry = registry.clone();
         async move {
             let written = registry.put(&instance, WriteOptions::default()).await;
-            written.map(drop).map_err(|error| error.to_string())
+            written.map(drop).map_err(|error| Failure::Other(error.to_string()))
         }
     };
     let end = load.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let mut signals = Signals::new()?;
     tokio::select! {
-        () = open_loop(load.rate, &requests, request) => {}
-        () = open_loop(load.writes, &writes, write) => {}
+        () = generate(load.rate, &requests, request) => {}
+        () = generate(load.writes, &writes, write) => {}
         () = print_stats(end, &requests, &writes) => {}
         () = signals.recv() => {}
     }
     Ok(())
 }
 
-/// Starts `per_second` calls per second without waiting for earlier calls (open loop).
-pub(super) async fn open_loop<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
+/// Makes `per_second` calls per second until it is dropped, and adds their results to `shared`.
+pub(super) async fn generate<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
 where
-    F: Future<Output = Result<(), String>> + Send + 'static,
+    F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
-    let mut ticks = interval(Duration::from_secs(1) / per_second);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let mut calls = JoinSet::new();
-    for nth in 0.. {
-        ticks.tick().await;
-        while calls.try_join_next().is_some() {}
-        if calls.len() >= IN_FLIGHT_MAX {
-            shared.lock().unwrap_or_else(PoisonError::into_inner).fail("too many calls in flight".into());
-            continue;
+    open_loop(per_second, IN_FLIGHT_MAX, pending(), call, |sample| {
+        let mut stats = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        match sample.outcome {
+            Ok(()) => stats.millis.push(sample.took.as_secs_f64() * 1e3),
+            Err(failure) => (stats.failed, stats.error) = (stats.failed + 1, failure.to_string()),
         }
-        let (call, shared) = (call(nth), shared.clone());
-        calls.spawn(async move {
-            let began = Instant::now();
-            let done = call.await;
-            let mut stats = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            match done {
-                Ok(()) => stats.millis.push(began.elapsed().as_secs_f64() * 1e3),
-                Err(error) => stats.fail(error),
-            }
-        });
-    }
+    })
+    .await;
+}
+
+/// Counts anything but a 200 from `url` as a failure.
+pub(super) fn outcome(url: &str, response: io::Result<http::Response>) -> Result<(), Failure> {
+    let response = response.map_err(|error| Failure::Other(format!("{url}: {error}")))?;
+    if response.is_ok() { Ok(()) } else { Err(Failure::Other(format!("{url}: {}", response.status))) }
 }
 
 async fn print_stats(end: Option<Instant>, requests: &SharedStats, writes: &SharedStats) {
@@ -135,11 +130,6 @@ async fn print_stats(end: Option<Instant>, requests: &SharedStats, writes: &Shar
 }
 
 impl Stats {
-    fn fail(&mut self, error: String) {
-        self.failed += 1;
-        self.error = error;
-    }
-
     fn line(&self, what: &str) -> String {
         let (p50, p99) = match self.millis.is_empty() {
             true => (0.0, 0.0),

@@ -1,17 +1,12 @@
-//! An open-loop load generator. Requests start on schedule even if earlier ones are unfinished, so stalls are visible.
+//! Open-loop load on the balancers, with a record of every request.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-use http_body_util::{BodyExt as _, Empty};
-use hyper::{Request, body::Bytes};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
-use tokio::time::MissedTickBehavior;
+use cluster::internal::load::{self, Client, Failure, open_loop};
+use testkit::http::request;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::support::{TIMEOUT, eventually};
@@ -27,24 +22,13 @@ pub struct Sample {
     pub at: Instant,
     pub took: Duration,
     pub via: String,
-    pub outcome: Outcome,
-}
-
-#[derive(Clone, Debug)]
-pub enum Outcome {
-    /// A successful response, with the id of the instance that sent it.
-    Success(String),
-    /// The response headers arrived, but the body was truncated.
-    Truncated(String),
-    Failed(String),
+    /// The id of the instance that responded.
+    pub outcome: Result<String, Failure>,
 }
 
 impl Sample {
     pub fn instance(&self) -> Option<&str> {
-        match &self.outcome {
-            Outcome::Success(instance) => Some(instance),
-            _ => None,
-        }
+        self.outcome.as_deref().ok()
     }
 }
 
@@ -71,9 +55,12 @@ impl Load {
             urls: urls.len(),
         };
         for url in urls {
-            let (samples, tasks) = (load.samples.clone(), load.tasks.clone());
-            let generator = generate(format!("{url}/"), per_second, samples, tasks);
-            load.tasks.spawn(load.stop.clone().run_until_cancelled_owned(generator));
+            load.tasks.spawn(generate(
+                format!("{url}/"),
+                per_second,
+                load.samples.clone(),
+                load.stop.clone(),
+            ));
         }
         load
     }
@@ -111,68 +98,40 @@ impl Load {
     }
 }
 
-async fn generate(url: String, per_second: u32, samples: Arc<Mutex<Vec<Sample>>>, tasks: TaskTracker) {
-    let kept = Client::builder(TokioExecutor::new()).build_http();
-    let mut clock = tokio::time::interval(Duration::from_secs(1) / per_second);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let end = Instant::now() + LOAD_MAX;
-    let mut number = 0_u64;
-    while Instant::now() < end {
-        clock.tick().await;
-        number += 1;
-        let client = if number.is_multiple_of(2) { kept.clone() } else { once() };
-        let (url, samples) = (url.clone(), samples.clone());
-        tasks.spawn(async move {
-            let at = Instant::now();
-            let outcome = tokio::time::timeout(REQUEST_TIMEOUT, send(client, &url)).await;
-            let outcome = outcome.unwrap_or_else(|_| Outcome::Failed("timeout".into()));
-            let sample = Sample { at, took: at.elapsed(), via: url, outcome };
-            samples.lock().unwrap_or_else(PoisonError::into_inner).push(sample);
-        });
-    }
+async fn generate(url: String, per_second: u32, samples: Arc<Mutex<Vec<Sample>>>, stop: CancellationToken) {
+    let kept = Client::default();
+    let call =
+        |nth: u64| send(if nth.is_multiple_of(2) { Client::default() } else { kept.clone() }, url.clone());
+    let stop = async { _ = tokio::time::timeout(LOAD_MAX, stop.cancelled()).await };
+    // The request timeout bounds the number in flight.
+    open_loop(per_second, usize::MAX, stop, call, |load::Sample { at, took, outcome }| {
+        let sample = Sample { at, took, via: url.clone(), outcome };
+        samples.lock().unwrap_or_else(PoisonError::into_inner).push(sample);
+    })
+    .await;
 }
 
-type Http = Client<HttpConnector, Empty<Bytes>>;
-
-fn once() -> Http {
-    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http()
-}
-
-async fn send(client: Http, url: &str) -> Outcome {
-    let request = Request::get(url).body(Empty::new()).expect("a valid request");
-    let answer = match client.request(request).await {
-        Ok(answer) => answer,
-        Err(error) => return Outcome::Failed(format!("{error:?}")),
-    };
-    let status = answer.status();
-    let body = match answer.into_body().collect().await {
-        Ok(body) => body.to_bytes(),
-        Err(error) => return Outcome::Truncated(error.to_string()),
-    };
-    let json: Option<serde_json::Value> = serde_json::from_slice(&body).ok();
-    match json.as_ref().and_then(|json| json.get("instance")?.as_str()) {
-        Some(instance) if status == 200 => Outcome::Success(instance.to_owned()),
-        _ => Outcome::Failed(format!("{status} {}", String::from_utf8_lossy(&body))),
-    }
+async fn send(client: Client, url: String) -> Result<String, Failure> {
+    let body = client.send(request("GET", &url, &[], ""), REQUEST_TIMEOUT).await?.into_body();
+    let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    json["instance"]
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| Failure::Other(format!("no instance in {body:?}")))
 }
 
 /// Panics unless every request succeeded. `allow_truncated` allows truncated bodies.
 pub fn assert_none_failed(during: &str, samples: &[Sample], allow_truncated: bool) {
     let bad = |sample: &&Sample| match sample.outcome {
-        Outcome::Success(_) => false,
-        Outcome::Truncated(_) => !allow_truncated,
-        Outcome::Failed(_) => true,
+        Ok(_) => false,
+        Err(Failure::Truncated(_)) => !allow_truncated,
+        Err(_) => true,
     };
     let failed: Vec<&Sample> = samples.iter().filter(bad).collect();
     let begun = samples.iter().map(|sample| sample.at).min();
     let line = |sample: &&Sample| {
         let at = begun.map_or(Duration::ZERO, |begun| sample.at - begun);
-        let how = match &sample.outcome {
-            Outcome::Success(instance) => format!("served by {instance}"),
-            Outcome::Truncated(why) => format!("truncated: {why}"),
-            Outcome::Failed(why) => format!("failed: {why}"),
-        };
-        format!("{at:?} {} after {:?} {how}", sample.via, sample.took)
+        format!("{at:?} {} after {:?}: {:?}", sample.via, sample.took, sample.outcome)
     };
     let first: Vec<String> = failed.iter().take(10).map(line).collect();
     assert!(
