@@ -3,10 +3,11 @@
 mod cache;
 mod recursors;
 mod resolver;
+mod socket;
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -15,15 +16,15 @@ use futures_util::{StreamExt, future::poll_immediate, stream::FuturesUnordered};
 use registry_formats::dns::{QUERY_BYTES_MAX, Request, Transport};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     task::JoinSet,
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-pub use self::recursors::LOOKUPS_MAX;
-use self::resolver::Resolver;
+pub use self::{recursors::LOOKUPS_MAX, socket::Socket};
+use self::{resolver::Resolver, socket::Path};
 use super::Context;
 use crate::api;
 
@@ -35,30 +36,25 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const WAITING_MAX: usize = 256;
 
 /// Serves DNS until `stop` is cancelled. Every query gets SERVFAIL until `context` is set.
-pub async fn serve(
-    udp: UdpSocket,
-    tcp: TcpListener,
-    context: Arc<OnceLock<Context>>,
-    stop: CancellationToken,
-) {
+pub async fn serve(udp: Socket, tcp: TcpListener, context: Arc<OnceLock<Context>>, stop: CancellationToken) {
     let resolver = Arc::new(Resolver::new(context));
     let both = async { tokio::join!(serve_udp(udp, &resolver), serve_tcp(tcp, &resolver)) };
     stop.run_until_cancelled(both).await;
 }
 
 /// Answers datagrams in place. Only a query whose answer is not ready at once is set aside, so that it delays no other.
-async fn serve_udp(socket: UdpSocket, resolver: &Resolver) {
+async fn serve_udp(mut socket: Socket, resolver: &Resolver) {
     // The extra byte reveals a datagram over the limit.
     let mut buffer = vec![0; QUERY_BYTES_MAX + 1];
     let mut waiting = FuturesUnordered::new();
     loop {
-        let (response, peer): (Vec<u8>, SocketAddr) = tokio::select! {
+        let (response, path): (Vec<u8>, Path) = tokio::select! {
             Some(answered) = waiting.next() => answered,
-            received = socket.recv_from(&mut buffer) => {
+            received = socket.receive(&mut buffer) => {
                 let received = received.inspect_err(|error| debug!(%error, "cannot receive a DNS query"));
-                let Ok((length, peer)) = received else { continue };
+                let Ok((length, path)) = received else { continue };
                 let Some(request) = Request::parse(&buffer[..length], Transport::Udp) else { continue };
-                let mut answer = Box::pin(async move { (resolver.respond(&request, peer.ip()).await, peer) });
+                let mut answer = Box::pin(async move { (resolver.respond(&request, path.peer.ip()).await, path) });
                 let Some(answered) = poll_immediate(&mut answer).await else {
                     match waiting.len() < WAITING_MAX {
                         true => waiting.push(answer),
@@ -69,8 +65,8 @@ async fn serve_udp(socket: UdpSocket, resolver: &Resolver) {
                 answered
             }
         };
-        if let Err(error) = socket.send_to(&response, peer).await {
-            debug!(%peer, %error, "cannot send a DNS response");
+        if let Err(error) = socket.send(&response, &path).await {
+            debug!(peer = %path.peer, %error, "cannot send a DNS response");
         }
     }
 }

@@ -10,7 +10,7 @@ use registry_core::{
     config::{Config, Limits},
     metrics::Metrics,
 };
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 
@@ -55,7 +55,7 @@ impl Listeners {
         }
         if let Some(address) = settings.dns {
             let tcp = listen("DNS", address).await?;
-            let udp = UdpSocket::bind(tcp.local_addr()?).await;
+            let udp = adapters::dns::Socket::bind(tcp.local_addr()?).await;
             let udp = udp.with_context(|| format!("cannot listen on {address} for DNS over UDP"))?;
             tasks.spawn(adapters::dns::serve(udp, tcp, Arc::clone(&context), stop.clone()));
         }

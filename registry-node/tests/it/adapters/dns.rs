@@ -1,6 +1,7 @@
 //! The DNS server on real sockets. The unit tests of `registry_formats::dns` cover the names and records.
 
 mod aliases;
+mod wildcard;
 
 use std::{
     collections::BTreeSet,
