@@ -99,7 +99,7 @@ status 200 "$one/v1/watch?service=curl&wait=5s"
 json 'len(b["updates"][0]["reset"]["instances"]) == 1'
 # The event stream is endless, so curl times out with exit code 28.
 curl -sSN --max-time 2 -H 'Accept: text/event-stream' "$one/v1/watch?service=curl" >"$work/body" || [[ $? == 28 ]] || fail "events"
-grep -q '^data: .*"reset"' "$work/body" && grep -q '^id: ' "$work/body" || fail "no events"
+{ grep -q '^data: .*"reset"' "$work/body" && grep -q '^id: ' "$work/body"; } || fail "no events"
 status 412 -X PUT "$one/v1/instances/$odd?expected_revision=0" -d '{"service":"curl","url":"http://127.0.0.1:1"}'
 json 'b["code"] == "PRECONDITION" and not b["retryable"]'
 status 400 -X PUT "$one/v1/instances/x" -d '{"service":"curl"}'
