@@ -1,7 +1,12 @@
 //! Chooses the host and port that a child is registered with.
 
+#[cfg(test)]
+mod tests;
+
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixDatagram};
 use std::time::Duration;
 
 use tokio::net::lookup_host;
@@ -12,6 +17,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a port may stay in use by a previous child that is still exiting.
 const PORT_RELEASE_WAIT: Duration = Duration::from_secs(2);
+
+/// How many ports are tried for `--port auto`.
+const PORT_ATTEMPTS_MAX: usize = 100;
 
 /// Returns the local address from which this machine reaches the registry.
 pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
@@ -37,9 +45,24 @@ pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
     None
 }
 
-/// Returns a port that is free on all interfaces.
-pub(super) fn free_port() -> io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port())
+/// Keeps every `run` of this machine from choosing a port until it is dropped. The kernel considers the port free until
+/// the program binds it, and holding the port itself would make that fail.
+pub(super) struct Claim {
+    _name: UnixDatagram,
+}
+
+/// Returns a port that is free on all interfaces, and that no other copy has claimed.
+pub(super) fn free_port() -> io::Result<(u16, Option<Claim>)> {
+    for _ in 0..PORT_ATTEMPTS_MAX {
+        let port = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port();
+        let name = net::SocketAddr::from_abstract_name(format!("registryctl-port/{port}"))?;
+        match UnixDatagram::bind_addr(&name) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            // A sandbox may forbid Unix sockets.
+            bound => return Ok((port, bound.ok().map(|name| Claim { _name: name }))),
+        }
+    }
+    Err(io::ErrorKind::AddrInUse.into())
 }
 
 /// Returns whether another process keeps listening on the port. It would pass the child's health check.

@@ -1,18 +1,17 @@
 //! What each copy of the program is started from. Names are looked up anew for each copy.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use flux_input::file::{self, Streams};
+
+use super::address::{self, Claim};
 use super::flags::{Port, Run};
-use super::{address, health};
+use super::health;
 use crate::cli::{CliError, Session};
 use crate::{Instance, TTL_DEFAULT};
-
-/// The largest file that `--version-file` reads.
-const VERSION_FILE_BYTES_MAX: u64 = 4096;
 
 /// A command line of `run`, with the directory and the environment in which it was given.
 pub(super) struct Launch {
@@ -37,7 +36,7 @@ impl Launch {
     }
 
     /// Describes the next copy. With `--port auto`, each call picks another port.
-    pub async fn next_instance(&self, session: &Session<'_>) -> Result<Instance, CliError> {
+    pub async fn next_instance(&self, session: &Session<'_>) -> Result<(Instance, Option<Claim>), CliError> {
         let flags = &self.flags.instance;
         if let Some(directory) = self.directory().filter(|directory| !directory.is_dir()) {
             return Err(CliError::NotFound {
@@ -45,7 +44,7 @@ impl Launch {
                 hint: "create it, or name another one with --directory".to_owned(),
             });
         }
-        let port = self.next_port()?;
+        let (port, claim) = self.next_port()?;
         let is_named = flags.host.is_some() || flags.url.is_some();
         let host = if is_named { None } else { address::local_host(session.endpoints).await };
         let mut instance = flags.build(host.as_deref(), port, TTL_DEFAULT)?;
@@ -62,11 +61,11 @@ impl Launch {
                 hint: "stop that process, or use another --port".to_owned(),
             });
         }
-        Ok(instance)
+        Ok((instance, claim))
     }
 
     /// Returns `None` for the port of `--url`.
-    fn next_port(&self) -> Result<Option<u16>, CliError> {
+    fn next_port(&self) -> Result<(Option<u16>, Option<Claim>), CliError> {
         let usage = |what: &str, hint: &str| CliError::Usage { what: what.to_owned(), hint: hint.to_owned() };
         let flags = &self.flags.instance;
         match self.flags.port {
@@ -75,10 +74,10 @@ impl Launch {
                 Err(usage("--port auto cannot be used with --id or --url", hint))
             }
             Some(Port::Auto) => address::free_port()
-                .map(Some)
+                .map(|(port, claim)| (Some(port), claim))
                 .map_err(|error| CliError::Other(format!("cannot find a free port: {error}"))),
-            Some(Port::Fixed(port)) => Ok(Some(port)),
-            None if flags.url.is_some() => Ok(None),
+            Some(Port::Fixed(port)) => Ok((Some(port), None)),
+            None if flags.url.is_some() => Ok((None, None)),
             None => Err(usage("the instance has no port", "give --port auto, --port NUMBER or --url")),
         }
     }
@@ -95,21 +94,17 @@ pub(super) fn working_directory() -> Option<PathBuf> {
 fn read_version(path: &Path) -> Result<String, CliError> {
     let what = |flaw: &dyn std::fmt::Display| format!("cannot use --version-file {}: {flaw}", path.display());
     let hint = "name a text file with one line, such as 1.4.2".to_owned();
-    let mut text = String::new();
-    // Opening a pipe would block the supervisor.
-    let read = fs::metadata(path).and_then(|found| match found.is_file() {
-        true => File::open(path)?.take(VERSION_FILE_BYTES_MAX).read_to_string(&mut text),
-        false => Err(io::Error::other("it is not a regular file")),
-    });
-    match (read, text.trim_start_matches('\u{feff}').trim()) {
-        (Err(error), _) if error.kind() == io::ErrorKind::NotFound => {
+    // Reading a pipe would block the supervisor.
+    let read = file::read(path, 1, Streams::Refuse).and_then(|bytes| file::text(&bytes));
+    match read.as_deref().map(|text| text.trim_start_matches('\u{feff}').trim()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(CliError::NotFound { what: what(&error), hint })
         }
-        (Err(error), _) => Err(CliError::Usage { what: what(&error), hint }),
-        (_, "") => Err(CliError::Usage { what: what(&"it is empty"), hint }),
-        (_, version) if version.contains(char::is_control) => {
+        Err(error) => Err(CliError::Usage { what: what(&error), hint }),
+        Ok("") => Err(CliError::Usage { what: what(&"it is empty"), hint }),
+        Ok(version) if version.contains(char::is_control) => {
             Err(CliError::Usage { what: what(&"it has several lines or a control character"), hint })
         }
-        (_, version) => Ok(version.to_owned()),
+        Ok(version) => Ok(version.to_owned()),
     }
 }

@@ -28,21 +28,31 @@ pub(super) fn stranger(instance: &Instance, own: impl FnOnce() -> Vec<Process>) 
     // A port that the packet filter forwards to a container has no listener.
     let mut foreign = Some(sockets(instance)).filter(|sockets| !sockets.is_empty())?;
     let own = Some(own()).filter(|own| !own.is_empty())?;
-    let is_among = |process: &Process, names: &[&str]| {
-        names.iter().any(|name| process.name.split(['-', '.']).next() == Some(*name))
-    };
     for process in &own {
         // The sockets of a process that has changed its user are hidden.
         let held = process.sockets().filter(|_| !is_among(process, &ENGINES))?;
         foreign.retain(|socket| !held.contains(socket));
     }
-    let socket = foreign.first()?;
-    let holds = |process: &Process| process.sockets().is_some_and(|held| held.contains(socket));
-    match processes::all().into_iter().find(holds) {
+    match holder(*foreign.first()?) {
         Some(process) if is_among(&process, &PROXIES) => None,
         Some(process) => Some(format!("process {} ({})", process.pid, process.name)),
         None => Some("a process of another user or container".to_owned()),
     }
+}
+
+/// Returns whether the instance's address has a listener that may be that of a container.
+pub(super) fn may_be_container(instance: &Instance) -> bool {
+    sockets(instance).first().is_some_and(|socket| holder(*socket).is_none_or(|it| is_among(&it, &PROXIES)))
+}
+
+/// Returns a process that has `socket`, unless all of them are hidden.
+fn holder(socket: u64) -> Option<Process> {
+    processes::all().into_iter().find(|process| process.sockets().is_some_and(|held| held.contains(&socket)))
+}
+
+/// Returns whether the first word of the process's name, as in `docker-proxy`, is one of `names`.
+fn is_among(process: &Process, names: &[&str]) -> bool {
+    process.name.split(['-', '.']).next().is_some_and(|word| names.contains(&word))
 }
 
 /// Returns the inodes of the listeners that get the connections to the instance's address.

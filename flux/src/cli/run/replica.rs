@@ -10,6 +10,7 @@ use flux_runtime::systemd;
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::address::Claim;
 use super::child::{Child, Program, Stopped, exit_code};
 use super::entry::Entry;
 use super::family::Family;
@@ -34,6 +35,7 @@ pub(super) struct Replica<'a, 's> {
     entry: Entry<'a, 's>,
     launch: Rc<Launch>,
     was_healthy: bool,
+    _claim: Option<Claim>,
 }
 
 /// Why a replica did not become ready.
@@ -55,7 +57,7 @@ impl<'a, 's> Replica<'a, 's> {
         family: &Rc<Family>,
         launch: Rc<Launch>,
     ) -> Result<Replica<'a, 's>, CliError> {
-        let (instance, flags) = (launch.next_instance(session).await?, &launch.flags);
+        let ((instance, claim), flags) = (launch.next_instance(session).await?, &launch.flags);
         let check = Check::new(&instance)?;
         let mut variables = vec![("PORT", instance.port.to_string().into())];
         if flags.pass_credentials {
@@ -69,7 +71,7 @@ impl<'a, 's> Replica<'a, 's> {
         })?;
         session.log(&format!("{}: started process {} for {}", instance.id, child.pid(), instance.url));
         let entry = Entry::new(session, launch.clone(), instance);
-        Ok(Replica { child, check, entry, launch, was_healthy: false })
+        Ok(Replica { child, check, entry, launch, was_healthy: false, _claim: claim })
     }
 
     pub fn id(&self) -> &str {
@@ -168,11 +170,10 @@ impl<'a, 's> Replica<'a, 's> {
 
     /// Deregisters a program that has exited, and stops the processes that it left behind.
     pub async fn clean_up(mut self, status: ExitStatus) -> Ended {
-        let (has_left_processes, is_listening) =
-            (!self.child.processes().is_empty(), listener::is_open(&self.entry.instance));
+        let (has_left_processes, instance) = (!self.child.processes().is_empty(), &self.entry.instance);
         let is_in_background = match self.was_healthy {
-            true => has_left_processes && is_listening,
-            false => has_left_processes || is_listening,
+            true => has_left_processes && listener::is_open(instance),
+            false => has_left_processes || listener::may_be_container(instance),
         };
         let ended = if status.success() && is_in_background {
             let how = "went into the background, where it cannot be supervised; start it in the foreground, as with \
