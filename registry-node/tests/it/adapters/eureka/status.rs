@@ -38,10 +38,9 @@ async fn overrides_and_heartbeats_change_the_status() {
     let held = adapters.native("PUT /v1/instances/eureka:job:h1/status", r#"{"status":"MAINTENANCE"}"#).await;
     assert_eq!(held.status, 200, "{held:?}");
     assert_eq!(client.register("PAY", json!({ "overriddenStatus": "OUT_OF_SERVICE" })).await, 204);
-    for app in ["WEB", "PAY", "JOB"] {
-        assert_eq!(client.register(app, json!({ "leaseInfo": { "durationInSecs": 1 } })).await, 204);
-    }
+    // The leases end one at a time, because self-preservation would keep all three.
     for (app, expected) in [("WEB", "UP"), ("PAY", "UP"), ("JOB", "OUT_OF_SERVICE")] {
+        assert_eq!(client.register(app, json!({ "leaseInfo": { "durationInSecs": 1 } })).await, 204);
         until("the lease expires", async || client.status(&format!("GET apps/{app}")).await == 404).await;
         assert_eq!(client.register(app, json!({})).await, 204);
         assert_eq!(client.get(&format!("apps/{app}/h1"), "instance").await["status"], expected);
