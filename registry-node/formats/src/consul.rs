@@ -3,6 +3,7 @@
 //! `registration` turns a request into a spec, and [`Instance`] presents any record in Consul's terms. `view` has the
 //! JSON objects, and `listing` builds the response of each read from them. [`Query`] and `filter` read the parameters.
 
+mod address;
 pub mod attribute;
 mod boolean;
 pub mod duration;

@@ -5,6 +5,7 @@
 //! answer the rest. Errors are plain text, as in Consul.
 
 mod agent;
+mod blocking;
 mod call;
 mod empty;
 mod external;

@@ -6,7 +6,7 @@ use registry_catalog::{
     Check, CheckKind, Health, InstanceId, Record, ServiceName, Spec, SpecLimits, clip_output,
 };
 
-use super::{Error, Instance, NODE_MAINTENANCE_CHECK, attribute, registration};
+use super::{Error, Instance, NODE_MAINTENANCE_CHECK, address, attribute};
 
 /// The service that lists the registry's own nodes.
 pub const SERVERS: &str = "consul";
@@ -100,7 +100,7 @@ impl Description {
         foreign.attributes = kept.chain(given).chain(address).collect();
         if moves {
             spec.host = self.address.as_str().into();
-            spec.url = registration::url(&spec.host, spec.port, &spec.metadata).into();
+            spec.url = address::url(&spec.host, spec.port, &spec.metadata).into();
         }
         spec.validate(limits)?;
         Ok(spec)

@@ -4,7 +4,6 @@
 //! service, and what `localhost` means. Unknown fields are ignored, unless they are a near miss of a known one. Fields
 //! that ask for an unsupported feature are errors.
 
-mod address;
 mod check;
 mod external;
 mod fields;
@@ -21,7 +20,7 @@ use registry_catalog::{
 
 pub use self::external::{External, ExternalCheck, Removal, external, removal};
 use self::fields::Fields;
-use super::{Error, NODE_MAINTENANCE_CHECK, Thresholds, attribute, quote, weights};
+use super::{Error, NODE_MAINTENANCE_CHECK, Thresholds, address, attribute, quote, weights};
 
 /// Consul's limit on the length of a metadata key, in bytes.
 const META_KEY_BYTES_MAX: usize = 128;
@@ -246,7 +245,8 @@ fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits
         checks: Vec::new(),
         attributes: attributes.into_iter().collect(),
     };
-    let defaults = Spec::new(instance_id(node.name, client_id)?, service, url(&host, port, &metadata));
+    let defaults =
+        Spec::new(instance_id(node.name, client_id)?, service, address::url(&host, port, &metadata));
     Ok(Spec {
         host: host.into(),
         port,
@@ -260,16 +260,6 @@ fn read_service(fields: &Fields, name_key: &str, node: Node, limits: &SpecLimits
         foreign: Some(Arc::new(foreign)),
         ..defaults
     })
-}
-
-/// Returns the URL of a service, which is empty without a port.
-pub(super) fn url(host: &str, port: u16, metadata: &Metadata) -> String {
-    let is_secure = metadata.get("secure").is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
-    match (port, is_secure) {
-        (0, _) => String::new(),
-        (_, true) => format!("https://{}", address::join(host, port)),
-        (_, false) => format!("http://{}", address::join(host, port)),
-    }
 }
 
 fn refuse_unsupported(fields: &Fields) -> Result<(), Error> {

@@ -15,7 +15,7 @@ use registry_core::{
 use registry_formats::consul::{Query, quote};
 
 use super::{
-    Consul, empty,
+    Consul, blocking,
     reply::{Failure, json},
 };
 use crate::{adapters, api};
@@ -82,7 +82,9 @@ impl OpenRead {
             OpenRead::Leader => {
                 Ok(json(&consul.gate.header().leader.as_ref().map_or("", adapters::peer_address)))
             }
-            OpenRead::Services => empty::respond(consul, query, json(&serde_json::Map::new())).await,
+            OpenRead::Services => {
+                blocking::respond_unchanging(consul, query, json(&serde_json::Map::new())).await
+            }
         }
     }
 }

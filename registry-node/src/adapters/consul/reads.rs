@@ -12,19 +12,17 @@ use axum::{
 };
 use bytes::Bytes;
 use registry_catalog::Record;
-use registry_core::{
-    consensus,
-    registry::{Answer, Consistency, Error, Header, ReadApi, Registry, Visibility},
-};
+use registry_core::registry::{Answer, Consistency, Error, Header, ReadApi, Registry, Visibility};
 use registry_formats::consul::{
     Blocking,
     listing::{Endpoint, Listing},
     node, parse_status, quote,
 };
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::sync::OnceCell;
 
 use super::{
     Consul,
+    blocking::{deadline, until_shutdown},
     call::Call,
     reply::{Failure, read_headers},
 };
@@ -166,17 +164,6 @@ async fn read(
 fn servers(registry: &Registry) -> BTreeSet<String> {
     let members = registry.may_look_up(node::SERVERS).then(|| registry.members().ok()).flatten();
     members.iter().flat_map(|members| &members.value).map(|member| peer_host(member).to_owned()).collect()
-}
-
-/// Returns when a blocking query ends. Up to 1/16 is added at random, so that clients do not all return together.
-pub(super) fn deadline(wait: Duration) -> Instant {
-    Instant::now() + wait + wait.mul_f64(fastrand::f64() / 16.0)
-}
-
-/// Fails if the node starts to shut down first. After an error, clients back off instead of asking again at once.
-pub(super) async fn until_shutdown<T>(consul: &Consul, wait: impl Future<Output = T>) -> Result<T, Error> {
-    let stopping = || consensus::Error::NotReady { why: "shutdown is in progress".into() }.into();
-    consul.stop.run_until_cancelled(wait).await.ok_or_else(stopping)
 }
 
 /// Returns the current index and the response at that index. The registry checks the grants and the consistency

@@ -10,7 +10,7 @@ use axum::{
 use registry_formats::consul::quote;
 use tracing::warn;
 
-use super::{Consul, call::Call, empty, reply::Failure};
+use super::{Consul, call::Call, blocking, reply::Failure};
 use crate::adapters;
 
 /// The feature behind each prefix of an unsupported path under `/v1/`.
@@ -68,7 +68,7 @@ async fn read_key(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<
             "a client reads Consul's key-value store, which is always empty here: it gets no configuration from the registry"
         );
     }
-    empty::respond(&consul, &call.query, StatusCode::NOT_FOUND.into_response()).await
+    blocking::respond_unchanging(&consul, &call.query, StatusCode::NOT_FOUND.into_response()).await
 }
 
 /// Responds to a path without a handler.

@@ -20,8 +20,8 @@ use serde::Serialize;
 use super::find;
 use crate::adapters::consul::{
     Consul,
+    blocking::{deadline, until_shutdown},
     call::Call,
-    reads::{deadline, until_shutdown},
     reply::{Failure, json},
 };
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use registry_catalog::NAME_BYTES_MAX;
+use registry_catalog::{Metadata, NAME_BYTES_MAX};
 
 use crate::consul::quote;
 
@@ -53,6 +53,16 @@ pub fn split(authority: &str) -> Result<(&str, Option<u16>), String> {
 /// Returns `HOST:PORT`, with an IPv6 address in brackets.
 pub fn join(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// Returns the URL of a service, which is empty without a port.
+pub fn url(host: &str, port: u16, metadata: &Metadata) -> String {
+    let is_secure = metadata.get("secure").is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
+    match (port, is_secure) {
+        (0, _) => String::new(),
+        (_, true) => format!("https://{}", join(host, port)),
+        (_, false) => format!("http://{}", join(host, port)),
+    }
 }
 
 fn is_host_name(text: &str) -> bool {
