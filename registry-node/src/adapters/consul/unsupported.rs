@@ -10,7 +10,7 @@ use axum::{
 use registry_formats::consul::quote;
 use tracing::warn;
 
-use super::{Consul, call::Call, blocking, reply::Failure};
+use super::{Consul, blocking, call::Call, reply::Failure};
 use crate::adapters;
 
 /// The feature behind each prefix of an unsupported path under `/v1/`.
