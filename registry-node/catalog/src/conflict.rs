@@ -1,7 +1,7 @@
 //! Finds registrations that would affect another service through a name that the services share: a Consul node, a check
 //! id, an instance id that an adapter derives, or a service name that other APIs read differently.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use compact_str::CompactString;
 
@@ -96,10 +96,8 @@ impl Catalog {
                     let app = app.replace("%3A", ":").replace("%25", "%");
                     return other(&app).filter(|_| app != fold_name(spec.service.as_str()));
                 }
-                let (id, node) = spec.id.as_str().rsplit_once('@')?;
-                // An agent's node is its address, and any id there may be that of a service that has yet to start.
-                let is_reserved = node.parse::<IpAddr>().is_ok() && !is_named_after(id, &spec.service);
-                owner(id).or_else(|| other(id).filter(|_| is_reserved))
+                // Programs also use ids such as `worker@10.0.0.5`, so only the name of a known service is refused.
+                owner(spec.id.as_str().rsplit_once('@')?.0)
             }
             _ => None,
         }
@@ -158,13 +156,6 @@ fn has_check(record: Option<&Arc<Record>>, id: &str) -> bool {
 fn without_port(id: &str) -> Option<&str> {
     let (name, port) = id.rsplit_once('-')?;
     port.parse::<u16>().is_ok_and(|port| port >= PORT_MIN).then_some(name)
-}
-
-/// Returns whether `id` is the name of `service` in any case, alone or before a separator.
-fn is_named_after(id: &str, service: &ServiceName) -> bool {
-    id.split_at_checked(service.as_str().len()).is_some_and(|(name, rest)| {
-        name.eq_ignore_ascii_case(service.as_str()) && !rest.starts_with(char::is_alphabetic)
-    })
 }
 
 /// Returns the host of the instance's URL, without the brackets of an IPv6 address.

@@ -50,7 +50,8 @@ fn registration_cannot_take_the_names_of_another_service() {
         ("web", agent("w", &[("service:w", TTL)]), ""),
         // Derived ids.
         ("web", spec("web", "pay@127.0.0.1"), "Forbidden"),
-        ("web", spec("web", "unknown-1@::1"), "Forbidden"),
+        ("web", spec("web", "pay@::1"), "Forbidden"),
+        ("web", spec("web", "worker-1@10.0.0.5"), ""),
         ("web", spec("web", "pay-8080@db-2"), "Forbidden"),
         ("web", spec("web", "eureka:unknown:host"), "Forbidden"),
         ("web", agent("pay", &[]), "Forbidden"),
