@@ -66,7 +66,7 @@ pub struct Settings {
     pub dns_domain: String,
     /// The resolvers for host names outside that domain. Without any, such names are not resolved.
     pub dns_recursors: Vec<SocketAddr>,
-    /// Whether this node accepts HTTP and TCP checks, and runs them while it leads.
+    /// Whether this node accepts HTTP, TCP and gRPC checks, and runs them while it leads.
     pub run_checks: bool,
     /// Where those checks may connect.
     pub check_policy: checks::Policy,

@@ -105,12 +105,13 @@ impl Family {
     /// Sends `signal` to the topmost processes of each copy that handle it, and returns whether there was one. A launcher
     /// without a handler is passed over, because the signal would end it.
     pub fn forward(&self, signal: Signal) -> bool {
+        let handles = |process: &Process| process.handles(signal) && !process.has_exit_trap();
         let mut is_sent = false;
         for main in self.mains() {
             let own = self.processes(main);
             let first = own.iter().filter(|process| process.pid == main);
-            let reached = processes::descend(&own, first, |process| process.handles(signal));
-            for process in reached.into_iter().filter(|process| process.handles(signal)) {
+            let reached = processes::descend(&own, first, handles);
+            for process in reached.into_iter().filter(|process| handles(process)) {
                 is_sent |= kill(process.pid, signal).is_ok();
             }
         }

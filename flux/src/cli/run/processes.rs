@@ -56,6 +56,13 @@ impl Process {
         self.handled & 1 << (signal as i32 - 1) != 0 || is_waiting()
     }
 
+    /// Returns whether this is Bash with an EXIT trap. It then catches every fatal signal, such as SIGVTALRM, only to run
+    /// the trap and exit.
+    pub fn has_exit_trap(&self) -> bool {
+        self.handles(Signal::SIGVTALRM)
+            && fs::read_link(format!("/proc/{}/exe", self.pid)).is_ok_and(|exe| exe.ends_with("bash"))
+    }
+
     /// Returns the value that the variable `name` had when the process started, unless it has overwritten it.
     pub fn variable(&self, name: &str) -> Option<String> {
         let all = fs::read(format!("/proc/{}/environ", self.pid)).ok()?;

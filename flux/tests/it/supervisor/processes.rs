@@ -9,12 +9,21 @@ use crate::within_deadline;
 
 #[tokio::test]
 async fn signals_reach_the_process_that_handles_them_and_end_nothing() {
+    assert_signals_pass("sh -c 'python3 app.py; true'").await;
+}
+
+#[tokio::test]
+async fn exit_trap_of_bash_is_not_taken_for_a_handler() {
+    assert_signals_pass("bash -c 'trap true EXIT; python3 app.py; true'").await;
+}
+
+async fn assert_signals_pass(launcher: &str) {
     let mut rig = Rig::new().await;
     let code = "for name in ('USR1', 'QUIT', 'WINCH'):
     signal.signal(signal.Signals['SIG' + name], lambda *_, name=name: note(name))
 serve()";
     rig.python("app.py", code);
-    rig.start("exec $RUN -- sh -c 'python3 app.py; true'");
+    rig.start(&format!("exec $RUN -- {launcher}"));
     rig.ready().await;
     for signal in [Signal::SIGUSR2, Signal::SIGTSTP, Signal::SIGPIPE, Signal::SIGVTALRM] {
         rig.signal(signal);
