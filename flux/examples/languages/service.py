@@ -22,6 +22,11 @@ class RegistryError(Exception):
     """The registry rejected a call, or no node responded."""
 
 
+def log(*words: str) -> None:
+    """Prints a line with one write, so that the lines of two threads do not mix."""
+    print(" ".join(words) + "\n", end="", flush=True)
+
+
 def call(method: str, path: str, body: object = None, timeout: float = 2) -> Any:
     """Sends a call to the first node that can serve it."""
     headers = {"Authorization": f"Bearer {TOKEN}"} if TOKEN else {}
@@ -54,7 +59,7 @@ class Registration:
     def register(self) -> None:
         instance = {"service": SERVICE, "url": self.url, "ttlMs": 10_000}
         self.reg_rev = call("PUT", self.path, instance)["instance"]["regRev"]
-        print("registered", self.url, flush=True)
+        log("registered", self.url)
 
     def send_heartbeats(self) -> None:
         while True:
@@ -76,7 +81,7 @@ class Registration:
         outcome = call("POST", path, timeout=70)["outcome"]
         if outcome == "BUDGET_NOT_MET":
             outcome = call("POST", f"{path}&force=true", timeout=70)["outcome"]
-        print("drain:", outcome, flush=True)
+        log("drain:", outcome)
 
     def deregister(self) -> None:
         call("DELETE", f"{self.path}?regRev={self.reg_rev}")
@@ -107,7 +112,7 @@ def watch() -> None:
             position = f"&clusterId={header['clusterId']}&since={header['revision']}"
         if instances != before:
             up = [one["url"] for one in instances.values() if one["status"] == "UP"]
-            print("up:", *sorted(up), flush=True)
+            log("up:", *sorted(up))
 
 
 class Handler(BaseHTTPRequestHandler):
