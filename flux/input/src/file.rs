@@ -129,7 +129,8 @@ pub fn text_lossy(bytes: &[u8]) -> String {
 
 /// Decodes `bytes` if they start with a byte order mark, or with two ASCII characters, in UTF-16.
 fn utf16(bytes: &[u8]) -> Option<io::Result<String>> {
-    let (rest, unit): (&[u8], fn([u8; 2]) -> u16) = match bytes {
+    type Decode = fn([u8; 2]) -> u16;
+    let (rest, unit): (&[u8], Decode) = match bytes {
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
         [1..0x80, 0, 1..0x80, 0, ..] => (bytes, u16::from_le_bytes),

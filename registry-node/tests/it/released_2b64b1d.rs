@@ -65,7 +65,13 @@ impl Secured {
     /// Asserts that the node gives the recorded responses, and accepts exactly the tokens that were not revoked.
     async fn assert_whole(&self, ignored: &[&str]) {
         let expected = fs::read(fixture("expected.json")).expect("the fixture exists");
-        let expected: Value = serde_json::from_slice(&expected).expect("JSON");
+        let mut expected: Value = serde_json::from_slice(&expected).expect("JSON");
+        // These instances have the weights 3 and 1, and a check that warns. The release ignored the second weight.
+        for instance in expected["native"]["/v1/instances"]["instances"].as_array_mut().expect("a list") {
+            if instance["metadata"]["flux.health"] == "warning" {
+                instance["weight"] = json!(1);
+            }
+        }
         let rest = &self.cluster.nodes[0].rest;
         for (api, base) in [("native", rest), ("consul", &self.consul), ("eureka", &self.eureka)] {
             for (path, expected) in expected[api].as_object().expect("responses by path") {

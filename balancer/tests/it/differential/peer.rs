@@ -120,7 +120,7 @@ impl Peer {
     pub async fn run(mut self, steps: &[Step], meeting: &Barrier) -> Vec<String> {
         for &step in steps {
             match (step, &mut self.wire) {
-                (Step::Meet, _) => drop(meeting.wait().await),
+                (Step::Meet, _) => _ = meeting.wait().await,
                 (Step::Idle(ms), _) => sleep(Duration::from_millis(ms)).await,
                 (Step::ReadHead, Wire::Http1(wire)) => match wire.read_head().await {
                     Some(head) => self.record_head(head),

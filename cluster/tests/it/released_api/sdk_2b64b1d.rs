@@ -83,8 +83,8 @@ const _: fn(PathBuf) -> Result<TokenFile, Error> = TokenFile::open;
 const _: fn(&TokenFile) -> Arc<str> = TokenFile::current;
 const _: fn(&str) -> bool = metadata::is_protocol;
 const _: fn(&wire::BackupHead, &backup::Extras) -> (backup::Encoder, Vec<u8>) = backup::Encoder::begin_with;
-const _: fn(&[u8]) -> Result<(backup::Summary, backup::Extras), backup::Error> =
-    |file| backup::read_all(file, drop);
+type Contents = (backup::Summary, backup::Extras);
+const _: fn(&[u8]) -> Result<Contents, backup::Error> = |file| backup::read_all(file, drop);
 const _: fn(Builder) -> Builder = |builder| {
     let builder = builder.token("secret").token_file("token").ca_file(PathBuf::new());
     builder.client_certificate("cert", String::from("key")).credentials_from_env()

@@ -28,7 +28,7 @@ async fn programs_that_a_balancer_can_accept_are_registered() {
             None,
         ),
     ];
-    join_all(programs.map(|program| check(program))).await;
+    join_all(programs.map(&check)).await;
 }
 
 #[tokio::test]
@@ -45,7 +45,7 @@ async fn start_timeout_names_the_reason() {
         );
     };
     let cases = [("", "/health got 404"), ("--health-check grpc", "the gRPC check of 127.0.0.1:")];
-    join_all(cases.map(|case| check(case))).await;
+    join_all(cases.map(&check)).await;
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ child.wait()";
         "-- sh -c 'trap : TERM; python3 app.py SIGTERM; true'",
         "--stop-signal quit -- python3 app.py SIGQUIT",
     ];
-    join_all(launchers.map(|arguments| check(arguments))).await;
+    join_all(launchers.map(&check)).await;
 }
 
 #[tokio::test]

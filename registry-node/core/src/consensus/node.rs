@@ -77,6 +77,7 @@ pub struct Node {
 
 impl Node {
     /// Starts to follow the leader changes of `raft`.
+    #[expect(clippy::too_many_arguments, reason = "each argument becomes a field")]
     pub fn start(
         settings: Settings,
         raft: Raft<Types, StateMachine>,
