@@ -85,7 +85,9 @@ def register_eureka(url, service, host, port):
         instance_port=int(port),
         metadata={"metrics_port": port},
         data_center_name="MyOwn",
-        renewal_interval_in_secs=HEARTBEAT_INTERVAL_S,
+        # The loop below sends the heartbeats. The client's lock is not thread-safe, so a call that overlaps one from the
+        # client's own thread would block every later call.
+        renewal_interval_in_secs=3_600,
         duration_in_secs=TTL_S,
         on_error=lambda _, error: errors.append(error),
     )
@@ -98,11 +100,13 @@ def register_eureka(url, service, host, port):
             raise OSError(errors[0])
 
     asyncio.run(client.start())
-    # The client registers again after a failed heartbeat, which would hide that heartbeats never succeed.
-    retry(lambda: call(client.send_heartbeat))
-    while signal.sigwait(SIGNALS) == signal.SIGUSR1:
-        retry(lambda: call(client.status_update, "OUT_OF_SERVICE"))
-    asyncio.run(client.stop())
+    while True:
+        # The client registers again after a failed heartbeat, which would hide that heartbeats never succeed.
+        retry(lambda: call(client.send_heartbeat))
+        if received := signal.sigtimedwait(SIGNALS, HEARTBEAT_INTERVAL_S):
+            if received.si_signo == signal.SIGTERM:
+                return asyncio.run(client.stop())
+            retry(lambda: call(client.status_update, "OUT_OF_SERVICE"))
 
 
 if __name__ == "__main__":
