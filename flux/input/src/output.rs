@@ -38,7 +38,7 @@ impl Destination {
         }
         let (mut path, mut link_owners) = (path.to_owned(), Vec::new());
         while link_owners.len() <= LINKS_MAX {
-            // These links name an open descriptor. The file behind it belongs to whoever opened it.
+            // These links name an open descriptor. The file behind it belongs to the process that opened it.
             if let Some(descriptor) =
                 ["/dev/fd", "/proc/self/fd"].iter().find_map(|dir| path.strip_prefix(dir).ok())
             {

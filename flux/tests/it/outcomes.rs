@@ -1,4 +1,4 @@
-//! `registryctl` when a response is lost, and when nobody reads its output.
+//! `registryctl` when a response is lost, and when its output is closed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
