@@ -58,7 +58,7 @@ step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen
 for release in "${releases[@]}"; do
     step "build of $release" build_release "$release"
 done
-step "the README's test command, unoptimised" cargo test --workspace
+step "the README's test command, unoptimised" env -u CARGO_INCREMENTAL -u CFLAGS cargo test --workspace
 
 in_background simulation
 

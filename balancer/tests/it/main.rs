@@ -1,6 +1,10 @@
 //! Integration tests. They run the balancer binary over real sockets, against in-process backends and a fake registry.
 
 #![allow(clippy::unwrap_used)] // A failed unwrap fails the test.
+#![cfg_attr(
+    not(feature = "system-tests"),
+    allow(dead_code, reason = "helpers are shared with the system tests")
+)]
 
 mod access_log;
 mod addresses;
@@ -10,15 +14,11 @@ mod allowed_networks;
 mod backend;
 mod balancer;
 mod barriers;
-mod bodies;
 mod client;
 mod closing;
 mod configuration;
 mod connection_reuse;
-mod differential;
-mod draining_sessions;
 mod endpoint_changes;
-mod failures;
 mod forwarding;
 mod h2c;
 mod header_limits;
@@ -34,18 +34,33 @@ mod private_connections;
 mod protocol;
 mod registry;
 mod registry_tls;
-mod reload;
 mod rfc9113;
 mod routes;
 mod routing;
 mod scripted;
 mod session_cookies;
-mod slow_clients;
 mod smuggling;
-mod splice;
-mod syscalls;
-mod systemd;
 mod tls_backend;
 mod traces;
-mod upgrade;
 mod upstream_tls;
+
+#[cfg(feature = "system-tests")]
+mod bodies;
+#[cfg(feature = "system-tests")]
+mod differential;
+#[cfg(feature = "system-tests")]
+mod draining_sessions;
+#[cfg(feature = "system-tests")]
+mod failures;
+#[cfg(feature = "system-tests")]
+mod reload;
+#[cfg(feature = "system-tests")]
+mod slow_clients;
+#[cfg(feature = "system-tests")]
+mod splice;
+#[cfg(feature = "system-tests")]
+mod syscalls;
+#[cfg(feature = "system-tests")]
+mod systemd;
+#[cfg(feature = "system-tests")]
+mod upgrade;

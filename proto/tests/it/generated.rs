@@ -2,24 +2,34 @@
 
 use std::{fs, path::Path};
 
-const FILES: &[&str] = &[
+/// Programs build these files' messages with struct literals, so the messages cannot gain fields. Those of every other
+/// file in `registry/v1` are `#[non_exhaustive]`.
+const FIXED: &[&str] = &[
     "registry/v1/registry.proto",
     "registry/v1/catalog.proto",
     "registry/v1/deploys.proto",
     "registry/v1/auth.proto",
     "registry/v1/overview.proto",
-    "registry/v1/settings.proto",
     "raft/v1/raft.proto",
     "service_registry.proto",
 ];
 
-/// The files whose messages may gain fields. Add every new file of `registry.v1`.
-const EXTENSIBLE: &[&str] = &["registry/v1/settings.proto"];
+/// Returns the files whose messages may gain fields.
+fn extensible(root: &Path) -> Vec<String> {
+    let entries = fs::read_dir(root.join("proto/registry/v1")).expect("readable");
+    let mut files: Vec<String> = entries
+        .map(|entry| format!("registry/v1/{}", entry.expect("readable").file_name().display()))
+        .collect();
+    files.retain(|file| !FIXED.contains(&file.as_str()));
+    files.sort();
+    files
+}
 
 /// Compiles the `.proto` files, keeping their comments.
 pub fn compile(root: &Path) -> protox::Compiler {
     let mut compiler = protox::Compiler::new([root.join("proto")]).expect("the include path exists");
-    compiler.include_source_info(true).open_files(FILES).expect("the .proto files compile");
+    compiler.include_source_info(true).open_files(FIXED).expect("the .proto files compile");
+    compiler.open_files(extensible(root)).expect("the .proto files compile");
     compiler
 }
 
@@ -32,7 +42,8 @@ fn generate(root: &Path, out: &Path) {
 
     let mut prost = prost_build::Config::new();
     prost.btree_map(["."]).bytes([".raft.v1"]).skip_debug([".registry.v1.CreateTokenResponse"]);
-    for file in descriptors.file.iter().filter(|file| EXTENSIBLE.contains(&file.name())) {
+    let extensible = extensible(root);
+    for file in descriptors.file.iter().filter(|file| extensible.iter().any(|name| name == file.name())) {
         for message in &file.message_type {
             prost.type_attribute(format!(".{}.{}", file.package(), message.name()), "#[non_exhaustive]");
         }

@@ -22,31 +22,42 @@ use super::{
 };
 use crate::watch::WatchableStore;
 
-mod channels;
-mod checks;
 mod conflicts;
-mod crash;
 mod disk_space;
 mod early_elections;
 mod elections;
-mod fan_out;
 mod feature_level;
 mod forwarding;
 mod founding;
 mod heartbeats;
-mod leases;
-mod lookups;
-mod malformed_messages;
 mod membership;
 mod min_drain;
 mod one_way_partition;
-mod packing;
 mod quarantine;
 mod rollback;
-mod slow_disk;
 mod snapshots;
 mod stale_stream;
 mod status;
+
+#[cfg(feature = "system-tests")]
+mod channels;
+#[cfg(feature = "system-tests")]
+mod checks;
+#[cfg(feature = "system-tests")]
+mod crash;
+#[cfg(feature = "system-tests")]
+mod fan_out;
+#[cfg(feature = "system-tests")]
+mod leases;
+#[cfg(feature = "system-tests")]
+mod lookups;
+#[cfg(feature = "system-tests")]
+mod malformed_messages;
+#[cfg(feature = "system-tests")]
+mod packing;
+#[cfg(feature = "system-tests")]
+mod slow_disk;
+#[cfg(feature = "system-tests")]
 mod trio;
 
 use super::test_support::SingleNode;
