@@ -22,31 +22,31 @@ use super::{
 };
 use crate::watch::WatchableStore;
 
-mod conflicts;
-mod disk_space;
-mod early_elections;
-mod elections;
-mod feature_level;
-mod forwarding;
 mod founding;
-mod heartbeats;
-mod membership;
-mod min_drain;
-mod one_way_partition;
-mod quarantine;
-mod rollback;
-mod snapshots;
 mod stale_stream;
-mod status;
 
 #[cfg(feature = "system-tests")]
 mod channels;
 #[cfg(feature = "system-tests")]
 mod checks;
 #[cfg(feature = "system-tests")]
+mod conflicts;
+#[cfg(feature = "system-tests")]
 mod crash;
 #[cfg(feature = "system-tests")]
+mod disk_space;
+#[cfg(feature = "system-tests")]
+mod early_elections;
+#[cfg(feature = "system-tests")]
+mod elections;
+#[cfg(feature = "system-tests")]
 mod fan_out;
+#[cfg(feature = "system-tests")]
+mod feature_level;
+#[cfg(feature = "system-tests")]
+mod forwarding;
+#[cfg(feature = "system-tests")]
+mod heartbeats;
 #[cfg(feature = "system-tests")]
 mod leases;
 #[cfg(feature = "system-tests")]
@@ -54,9 +54,23 @@ mod lookups;
 #[cfg(feature = "system-tests")]
 mod malformed_messages;
 #[cfg(feature = "system-tests")]
+mod membership;
+#[cfg(feature = "system-tests")]
+mod min_drain;
+#[cfg(feature = "system-tests")]
+mod one_way_partition;
+#[cfg(feature = "system-tests")]
 mod packing;
 #[cfg(feature = "system-tests")]
+mod quarantine;
+#[cfg(feature = "system-tests")]
+mod rollback;
+#[cfg(feature = "system-tests")]
 mod slow_disk;
+#[cfg(feature = "system-tests")]
+mod snapshots;
+#[cfg(feature = "system-tests")]
+mod status;
 #[cfg(feature = "system-tests")]
 mod trio;
 
