@@ -214,7 +214,10 @@ impl Metrics {
                 IntCounter::new("registry_expirations_total", "Expired leases").expect("a valid name"),
             ),
             leases: gauge("registry_leases", "Leases tracked by this node; 0 unless it is the leader"),
-            expiry_brake: gauge("registry_expiry_brake", "1 while a mass expiry is delayed"),
+            expiry_brake: gauge(
+                "registry_expiry_brake",
+                "1 while a mass expiry is delayed, or Eureka's self-preservation applies",
+            ),
             fsync_duration: add(&exposition, Histogram::with_opts(fsyncs).expect("a valid name")),
             read_rounds: counters(
                 "registry_read_rounds_total",

@@ -21,7 +21,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// A period of self-preservation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Preservation {
-    /// Its start, or the last review at which all instances were silent.
+    /// Its start, or the last review at which the instances of all APIs were silent.
     since: Instant,
     reviewed: Instant,
 }
@@ -65,17 +65,18 @@ impl Lessor {
     /// Clients renew after a third of the TTL. If all stop at once, each has therefore been silent for over half of its
     /// TTL when the first lease ends.
     fn review(&self, since: Instant, now: Instant) -> Option<Preservation> {
-        let (mut total, mut silent) = (0, 0);
-        for lease in self.leases.values().filter(|lease| lease.is_eureka) {
-            total += 1;
-            silent += usize::from(lease.deadline < now + lease.ttl / 2);
+        let (mut total, mut silent, mut any_renewed) = (0, 0, false);
+        for lease in self.leases.values() {
+            let is_silent = lease.deadline < now + lease.ttl / 2;
+            any_renewed |= !is_silent;
+            total += usize::from(lease.is_eureka);
+            silent += usize::from(lease.is_eureka && is_silent);
         }
-        if silent == total && total > 1 {
-            return Some(Preservation { since: now, reviewed: now });
-        }
-        let applies =
-            silent >= SILENT_MIN && silent * 100 > BRAKE_PERCENT * total && now < since + PRESERVATION_MAX;
-        applies.then_some(Preservation { since, reviewed: now })
+        let are_many =
+            (silent == total && total > 1) || (silent >= SILENT_MIN && silent * 100 > BRAKE_PERCENT * total);
+        // A heartbeat through any API shows that clients can reach the registry.
+        let since = if any_renewed { since } else { now };
+        (are_many && now < since + PRESERVATION_MAX).then_some(Preservation { since, reviewed: now })
     }
 }
 

@@ -54,3 +54,14 @@ fn heartbeats_or_an_operator_end_the_preservation() {
     lessor.override_brake();
     assert_eq!((lessor.take_overdue(now, 100).len(), lessor.preserved()), (10, 0));
 }
+
+#[test]
+fn dead_eureka_instances_expire_while_native_heartbeats_arrive() {
+    let (mut lessor, start) = run(10, 10, 200);
+    lessor.grant(id(11), 1, TTL, start);
+    let expired_after = (1..2_000).map(Duration::from_secs).find(|&elapsed| {
+        lessor.renew(&id(11), None, start + elapsed);
+        !lessor.take_overdue(start + elapsed, 100).is_empty()
+    });
+    assert_eq!(expired_after, Some(PRESERVATION_MAX));
+}
