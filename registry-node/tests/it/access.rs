@@ -2,6 +2,7 @@
 
 mod audit;
 mod credentials;
+#[cfg(feature = "system-tests")]
 mod matrix;
 mod rotation;
 mod scopes;

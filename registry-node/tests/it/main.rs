@@ -6,7 +6,6 @@
 )]
 
 mod access;
-mod adapters;
 mod config_file;
 mod data_directory;
 mod describe;
@@ -25,10 +24,11 @@ mod sdk_security;
 mod server_sent;
 mod tls;
 mod tokens;
-mod watches;
 mod wire;
 
 // Several nodes, load or faults.
+#[cfg(feature = "system-tests")]
+mod adapters;
 #[cfg(feature = "system-tests")]
 mod contract;
 #[cfg(feature = "system-tests")]
@@ -67,5 +67,7 @@ mod registryctl;
 mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;
+#[cfg(feature = "system-tests")]
+mod watches;
 
 use testkit::pki;

@@ -569,7 +569,13 @@ async fn unreachable_sse_watcher_is_disconnected() {
     timeout(TEST_TIMEOUT, stream.read_exact(&mut [0])).await.expect("timed out").expect("a response");
     assert_eq!(watchers(&node.rest).await, 1);
     // Make the kernel drop all packets for this socket without acknowledging them.
-    SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).expect("a filter that returns 0");
+    if let Err(error) = SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]) {
+        assert!(
+            std::env::var_os("CI").is_none(),
+            "this kernel allows a socket filter only for root: {error}"
+        );
+        return;
+    }
     until("the watcher is disconnected", async || watchers(&node.rest).await == 0).await;
 }
 

@@ -64,6 +64,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
         (r"\.PEM", ".pem"),
         (r"TokenFile: *[\w/.-]+", "TokenFile: token"),
         (r"auditLog: *[\w/.-]+", "auditLog: audit.log"),
+        // `check` refuses a port that the user may not listen on.
+        (r"(0\.0\.0\.0|\[::\]):(80|443)\b", "$1:18$2"),
     ] {
         config =
             Regex::new(pattern).expect("the pattern is valid").replace_all(&config, replacement).into_owned();

@@ -17,6 +17,7 @@ fn start_on_terminal(rig: &mut Rig, script: &str) -> File {
         "login.py",
         "import fcntl, struct
 signal.alarm(0)
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # The tests may run under nohup.
 fcntl.ioctl(0, 0x40045431, struct.pack('i', 0))  # TIOCSPTLCK
 number, = struct.unpack('i', fcntl.ioctl(0, 0x80045430, bytes(4)))  # TIOCGPTN
 os.setsid()

@@ -51,7 +51,7 @@ impl Integrity {
     }
 
     /// Records a hash that the catalog does not have.
-    #[cfg(test)]
+    #[cfg(all(test, feature = "system-tests"))]
     pub fn falsify_checkpoint(&self, index: u64, hash: u64) {
         self.checkpoints.note(index, hash);
     }

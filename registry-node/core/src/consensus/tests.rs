@@ -74,6 +74,7 @@ mod status;
 #[cfg(feature = "system-tests")]
 mod trio;
 
+#[cfg(feature = "system-tests")]
 use super::test_support::SingleNode;
 
 struct OnDisk(registry_storage::StoreKind);

@@ -25,7 +25,6 @@ async fn register(adapters: &Adapters, service: &str) {
     adapters.register(&format!("{service}-1"), instance).await;
 }
 
-#[cfg(feature = "system-tests")]
 #[tokio::test]
 async fn drain_names_the_readers_of_all_nodes() {
     use hickory_proto::{
