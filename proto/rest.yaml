@@ -24,6 +24,7 @@ document:
   tags:
     - { name: Registry, description: "Registrations, heartbeats, reads and watches." }
     - { name: Deploys, description: Deploy barriers and service settings. }
+    - { name: Tables, description: Replicated records and the reports of balancers. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
@@ -164,6 +165,12 @@ fields:
   WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
+  WaitTableRequest.deadline_ms: *deadline
+  ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses] }
+  WriteRowsRequest.table: *table
+  RestoreRowsRequest.table: *table
+  WaitTableRequest.table: *table
+  ListReportsRequest.table: *table
   UpdateSettingsRequest.min_ready: { maximum: 3000 }
   UpdateSettingsRequest.traffic: &shares { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
   TrafficShares.shares: *shares
@@ -174,7 +181,7 @@ fields:
   CreateTokenRequest.grants: &grants
     minItems: 1
     maxItems: 32
-    items: { pattern: '^(read|register|balance|operate|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?$' }
+    items: { pattern: '^((read|register|balance|operate|deploy|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?|route(:(\*\.)?[\w-]+(\.[\w-]+)*)?|certificates)$' }
     examples: [["register:web"]]
   RevokeTokenRequest.name: *token
   TokenInfo.name: *token
@@ -295,6 +302,13 @@ routes:
   GET /v1/settings:
     { id: listServiceSettings, summary: List the settings of all services, rpc: Settings.ListSettings, tag: Deploys, errors: [409] }
   POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, rpc: Deploys.WaitSettings, errors: [409] }
+
+  GET /v1/tables/{table}/rows: { id: readRows, summary: Read or follow a table, rpc: Tables.ReadRows, errors: [409] }
+  POST /v1/tables/{table}/rows: { id: writeRows, summary: Change rows of a table, rpc: Tables.WriteRows, errors: [409, 412] }
+  POST /v1/tables/{table}/restore: { id: restoreRows, summary: Add rows from a backup, rpc: Tables.RestoreRows, errors: [409] }
+  POST /v1/tables/{table}/wait: { id: waitTable, summary: Wait until a table is served, rpc: Tables.WaitTable, errors: [409] }
+  POST /v1/reports: { id: report, summary: Report a balancer's state, rpc: Tables.Report, required: [acknowledgement], errors: [409] }
+  GET /v1/reports: { id: listReports, summary: List the reports of the balancers, rpc: Tables.ListReports, errors: [409] }
 
   GET /v1/instances/{id}/rotation:
     { id: getRotation, summary: Get an instance's state at each balancer, rpc: Overview.GetRotation, errors: [409] }

@@ -19,6 +19,7 @@ mod sessions;
 pub mod state;
 mod status;
 pub mod store;
+pub mod tables;
 
 pub use status::DiscoveryStatus;
 
@@ -44,6 +45,7 @@ use record::Change;
 use resolver::{AddressChange, Resolver};
 use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::{Saved, Store};
+use tables::Tables;
 
 #[cfg(test)]
 mod tests;
@@ -78,6 +80,7 @@ pub struct Control {
     participant: flux::Participant,
     watch: flux::Watch,
     settings: flux::SettingsWatch,
+    tables: Tables,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -110,6 +113,8 @@ pub struct Parts {
     pub policy: Policy,
     /// This balancer on the roster of deploy barriers. It provides the watch on the catalog.
     pub participant: flux::Participant,
+    /// The client that follows the registry's tables.
+    pub client: flux::Client,
     /// The watch on the service settings.
     pub settings: flux::SettingsWatch,
     /// Failure reports from the workers.
@@ -137,6 +142,7 @@ pub struct Parts {
 enum Input {
     Update(flux::Update),
     Settings(flux::Settings),
+    Table(flux::tables::TableUpdate),
     Report(Report),
     Routes(Arc<Routes>),
     Probed(ProbeTicket, ProbeResult),
@@ -167,6 +173,7 @@ impl Control {
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
+            tables: Tables::new(parts.client, parts.participant.clone()),
             participant: parts.participant,
             watch,
             settings: parts.settings,
@@ -229,6 +236,7 @@ impl Control {
         tokio::select! {
             update = self.watch.next() => Input::Update(update),
             settings = self.settings.next() => Input::Settings(settings),
+            update = self.tables.next() => Input::Table(update),
             Some(report) = self.reports.recv() => Input::Report(report),
             Ok(()) = self.routes.changed() => Input::Routes(self.routes.borrow_and_update().clone()),
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
@@ -244,6 +252,7 @@ impl Control {
         match input {
             Input::Update(update) => self.apply_update(update, now),
             Input::Settings(settings) => self.apply_settings(settings),
+            Input::Table(update) => self.apply_table(update, now),
             Input::Report(report) => {
                 self.state.report(report, now);
                 for _ in 1..REPORTS_PER_STEP {
@@ -300,6 +309,20 @@ impl Control {
         self.state.set_previous_traffic(previous);
     }
 
+    /// Passes the changes of a table of the registry to the feature that follows it.
+    fn apply_table(&mut self, update: flux::tables::TableUpdate, _now: Instant) {
+        use flux::tables::Table::{Certificates, Deploys, Hosts, Pauses, Routes};
+        match update.position.table {
+            Routes => {}
+
+            Deploys => {}
+
+            Pauses => {}
+
+            Certificates | Hosts => {}
+        }
+    }
+
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
     fn acknowledge(&mut self, now: Instant) {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
@@ -316,6 +339,7 @@ impl Control {
                 report.set_revision(revision);
             }
             report.set_settings_revision(settings_revision);
+            self.tables.acknowledge(report);
         });
     }
 

@@ -21,20 +21,20 @@ use crate::{Code, Error};
 pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 
 /// Caps the deadline, because adding `Duration::MAX` to an `Instant` would overflow.
-const DEADLINE_MAX: Duration = Duration::from_secs(86_400);
+pub(crate) const DEADLINE_MAX: Duration = Duration::from_secs(86_400);
 
 /// How long one call waits on the node. A node responds as soon as the barrier holds, so this only sets how often
 /// progress is reported and how soon a dead node is noticed.
-const POLL_WAIT: Duration = Duration::from_millis(500);
+pub(crate) const POLL_WAIT: Duration = Duration::from_millis(500);
 
 /// A barrier fails once the registry has been unavailable for this long. An election takes about a second.
-const OUTAGE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 /// The least time allowed for a call, in addition to its wait, however close the deadline is.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The pause after a call that failed or returned early.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A wait until all balancers have confirmed a change. Nothing is sent before [`Barrier::wait`].
 ///

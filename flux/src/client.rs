@@ -44,7 +44,7 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 pub struct Client {
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// The reason recorded for writes that do not specify one. May be empty.
-    why: Arc<str>,
+    pub(crate) why: Arc<str>,
 }
 
 impl Client {

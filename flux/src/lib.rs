@@ -119,7 +119,7 @@
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
 //! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier`,
-//! `settings` and `tokens`.
+//! `settings`, `tables` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`].
 //!
@@ -153,6 +153,9 @@ mod response;
 mod serve;
 mod settings;
 mod signal;
+// Balancers and `registryctl` use this. It is not part of the stable API.
+#[doc(hidden)]
+pub mod tables;
 mod transport;
 mod update;
 mod view;

@@ -45,6 +45,7 @@ pub(crate) enum Operation {
     Acknowledge,
     Barrier,
     Settings,
+    Tables,
     Tokens,
 }
 
@@ -129,6 +130,7 @@ impl Operation {
             Operation::Acknowledge => "acknowledge",
             Operation::Barrier => "barrier",
             Operation::Settings => "settings",
+            Operation::Tables => "tables",
             Operation::Tokens => "tokens",
         }
     }

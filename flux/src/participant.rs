@@ -1,6 +1,7 @@
 //! Takes part in deploy barriers: joins the roster, acknowledges what this process has applied, and leaves.
 
 mod report;
+mod tables;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -46,6 +47,9 @@ const ACCESS_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: D
 
 /// How often to try joining a registry that has no barriers, to notice its upgrade.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long to send plain acknowledgements after a node has not understood an extended one.
+const EXTENSION_PAUSE: Duration = Duration::from_secs(1);
 
 /// A balancer, or a client that balances by itself, on the roster of deploy barriers. Created by
 /// [`Client::participate`](crate::Client::participate).
@@ -94,6 +98,7 @@ impl Participant {
             dispatcher: Arc::clone(&dispatcher),
             shared: Arc::clone(&shared),
             seq: 0,
+            extend_from: Instant::now(),
             failures: 0,
             bearer: Bearer::default(),
             access_failures: AccessFailures::default(),
@@ -146,6 +151,8 @@ struct Task {
     dispatcher: Arc<Dispatcher>,
     shared: Arc<Shared>,
     seq: u64,
+    /// The earliest time for the next extended acknowledgement.
+    extend_from: Instant,
     /// Consecutive failures of any call.
     failures: u32,
     /// The token that joined. Only its identity may acknowledge and leave, so it stays in use after a rotation until the
@@ -201,10 +208,9 @@ impl Task {
                 sleep_until(next_allowed - ACK_INTERVAL_MIN * ACK_BURST).await;
             }
             next_allowed = next_allowed.max(now) + ACK_INTERVAL_MIN;
-            let request = self.next_request(base_seq);
-            let result = self.dispatcher.call_as(&mut self.bearer, &request, CALL_TIMEOUT).await;
+            let result = self.acknowledge(base_seq).await;
             base_seq = 0;
-            match result.map(|answer| answer.value.result()) {
+            match result {
                 Ok(Acknowledged::Accepted) => {
                     (base_seq, self.failures) = (self.seq, 0);
                     self.access_failures.clear("participant");
@@ -218,13 +224,29 @@ impl Task {
         }
     }
 
-    fn next_request(&mut self, base_seq: u64) -> wire::AcknowledgeRequest {
+    /// Sends the next acknowledgement, with its extension if there is one and the node understands it.
+    async fn acknowledge(&mut self, base_seq: u64) -> Result<Acknowledged, Error> {
+        let (request, extended) = self.next_request(base_seq);
+        if let Some(mut extended) = extended.filter(|_| Instant::now() >= self.extend_from) {
+            extended.acknowledgement = Some(request.clone());
+            match Box::pin(self.dispatcher.call_as(&mut self.bearer, &extended, CALL_TIMEOUT)).await {
+                Err(error) if error.code() == Code::Unimplemented => {
+                    self.extend_from = Instant::now() + EXTENSION_PAUSE;
+                }
+                result => return Ok(result?.value.result()),
+            }
+        }
+        Ok(Box::pin(self.dispatcher.call_as(&mut self.bearer, &request, CALL_TIMEOUT)).await?.value.result())
+    }
+
+    fn next_request(&mut self, base_seq: u64) -> (wire::AcknowledgeRequest, Option<wire::ReportRequest>) {
         self.seq += 1;
         let mut report = self.shared.report();
         if base_seq == 0 {
             report.resend_all();
         }
-        wire::AcknowledgeRequest { id: self.shared.join.id.clone(), seq: self.seq, base_seq, ..report.take() }
+        let id = self.shared.join.id.clone();
+        (wire::AcknowledgeRequest { id, seq: self.seq, base_seq, ..report.take() }, report.tables.take())
     }
 
     async fn changes(&self) {

@@ -13,6 +13,8 @@
 //! Further settings frames repeat the services that have a least drain time or previous shares, in a field that older
 //! readers ignore. A least drain time must not be dropped unnoticed, so it needs format 4. Previous shares do not,
 //! because every cluster collects them, and its older clients must still be able to save a backup.
+//!
+//! Format 4 also adds frames with the rows of tables, after the tokens.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,8 +23,8 @@ use std::io::{self, Read};
 use prost::Message;
 
 use crate::registry::v1::{
-    BackupEnd, BackupHead, BackupRecords, BackupSettings, BackupSettingsEntries, BackupTokens, Instance,
-    ServiceSettings, SettingsEntry, StoredToken,
+    BackupEnd, BackupHead, BackupNeeds, BackupRecords, BackupRows, BackupSettings, BackupSettingsEntries,
+    BackupTokens, Instance, ServiceSettings, SettingsEntry, StoredToken,
 };
 
 /// The first bytes of every backup file.
@@ -37,7 +39,7 @@ pub const VERSION_WITH_SETTINGS: u32 = 2;
 /// The format version of a backup with tokens.
 pub const VERSION_WITH_TOKENS: u32 = 3;
 
-/// The format version of a backup in which a service has a least drain time.
+/// The format version of a backup in which a service has a least drain time, or a table has rows.
 pub const VERSION_WITH_MIN_DRAIN: u32 = 4;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
@@ -52,12 +54,16 @@ const RECORDS: u8 = 2;
 const END: u8 = 3;
 const SETTINGS: u8 = 4;
 const TOKENS: u8 = 5;
+const ROWS: u8 = 6;
 
 /// The number of items in a frame of settings or tokens. Each has at most 9 KiB.
 const ITEMS_PER_FRAME: usize = 64;
 
 /// The number of [`SettingsEntry`] items in a frame. Each has at most 45 KiB.
 const ENTRIES_PER_FRAME: usize = 16;
+
+/// The number of rows in a frame. Each has at most 26 KiB.
+const ROWS_PER_FRAME: usize = 32;
 
 /// What a backup holds besides instances.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -67,6 +73,10 @@ pub struct Extras {
     pub settings: Vec<ServiceSettings>,
     /// The tokens, with the hashes of their secrets.
     pub tokens: Vec<StoredToken>,
+    /// The rows of the tables that have any.
+    pub tables: Vec<BackupRows>,
+    /// The feature level that a cluster needs for the backup's instances, or 0 if it is below 4.
+    pub instances_level: u32,
     /// The services of `settings` that have more settings than it can hold.
     entries: Vec<SettingsEntry>,
 }
@@ -139,12 +149,14 @@ impl Encoder {
         let mut bytes = MAGIC.to_vec();
         let version = match (extras.settings.is_empty(), extras.tokens.is_empty()) {
             _ if extras.entries.iter().any(|entry| entry.min_drain_ms > 0) => VERSION_WITH_MIN_DRAIN,
+            _ if !extras.tables.is_empty() => VERSION_WITH_MIN_DRAIN,
             (true, true) => VERSION,
             (false, true) => VERSION_WITH_SETTINGS,
             (_, false) => VERSION_WITH_TOKENS,
         };
         bytes.extend(version.to_le_bytes());
-        frame(&mut bytes, HEAD, head);
+        let needs = BackupNeeds { instances_level: extras.instances_level };
+        frame_of(&mut bytes, HEAD, [head.encode_to_vec(), needs.encode_to_vec()].concat());
         for settings in extras.settings.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, SETTINGS, &BackupSettings { settings: settings.to_vec() });
         }
@@ -153,6 +165,11 @@ impl Encoder {
         }
         for tokens in extras.tokens.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, TOKENS, &BackupTokens { tokens: tokens.to_vec() });
+        }
+        for BackupRows { table, rows } in &extras.tables {
+            for rows in rows.chunks(ROWS_PER_FRAME) {
+                frame(&mut bytes, ROWS, &BackupRows { table: table.clone(), rows: rows.to_vec() });
+            }
         }
         encoder.crc = crc32c::crc32c(&bytes);
         (encoder, bytes)
@@ -183,7 +200,11 @@ impl Encoder {
 }
 
 fn frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
-    let (start, payload) = (bytes.len(), message.encode_to_vec());
+    frame_of(bytes, kind, message.encode_to_vec());
+}
+
+fn frame_of(bytes: &mut Vec<u8>, kind: u8, payload: Vec<u8>) {
+    let start = bytes.len();
     let length = u32::try_from(payload.len()).expect("a frame is flushed long before it reaches 4 GiB");
     bytes.push(kind);
     bytes.extend(length.to_le_bytes());
@@ -218,9 +239,10 @@ fn read_up_to(
     if kind != HEAD {
         return Err(damaged(at, format!("expected the header frame, found frame kind {kind}")));
     }
-    let head = BackupHead::decode(&payload[..])
-        .map_err(|error| damaged(at, format!("invalid header frame: {error}")))?;
-    let (mut records, mut last, mut extras) = (0, None, Extras::default());
+    let invalid = |error| damaged(at, format!("invalid header frame: {error}"));
+    let head = BackupHead::decode(&payload[..]).map_err(invalid)?;
+    let BackupNeeds { instances_level } = BackupNeeds::decode(&payload[..]).map_err(invalid)?;
+    let (mut records, mut last, mut extras) = (0, None, Extras { instances_level, ..Extras::default() });
     loop {
         let crc = input.crc;
         let (at, kind, payload) = input.frame()?;
@@ -246,6 +268,14 @@ fn read_up_to(
                 let part = BackupTokens::decode(&payload[..]);
                 let part = part.map_err(|error| damaged(at, format!("invalid token frame: {error}")))?;
                 extras.tokens.extend(part.tokens);
+            }
+            ROWS if version >= VERSION_WITH_MIN_DRAIN => {
+                let part = BackupRows::decode(&payload[..]);
+                let part = part.map_err(|error| damaged(at, format!("invalid frame of rows: {error}")))?;
+                match extras.tables.last_mut().filter(|last| last.table == part.table) {
+                    Some(last) => last.rows.extend(part.rows),
+                    None => extras.tables.push(part),
+                }
             }
             END => {
                 let end = BackupEnd::decode(&payload[..]);

@@ -10,6 +10,7 @@ fn control(store: Option<Store>) -> Control {
         policy: Policy::default(),
         participant: client.participate("lb", None),
         settings: client.watch_settings(),
+        client,
         reports,
         resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
         networks: AllowedNetworks::default(),

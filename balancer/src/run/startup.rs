@@ -194,6 +194,7 @@ fn build_control(
         policy: config.health.clone(),
         participant: client.participate(&config.name, None),
         settings: client.watch_settings(),
+        client: client.clone(),
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
         networks: config.upstream_networks.clone(),

@@ -7,7 +7,9 @@ mod node;
 mod pipeline;
 mod rest;
 mod server;
+mod tables;
 
 pub use self::catalog::Catalog;
 pub use self::deploys::{Deploys, Roster};
 pub use self::node::{Node, Settings};
+pub use self::tables::{Tables, TablesReport};

@@ -3,6 +3,10 @@
 //! A backup is downloaded whole and verified before any of it is written, so not even a pipe gets a damaged one. A file is
 //! fully verified before it is inspected or restored.
 
+mod level;
+mod rows;
+mod settings;
+
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +19,7 @@ use wire::restore_request::Mode;
 
 use super::out_file::{OutFile, blocking};
 use super::{CliError, Session, repeat};
-use crate::{Code, Instance, ServiceSettings, Settings, SettingsChange};
+use crate::{Code, Error, Instance, Settings};
 
 /// The size limits of one restore request, well below the registry's own limits.
 const BATCH_BYTES: usize = 128 << 10;
@@ -42,7 +46,7 @@ pub(super) enum Command {
         /// Backup file, pipe, or - for standard input.
         file: PathBuf,
     },
-    /// Register the instances in a backup file, and restore its service settings and tokens.
+    /// Register the instances in a backup file, and restore its service settings, routes, other records and tokens.
     ///
     /// The catalog must be empty unless --keep or --replace is given. Each record keeps its actor and reason, and gets
     /// a new lease. Services that are still running register again by themselves.
@@ -69,6 +73,17 @@ pub(super) struct Restore {
     /// Do not restore the tokens in the file. A cluster without authentication needs this.
     #[arg(long)]
     skip_tokens: bool,
+}
+
+impl Restore {
+    /// Describes a failure to restore `part`, which follows the instances.
+    fn failed(&self, part: &str, error: Error) -> CliError {
+        CliError::Call {
+            what: format!("the instances were restored, but restoring {part} failed"),
+            error,
+            hint: format!("run the command again{}", if self.replace { "" } else { " with --keep" }),
+        }
+    }
 }
 
 pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
@@ -156,32 +171,30 @@ fn read_blocking(file: &Path) -> Result<(Summary, Vec<wire::Instance>, Extras), 
 }
 
 async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliError> {
-    let (summary, records, extras) = read(&what.file).await?;
-    let (settings, tokens) = (Settings::new(0, extras.all_settings()).services, extras.tokens);
+    let (summary, records, mut extras) = read(&what.file).await?;
     if what.replace && !what.yes {
         return Err(CliError::Usage {
             what: "--replace deregisters every instance that is not in the file".to_owned(),
             hint: "add --yes to confirm".to_owned(),
         });
     }
-    let tokens = if what.skip_tokens { Vec::new() } else { tokens };
-    if !tokens.is_empty() {
+    if what.skip_tokens {
+        extras.tokens.clear();
+    }
+    if !extras.tokens.is_empty() {
         require_authentication(session).await?;
     }
+    let has_level_4 = level::check(session, &extras).await?;
     let (total, ids) = (records.len(), records.iter().map(|record| record.id.clone()).collect());
     session.log(&format!(
         "restoring {total} instances from cluster {} at revision {}",
         summary.head.cluster_id, summary.head.revision
     ));
-    let (first, others) = match (what.keep, what.replace) {
-        (true, _) => (Mode::Keep, Mode::Keep),
-        (_, true) => (Mode::Replace, Mode::Replace),
-        // The catalog is no longer empty after the first batch.
-        _ => (Mode::Unspecified, Mode::Keep),
-    };
+    let mode = if what.replace { Mode::Replace } else { Mode::Keep };
+    // A request without records checks that the catalog is empty. One with records could not be repeated.
+    let check = (!what.keep && !what.replace).then_some((Vec::new(), Mode::Unspecified));
     let (mut restored, mut kept, mut revision, mut last_progress) = (0, 0, 0, Instant::now());
-    for (number, batch) in batches(records).into_iter().enumerate() {
-        let mode = if number == 0 { first } else { others };
+    for (batch, mode) in check.into_iter().chain(batches(records).into_iter().map(|batch| (batch, mode))) {
         let send = async |_| session.client.restore(batch.clone(), mode).await;
         let answer = repeat::until_known(session, send).await.map_err(|error| {
             let failed = format!("restore failed after {restored} of {total} instances");
@@ -203,52 +216,13 @@ async fn restore(session: &mut Session<'_>, what: &Restore) -> Result<(), CliErr
             last_progress = Instant::now();
         }
     }
-    restore_settings(session, what, settings).await?;
-    restore_tokens(session, what, &tokens).await?;
+    settings::restore(session, what, Settings::new(0, extras.all_settings()).services, has_level_4).await?;
+    if has_level_4 {
+        rows::restore(session, what, extras.tables).await?;
+    }
+    restore_tokens(session, what, &extras.tokens).await?;
     let removed = if what.replace { remove_others(session, &ids).await? } else { 0 };
     session.print(&session.output.restored(revision, restored, kept, removed))
-}
-
-/// Restores the service settings. `--keep` skips the services that have settings, and `--replace` also resets the
-/// services that are not in the file.
-async fn restore_settings(
-    session: &mut Session<'_>,
-    what: &Restore,
-    mut settings: std::collections::BTreeMap<String, ServiceSettings>,
-) -> Result<(), CliError> {
-    if settings.is_empty() && !what.replace {
-        return Ok(());
-    }
-    let failed = |error| CliError::Call {
-        what: "the instances were restored, but restoring the service settings failed".to_owned(),
-        error,
-        hint: format!("run the command again{}", if what.replace { "" } else { " with --keep" }),
-    };
-    let client = session.client.because("restored from a backup");
-    let mut current = match client.settings().await {
-        Ok(answer) => answer.value.services,
-        Err(error) if error.code() == Code::Unimplemented && settings.is_empty() => return Ok(()),
-        Err(error) => return Err(failed(error)),
-    };
-    settings.retain(|service, _| current.remove(service).is_none() || !what.keep);
-    if what.replace {
-        settings.extend(current.into_keys().map(|service| (service, ServiceSettings::default())));
-    }
-    let count = settings.len();
-    for (service, saved) in settings {
-        let change = SettingsChange::default().min_ready(saved.min_ready).traffic(saved.traffic.clone());
-        let stored = client.set_service_settings(&service, change).await.map_err(failed)?.value;
-        // The other settings need feature level 4, so they are sent only if they differ.
-        if stored.services.get(&service) != Some(&saved) {
-            let change =
-                SettingsChange { previous_traffic: Some(saved.previous_traffic), ..Default::default() };
-            client.set_service_settings(&service, change.min_drain(saved.min_drain)).await.map_err(failed)?;
-        }
-    }
-    if count > 0 {
-        session.log(&format!("restored the settings of {count} services"));
-    }
-    Ok(())
 }
 
 /// Fails, before anything is changed, if the cluster would refuse the tokens.
@@ -273,11 +247,11 @@ async fn restore_tokens(
 ) -> Result<(), CliError> {
     let mut restored = 0;
     for batch in tokens.chunks(BATCH_TOKENS) {
-        let answer = session.client.restore_tokens(batch.to_vec()).await.map_err(|error| CliError::Call {
-            what: "the instances were restored, but restoring the tokens failed".to_owned(),
-            error,
-            hint: format!("run the command again{}", if what.replace { "" } else { " with --keep" }),
-        })?;
+        let answer = session
+            .client
+            .restore_tokens(batch.to_vec())
+            .await
+            .map_err(|error| what.failed("the tokens", error))?;
         restored += answer.value.restored;
         for name in answer.value.kept {
             session.log(&format!("skipped the token {name}: this cluster has another token of that name"));
@@ -316,7 +290,7 @@ async fn remove_others(
     Ok(removed)
 }
 
-/// Always returns at least one batch, so that an empty backup is also refused by a non-empty cluster.
+/// Always returns at least one batch, whose response has the revision to print.
 fn batches(records: Vec<wire::Instance>) -> Vec<Vec<wire::Instance>> {
     let (mut batches, mut bytes) = (vec![Vec::new()], 0);
     for record in records {

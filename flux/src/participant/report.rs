@@ -5,6 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
 
+use super::tables::TablesReport;
+use crate::tables::{Position, Problem, Table};
+
 #[cfg(test)]
 mod tests;
 
@@ -35,6 +38,54 @@ pub struct Report {
     revision_changed: bool,
     selectors: Option<wire::Selectors>,
     selectors_changed: bool,
+    pub(super) tables: TablesReport,
+}
+
+/// These are not part of the stable API.
+#[doc(hidden)]
+impl Report {
+    /// Declares a feature, without which a barrier that needs it fails. The methods below need at least one.
+    pub fn support(&mut self, feature: &str) {
+        self.tables.support(feature);
+    }
+
+    /// Sets the scheme and port of each listener, from which the registry builds the addresses of services.
+    pub fn set_listeners<'a>(&mut self, listeners: impl IntoIterator<Item = (&'a str, u16)>) {
+        /// The registry's limit.
+        const LISTENERS_MAX: usize = 32;
+        let listeners = listeners.into_iter().take(LISTENERS_MAX);
+        self.tables.listeners = listeners.map(|(scheme, port)| format!("{scheme}:{port}")).collect();
+    }
+
+    /// Makes the barriers on `table` wait for this participant.
+    pub fn follow_table(&mut self, table: Table) {
+        self.tables.follow(table);
+    }
+
+    /// Undoes [`Report::follow_table`]. The table's problems stay.
+    pub fn unfollow_table(&mut self, table: Table) {
+        self.tables.unfollow(table);
+    }
+
+    /// Sets the revision of a table that is served everywhere in this process.
+    pub fn set_table_position(&mut self, position: &Position) {
+        self.tables.set_position(position);
+    }
+
+    /// Sets or ends the problem of one row.
+    pub fn set_problem(&mut self, table: Table, key: &str, problem: Option<Problem>) {
+        self.tables.set_problem(table, key, problem);
+    }
+
+    /// Replaces all problems of a table, by key.
+    pub fn set_problems(&mut self, table: Table, problems: impl IntoIterator<Item = (String, Problem)>) {
+        self.tables.set_problems(table, problems);
+    }
+
+    /// Sends an acknowledgement without waiting for the next periodic one.
+    pub fn send_now(&mut self) {
+        self.tables.is_due = true;
+    }
 }
 
 impl Report {
@@ -114,13 +165,17 @@ impl Report {
 
     /// Returns whether anything has changed since the last call to [`Report::take`].
     pub(super) fn has_changes(&self) -> bool {
-        self.revision_changed || self.selectors_changed || !self.changed.is_empty()
+        self.revision_changed
+            || self.selectors_changed
+            || !self.changed.is_empty()
+            || self.tables.has_changes()
     }
 
     /// Forgets what the registry has been sent, so that the next calls send every obstacle.
     pub(super) fn resend_all(&mut self) {
         self.changed = self.obstacles.keys().cloned().collect();
         self.selectors_changed = self.selectors.is_some();
+        self.tables.resend_all();
     }
 
     /// Returns the next changes to send. Only the call that completes the changes carries the revisions.

@@ -2,6 +2,7 @@
 
 pub(crate) mod auth;
 mod deploys;
+mod tables;
 
 use std::future::Future;
 use std::time::Duration;

@@ -8,6 +8,7 @@ mod outcomes;
 mod pipeline;
 mod registration;
 mod supervisor;
+mod tables;
 mod transport;
 mod watch;
 

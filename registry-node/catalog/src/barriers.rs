@@ -2,13 +2,14 @@
 //! roster and waits for fresh acknowledgements.
 //!
 //! `verdict` decides whether a barrier holds, and `budget` decides whether a guarded drain may proceed. `rotation` and
-//! `log` describe instances and barriers for operators. Time is an argument. The serializable types travel between
+//! `log` describe instances and barriers for operators, and `tables` has the barrier on a table's revision. Time is an argument. The serializable types travel between
 //! nodes, so a change to one needs a new feature level.
 
 mod budget;
 mod log;
 mod rotation;
 mod selectors;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -20,12 +21,13 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use self::budget::ReadySets;
+use self::{budget::ReadySets, tables::Served};
 pub use self::{
     budget::{Budget, DrainPlan},
     log::{BarrierFilter, BarrierList, BarrierLog, BarrierRecord, BarrierState, Confirmation, LISTED_MAX},
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},
+    tables::{Extension, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict},
     verdict::{Barrier, BarrierKind, Goal, Unconfirmed, Verdict},
 };
 use crate::{Catalog, InstanceId, PARTICIPANTS_MAX, Participant, Refusal, ServiceName};
@@ -181,6 +183,8 @@ struct Entry {
     /// The highest `seq` received, accepted or not.
     seen: u64,
     report: Option<Report>,
+    /// `None` unless the last report had an extension.
+    served: Option<Served>,
 }
 
 /// The last accepted state of a participant.
@@ -340,6 +344,7 @@ impl Entry {
             warming: Some((now, revision)),
             seen: 0,
             report: None,
+            served: None,
         }
     }
 

@@ -7,19 +7,21 @@
 mod access;
 mod convert;
 mod foreign;
+mod tables;
 
 use std::borrow::Cow;
 
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
-use self::{access::ScopeV3, foreign::HealthV4};
+use self::{access::ScopeV3, foreign::HealthV4, tables::RowWriteV5};
 pub use self::{
     access::TokenV3,
     foreign::{ForeignV4, decode_foreign, encode_foreign},
 };
 use super::{
     metadata::Metadata,
+    tables::Table,
     types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
 
@@ -45,7 +47,7 @@ pub const HEALTH_LEVEL: u32 = 3;
 
 /// The feature level that adds gRPC checks and HTTP checks that disable redirects, the least drain time and the previous
 /// shares of a service, and the rules of [`Catalog::conflict`](super::Catalog::conflict). It also stores a check's new
-/// output without a change of health.
+/// output without a change of health, and adds the [`tables`](super::tables) and the grants for them.
 pub const LEVEL_4: u32 = 4;
 
 /// Encodes a proposal for replication.
@@ -54,6 +56,8 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let version = match proposal.command {
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
         Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
+        Command::CreateToken { ref token, .. } if token.grants.needs_level_4() => 5,
+        Command::WriteRows { .. } => 5,
         Command::SetHealth { .. } => 4,
         _ if foreign.is_some() => 4,
         _ if !identity.is_empty() || proposal.guard.is_some() => 3,
@@ -111,7 +115,7 @@ pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
-        Outcome::Refused(Refusal::CheckTaken) => 5,
+        Outcome::RowsWritten(_) | Outcome::Refused(Refusal::CheckTaken | Refusal::RowChanged { .. }) => 5,
         _ if outcome.foreign().is_some() => 4,
         _ if !outcome.identity().is_empty() => 3,
         Outcome::TokenCreated
@@ -268,6 +272,12 @@ pub enum CommandV1<'a> {
         min_drain_ms: Option<u32>,
         previous_traffic: Option<Cow<'a, [Traffic]>>,
     },
+    /// Since version 5.
+    WriteRows {
+        table: Table,
+        #[serde(borrow)]
+        writes: Vec<RowWriteV5<'a>>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -372,6 +382,11 @@ pub enum OutcomeV1<'a> {
         settings: SettingsV5<'a>,
         revision: u64,
     },
+    /// Since version 5.
+    RowsWritten {
+        revision: u64,
+        mod_revs: Cow<'a, [u64]>,
+    },
 }
 
 /// Settings that have one of the last two fields.
@@ -402,4 +417,5 @@ enum RefusalV1 {
     Revoked,
     // Since version 5.
     CheckTaken,
+    RowChanged { write: u32, current: u64 },
 }

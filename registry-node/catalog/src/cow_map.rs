@@ -111,6 +111,12 @@ impl<K: AsRef<str> + Clone, V: Clone> CowMap<K, V> {
         self.iter_from(page, index)
     }
 
+    /// Iterates in key order over the entries whose key starts with `prefix`.
+    pub fn iter_prefix<P: AsRef<str>>(&self, prefix: P) -> impl Iterator<Item = (&K, &V)> {
+        let (Ok((page, index)) | Err((page, index))) = self.find(&prefix);
+        self.iter_from(page, index).take_while(move |(key, _)| key.as_ref().starts_with(prefix.as_ref()))
+    }
+
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         let entries = self.pages.iter_mut().flat_map(|page| Arc::make_mut(&mut page.entries));
         entries.map(|(_, value)| value)

@@ -55,6 +55,10 @@ impl Catalog {
             Command::RevokeToken { name } => {
                 (Outcome::TokenRevoked { found: self.tokens.revoke(name) }, Vec::new())
             }
+            Command::WriteRows { table, writes } => (
+                self.write_rows(*table, writes).map_or_else(Outcome::Refused, Outcome::RowsWritten),
+                Vec::new(),
+            ),
             Command::SetHealth { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
             Command::SetHealth { id, reg_rev, check, health, output, .. } => {
                 match self.incarnation(id, Some(*reg_rev)) {

@@ -1,9 +1,12 @@
-//! Grants: which role a caller has for which services.
+//! Grants: which role a caller has for which services or hosts.
+
+mod hosts;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
 use compact_str::CompactString;
 
+pub use self::hosts::HostScope;
 use super::types::{Invalid, NAME_BYTES_MAX, ServiceName};
 
 /// Maximum number of grants of one token. A proposal carries their scopes and must fit in a log entry.
@@ -22,11 +25,26 @@ pub enum Role {
     Operate,
     /// Everything, including members, backups and tokens.
     Admin,
+    /// Deploying, promoting and rolling back.
+    Deploy,
+    /// Claiming hosts for routes. Its scope is [`Scope::Hosts`].
+    Route,
+    /// Reading and writing the sealed certificates. Its scope is all hosts.
+    Certificates,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 5] = [Role::Read, Role::Register, Role::Balance, Role::Operate, Role::Admin];
+    pub const ALL: [Role; 8] = [
+        Role::Read,
+        Role::Register,
+        Role::Balance,
+        Role::Operate,
+        Role::Admin,
+        Role::Deploy,
+        Role::Route,
+        Role::Certificates,
+    ];
 
     /// Returns the name that users write.
     pub fn as_str(self) -> &'static str {
@@ -36,16 +54,30 @@ impl Role {
             Role::Balance => "balance",
             Role::Operate => "operate",
             Role::Admin => "admin",
+            Role::Deploy => "deploy",
+            Role::Route => "route",
+            Role::Certificates => "certificates",
         }
     }
 
-    /// Returns whether this role allows all that `other` does. Every role includes `read`, and `admin` includes all.
+    /// Returns whether this role allows all that `other` does. Among the roles for services, each includes `read`,
+    /// and `admin` includes all.
     pub fn includes(self, other: Role) -> bool {
-        self == other || self == Role::Admin || other == Role::Read
+        let for_services = !self.is_for_hosts() && !other.is_for_hosts();
+        self == other || (for_services && (self == Role::Admin || other == Role::Read))
+    }
+
+    /// Returns whether the role applies to hosts instead of services.
+    pub fn is_for_hosts(self) -> bool {
+        matches!(self, Role::Route | Role::Certificates)
+    }
+
+    fn needs_level_4(self) -> bool {
+        matches!(self, Role::Deploy | Role::Route | Role::Certificates)
     }
 }
 
-/// The services that a grant applies to.
+/// The services or hosts that a grant applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// Every service.
@@ -54,6 +86,8 @@ pub enum Scope {
     Service(ServiceName),
     /// The services whose names start with this text, which is not empty.
     Prefix(CompactString),
+    /// Some hosts, and no service.
+    Hosts(HostScope),
 }
 
 impl Scope {
@@ -63,6 +97,18 @@ impl Scope {
             Scope::All => true,
             Scope::Service(name) => name == service,
             Scope::Prefix(prefix) => service.as_str().starts_with(prefix.as_str()),
+            Scope::Hosts(_) => false,
+        }
+    }
+
+    /// Returns whether the scope contains all of `other`.
+    fn covers(&self, other: &Scope) -> bool {
+        match (self, other) {
+            (Scope::Hosts(hosts), Scope::Hosts(other)) => hosts.covers(other),
+            (_, Scope::Hosts(_)) => false,
+            (_, Scope::Service(service)) => self.matches(service),
+            (Scope::Prefix(prefix), Scope::Prefix(other)) => other.starts_with(prefix.as_str()),
+            _ => *self == Scope::All,
         }
     }
 }
@@ -73,11 +119,12 @@ impl fmt::Display for Scope {
             Scope::All => out.write_str("*"),
             Scope::Service(name) => write!(out, "{name}"),
             Scope::Prefix(prefix) => write!(out, "{prefix}*"),
+            Scope::Hosts(hosts) => write!(out, "{hosts}"),
         }
     }
 }
 
-/// A role for some services, written `role`, `role:service` or `role:prefix*`.
+/// A role for some services, written `role`, `role:service` or `role:prefix*`, or a role for some hosts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant {
     /// The operations allowed.
@@ -100,10 +147,21 @@ impl FromStr for Grant {
         let (role, scope) = text.split_once(':').unwrap_or((text, "*"));
         let Some(role) = Role::ALL.into_iter().find(|known| known.as_str() == role) else {
             return Err(invalid(
-                "which has an unknown role: use read, register, balance, operate or admin, optionally followed by \
-                 :SERVICE or :PREFIX*",
+                "which has an unknown role: use read, register, balance, operate, deploy or admin, optionally \
+                 followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; or certificates",
             ));
         };
+        if role == Role::Certificates && scope != "*" {
+            return Err(invalid("which cannot be limited: write certificates"));
+        }
+        if role.is_for_hosts() {
+            let problem = "which names no host: write route:shop.example.com or route:*.example.com, without a \
+                           scheme, port or path";
+            return Ok(Grant {
+                role,
+                scope: Scope::Hosts(HostScope::parse(scope).ok_or_else(|| invalid(problem))?),
+            });
+        }
         let name = scope.strip_suffix('*').unwrap_or(scope);
         if scope.is_empty() {
             Err(invalid("which has no service after the colon: name one, or omit the colon for all services"))
@@ -130,7 +188,7 @@ impl fmt::Display for Grant {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let role = self.role.as_str();
         match &self.scope {
-            Scope::All => out.write_str(role),
+            Scope::All | Scope::Hosts(HostScope::All) => out.write_str(role),
             scope => write!(out, "{role}:{scope}"),
         }
     }
@@ -189,6 +247,26 @@ impl Grants {
     /// Returns whether the caller has `role` for at least one service.
     pub fn allows_any(&self, role: Role) -> bool {
         self.scopes(role).next().is_some()
+    }
+
+    /// Returns whether the caller may do all that `wanted` allows. Only `admin` for all services implies a role for hosts.
+    pub fn covers(&self, wanted: &Grant) -> bool {
+        self.allows_all(Role::Admin) || self.scopes(wanted.role).any(|scope| scope.covers(&wanted.scope))
+    }
+
+    /// Returns whether the caller may route a canonical host or wildcard. `None` stands for a route without a host.
+    pub fn allows_route(&self, host: Option<&str>) -> bool {
+        self.covers(&Grant { role: Role::Route, scope: Scope::Hosts(HostScope::of(host)) })
+    }
+
+    /// Returns whether the caller may read and write the sealed certificates.
+    pub fn allows_certificates(&self) -> bool {
+        self.covers(&Grant { role: Role::Certificates, scope: Scope::Hosts(HostScope::All) })
+    }
+
+    /// Returns whether a token with these grants can be stored only from feature level 4.
+    pub fn needs_level_4(&self) -> bool {
+        self.iter().any(|grant| grant.role.needs_level_4())
     }
 
     /// Returns the guard for a write that one of `roles` allows, or `None` if it is allowed for every service.

@@ -1,6 +1,6 @@
 //! Checks a proposal's guard against the catalog at the moment when the proposal is applied.
 
-use super::{Catalog, Command, Conflict, Guard, InstanceId, LEVEL_4, Refusal, Scope};
+use super::{Catalog, Command, Conflict, Guard, InstanceId, LEVEL_4, Refusal, Scope, ServiceName};
 
 impl Catalog {
     /// Returns why a command with this guard is refused, if it is.
@@ -31,6 +31,10 @@ impl Catalog {
             Command::Join { id, service: Some(service), .. } => guard.allows(service) && owns(id),
             Command::Join { id, service: None, .. } => guard.scopes().contains(&Scope::All) && owns(id),
             Command::Leave { id } => owns(id),
+            Command::WriteRows { table, writes } => writes.iter().all(|write| {
+                let service = table.service_of(&write.key).and_then(|name| ServiceName::new(name).ok());
+                service.is_some_and(|service| guard.allows(&service))
+            }),
             // These are not limited to services, so a guard never allows them.
             Command::Expire { .. }
             | Command::SetFeatureLevel { .. }

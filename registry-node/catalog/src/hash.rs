@@ -106,6 +106,9 @@ pub mod tag {
     pub const FOREIGN: u64 = 14;
     pub const SERVICE_REVISION: u64 = 15;
     pub const ABSENT_REVISION: u64 = 16;
+    pub const TABLE: u64 = 17;
+    pub const ROW: u64 = 18;
+    pub const DELETED_ROW: u64 = 19;
 }
 
 /// Hashes the encoding of an item of the kind `tag`.

@@ -6,7 +6,7 @@
 //!
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
-//! catalog. `maintenance`, `roster`, `settings` and `tokens` hold state that changes without a revision, because
+//! catalog. `maintenance`, `roster`, `settings`, `tokens` and [`tables`] hold state that changes without a revision, because
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
 //! `conflict` for the names that services share. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
@@ -34,6 +34,7 @@ mod roster;
 mod sessions;
 mod settings;
 mod snapshot;
+pub mod tables;
 mod tokens;
 mod types;
 
@@ -49,7 +50,7 @@ pub use codec::{
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
 use failpoints::Bug;
-pub use grants::{GRANTS_MAX, Grant, Grants, Guard, Role, Scope};
+pub use grants::{GRANTS_MAX, Grant, Grants, Guard, HostScope, Role, Scope};
 pub use hash::HASH_VERSION;
 use hash::SpecHash;
 pub use lookup::fold_name;
@@ -62,6 +63,7 @@ pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
 pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable};
 pub use snapshot::{Chunks, RestoreError, Restoring};
+use tables::Tables;
 pub use tokens::{
     ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
     check_token_name,
@@ -92,6 +94,7 @@ pub struct Catalog {
     roster: Roster,
     settings: SettingsTable,
     tokens: TokenTable,
+    tables: Tables,
     /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
     /// it.
     records_hash: u64,
@@ -152,7 +155,7 @@ impl Catalog {
         self.revision
     }
 
-    /// Raises the revision and those of the settings and the services to at least `revision`, so that a recovered cluster does not reuse
+    /// Raises the revision and those of the settings, the services and the tables to at least `revision`, so that a recovered cluster does not reuse
     /// revisions.
     pub fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
@@ -161,6 +164,9 @@ impl Catalog {
         }
         if self.feature_level >= HEALTH_LEVEL {
             self.revisions.skip_to(revision);
+        }
+        if self.feature_level >= LEVEL_4 {
+            self.tables.skip_to(revision);
         }
     }
 
@@ -288,6 +294,7 @@ impl Catalog {
             self.settings.hash(),
             self.tokens.hash(),
             self.revisions.hash(),
+            self.tables.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }

@@ -16,6 +16,7 @@ use super::{
     roster::Participant,
     sessions::Done,
     settings::Settings,
+    tables::Row,
     tokens::TokenHash,
     types::{Foreign, ServiceName},
 };
@@ -154,6 +155,15 @@ impl Restoring {
                 }
                 ItemV1::AbsentRevision(revision) => catalog.revisions.set_absent(revision),
                 ItemV1::ServiceRevision { name, revision } => catalog.revisions.set(name, revision),
+                ItemV1::Table { table, revision, floor } => {
+                    catalog.tables.get_mut(table).set_state(revision, floor);
+                }
+                ItemV1::Row { table, key, value, mod_rev } => {
+                    catalog.tables.get_mut(table).insert(key.into(), Row { value: value.into(), mod_rev });
+                }
+                ItemV1::DeletedRow { table, key, revision } => {
+                    catalog.tables.get_mut(table).insert_deletion(revision, key.into());
+                }
             }
         }
         Ok(())

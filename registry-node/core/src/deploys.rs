@@ -9,6 +9,7 @@ mod latency;
 mod message;
 mod nodes;
 mod readers;
+mod tables;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -20,7 +21,8 @@ use futures_util::future::join_all;
 use registry_catalog::{
     Catalog, Command, Proposal,
     barriers::{
-        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Failure, Goal, State, Tracker,
+        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
+        Tracker,
     },
 };
 use registry_envelope as envelope;
@@ -150,7 +152,12 @@ impl Coordinator {
         let term = || inner.consensus.confirmed_term().ok_or(Error::NoLeader);
         let until = |hold: &Duration| Instant::now() + HOLD_MAX.min(*hold);
         let result = match call {
-            Call::Acknowledge(ack) => inner.acknowledge(term()?, ack).await?,
+            Call::Acknowledge(ack) => inner.acknowledge(term()?, ack, None).await?,
+            Call::Report(ack, extension) => inner.acknowledge(term()?, ack, Some(extension)).await?,
+            Call::WaitTable { barrier, hold } => inner.wait_table(term()?, barrier, until(hold)).await?,
+            Call::ListReports { table, prefix } => Ok(Response::Reports(
+                inner.read(|term, _, now| term.tracker.reports(*table, prefix, now)).await?,
+            )),
             Call::Wait { barrier, cause, hold } => {
                 // A call that does not wait only asks for the current state, and is not listed as a barrier.
                 let listed = Some(cause).filter(|_| !hold.is_zero());
@@ -270,10 +277,13 @@ impl Inner {
         &self,
         term: u64,
         ack: &Acknowledgement,
+        extension: Option<&Extension>,
     ) -> Result<Result<Response, Failure>, Error> {
         let record = || {
             self.look(term, |Term { tracker, log, .. }, catalog| {
-                log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
+                tracker.acknowledge_with(catalog, ack, extension, |tracker| {
+                    log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
+                })
             })
         };
         let mut recorded = record()?;

@@ -22,6 +22,14 @@ pub enum Error {
         /// The record's `mod_rev`, if it is registered.
         current: Option<u64>,
     },
+    /// A row of a table does not have the expected revision.
+    #[error("the precondition does not hold: row {key:?} {}", match .current { 0 => "does not exist".into(), r => format!("is at revision {r}") })]
+    RowChanged {
+        /// The row's key.
+        key: String,
+        /// The row's `mod_rev`, or 0 if it does not exist.
+        current: u64,
+    },
     /// The call names an incarnation that has been replaced.
     #[error("instance {id} has been registered again, at revision {current}")]
     Superseded {
@@ -67,6 +75,12 @@ pub enum Error {
          those that are stopped"
     )]
     TokensUnsupported,
+    /// A member of the cluster runs a version without tables.
+    #[error(
+        "this call needs feature level 4, which every registry node must support: upgrade all nodes, and start or \
+         remove those that are stopped"
+    )]
+    TablesUnsupported,
     /// The caller has no valid token.
     #[error("{why}")]
     Unauthenticated {
@@ -89,7 +103,7 @@ impl Error {
             Self::Consensus(consensus::Error::NoLeader) => "NO_LEADER",
             Self::Consensus(consensus::Error::Unknown { .. }) => "UNKNOWN_OUTCOME",
             Self::NotFound { .. } => "NOT_FOUND",
-            Self::Precondition { .. } => "PRECONDITION",
+            Self::Precondition { .. } | Self::RowChanged { .. } => "PRECONDITION",
             Self::Superseded { .. } => "SUPERSEDED",
             Self::StaleSequence => "STALE_SEQUENCE",
             Self::Invalid { .. } => "INVALID",
@@ -97,7 +111,10 @@ impl Error {
             Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",
             Self::Consensus(consensus::Error::Overloaded { .. }) => "OVERLOADED",
             Self::Consensus(consensus::Error::DiskFull { .. }) => "DISK_FULL",
-            Self::Unsupported { .. } | Self::UpgradeIncomplete | Self::TokensUnsupported => "UNSUPPORTED",
+            Self::Unsupported { .. }
+            | Self::UpgradeIncomplete
+            | Self::TokensUnsupported
+            | Self::TablesUnsupported => "UNSUPPORTED",
             Self::Unauthenticated { .. } => "UNAUTHENTICATED",
             Self::PermissionDenied { .. } => "PERMISSION_DENIED",
         }

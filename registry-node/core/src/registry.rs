@@ -23,6 +23,7 @@ mod pipeline;
 mod proposals;
 mod quota;
 mod reads;
+mod tables;
 mod tokens;
 mod watches;
 mod writes;
@@ -42,6 +43,7 @@ pub use self::{
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
+    tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
     watches::Watcher,
     writes::Caller,

@@ -28,6 +28,7 @@ mod injected_fault;
 mod net;
 mod params;
 mod run;
+mod tables;
 mod trace;
 mod world;
 

@@ -23,6 +23,7 @@ use crate::{
     deploys,
     net::{Net, NetworkConditions},
     params::TTL,
+    tables,
     world::{Faults, RECOVERY, RunOptions, TICK, World},
 };
 
@@ -96,6 +97,7 @@ impl World {
         self.start_clients();
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         checks::start(seed, &self.cluster, &self.trace, &self.stop);
+        tables::start(seed, &self.cluster, &self.trace, &self.stop);
         self.check_failover(seed).await;
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.net.set_refusing(seed.is_multiple_of(3));

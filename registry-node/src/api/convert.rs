@@ -206,8 +206,10 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect(),
     );
     extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
-    let (encoder, first) = Encoder::begin_with(&head, &extras);
+    extras.tables = backup::saved_rows(&backup);
     let records = backup.records().into_iter();
+    extras.instances_level = backup::instances_level(records.as_slice());
+    let (encoder, first) = Encoder::begin_with(&head, &extras);
     let rest = stream::unfold(Some((encoder, records)), async |state| {
         let (mut encoder, mut records) = state?;
         for record in records.by_ref() {

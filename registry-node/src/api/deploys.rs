@@ -1,10 +1,12 @@
 //! The deploy API: the roster, barriers and service settings. Each call is one function from a request message to a
-//! response message, which gRPC and REST share. `settings` serves the service settings, and `overview` adds the views for operators.
+//! response message, which gRPC and REST share. `settings` serves the service settings and `tables` the
+//! tables, and `overview` adds the views for operators.
 
 mod client;
 mod convert;
 mod overview;
 mod settings;
+mod tables;
 
 use axum::{
     Router, extract,
@@ -42,8 +44,16 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
         .merge(settings::routes(api))
+        .merge(tables::routes(api))
         .merge(overview::routes(api))
 }
+
+/// The `operation` functions of the submodules.
+const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
+    // Each is asked in turn.
+    |_, path| overview::operation(path),
+    tables::operation,
+];
 
 /// Returns the operation label of a REST route or gRPC path of this API.
 pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
@@ -62,14 +72,17 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
         }
         "ListServiceSettings" | "/registry.v1.Settings/ListSettings" | "/v1/settings" => "list_settings",
         "WaitSettings" | "/v1/settings/wait" => "wait_settings",
-        _ => overview::operation(path)?,
+        _ => OTHER_OPERATIONS.iter().find_map(|operation| operation(method, path))?,
     })
 }
 
 /// Returns whether an operation can wait for long. Such calls count as streams, so that they cannot crowd out the
 /// heartbeats on their connection.
 pub fn waits(operation: &str) -> bool {
-    matches!(operation, "wait_ready" | "drain" | "list_settings" | "wait_settings")
+    matches!(
+        operation,
+        "wait_ready" | "drain" | "list_settings" | "wait_settings" | "read_rows" | "wait_table"
+    )
 }
 
 async fn join(request: pb::JoinRequest, client: Client) -> Result<pb::JoinResponse, Error> {

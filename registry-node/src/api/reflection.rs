@@ -12,7 +12,7 @@ use tonic_reflection::{pb, server::Builder};
 use super::{Api, auth, request::within};
 
 /// The gRPC services of the client ports. The descriptors also contain the services of the peer port.
-pub const SERVICES: [&str; 11] = [
+pub const SERVICES: &[&str] = &[
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
@@ -23,6 +23,7 @@ pub const SERVICES: [&str; 11] = [
     "registry.v1.Overview",
     "registry.v1.Registry",
     "registry.v1.Settings",
+    "registry.v1.Tables",
     "serviceregistry.ServiceRegistry",
 ];
 
@@ -39,7 +40,7 @@ pub fn routes(api: &Api) -> Router<Api> {
         ];
         let builder =
             descriptors.into_iter().fold(Builder::configure(), Builder::register_encoded_file_descriptor_set);
-        SERVICES.into_iter().fold(builder, |builder, name| builder.with_service_name(name))
+        SERVICES.iter().copied().fold(builder, |builder, name| builder.with_service_name(name))
     };
     let (valid, bytes_max) = ("the descriptors are generated", api.limits.message_bytes_max);
     let v1 = builder().build_v1().expect(valid).max_decoding_message_size(bytes_max);

@@ -211,6 +211,10 @@ fn command(command: &Command) -> Value {
             json!({ "do": "create_token", "token": token(created), "restored": restored })
         }
         Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
+        Command::WriteRows { table, writes } => {
+            let keys: Vec<&str> = writes.iter().map(|write| &*write.key).collect();
+            json!({ "do": "write_rows", "table": table.as_str(), "keys": keys })
+        }
         Command::SetHealth { term, id, reg_rev, check, health: to, output } => json!({
             "do": "set_health", "term": term, "id": id, "reg_rev": reg_rev, "check": check, "health": health(*to),
             "output": output,
@@ -246,6 +250,7 @@ fn outcome(outcome: &Outcome) -> &'static str {
         Outcome::Left { found: true } => "left",
         Outcome::Left { found: false } => "not_found",
         Outcome::SettingsSet { .. } => "settings_set",
+        Outcome::RowsWritten(_) => "rows_written",
         Outcome::TokenCreated => "token_created",
         Outcome::TokenRevoked { found: true } => "token_revoked",
         Outcome::TokenRevoked { found: false } => "not_found",

@@ -6,6 +6,7 @@ mod credentials;
 mod matrix;
 mod rotation;
 mod scopes;
+mod tables;
 
 use std::path::PathBuf;
 

@@ -7,6 +7,7 @@
 
 mod access;
 mod config_file;
+mod ctl;
 mod data_directory;
 mod describe;
 mod exit_codes;
@@ -20,6 +21,7 @@ mod registryctl_security;
 mod released;
 mod released_2b64b1d;
 mod requests;
+mod restore;
 mod sdk_security;
 mod server_sent;
 mod tls;
@@ -69,5 +71,7 @@ mod startup;
 mod systemd;
 #[cfg(feature = "system-tests")]
 mod watches;
+#[cfg(feature = "system-tests")]
+mod tables;
 
 use testkit::pki;

@@ -10,46 +10,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{interval, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::ctl::{ctl, ctl_until};
 use super::leases;
 use super::node::{Cluster, Node, turn, until};
 use super::wire::{call, try_call};
-
-/// The result of one `registryctl` run.
-#[derive(Debug)]
-struct Output {
-    code: u8,
-    out: String,
-    err: String,
-}
-
-impl Output {
-    fn json(&self) -> Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|_| panic!("stdout is not JSON: {self:?}"))
-    }
-
-    /// Asserts the exit code, and that stderr contains `message`.
-    #[track_caller]
-    fn expect(self, code: u8, message: &str) -> Output {
-        assert!(
-            self.code == code && self.err.contains(message),
-            "expected exit code {code} and {message:?}: {self:?}"
-        );
-        self
-    }
-}
-
-/// Runs registryctl against these endpoints.
-async fn ctl(endpoints: &str, args: &[&str]) -> Output {
-    ctl_until(endpoints, args, CancellationToken::new()).await
-}
-
-async fn ctl_until(endpoints: &str, args: &[&str], stop: CancellationToken) -> Output {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let line = [&["registryctl", "--endpoints", endpoints], args].concat();
-    let code = flux::cli::run(line, &mut out, &mut err, stop).await;
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    Output { code, out: text(out), err: text(err) }
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_is_registered_updated_and_deregistered() {

@@ -7,6 +7,7 @@ use proto::registry::v1 as wire;
 use tokio::sync::watch;
 
 use super::deploys::Deploys;
+use super::tables::Tables;
 
 /// The state shared by all nodes of one fake registry.
 #[derive(Clone)]
@@ -14,6 +15,7 @@ pub struct Catalog {
     state: Arc<Mutex<Records>>,
     pub(super) revision: watch::Sender<u64>,
     deploys: Arc<Deploys>,
+    tables: Arc<Tables>,
 }
 
 #[derive(Default)]
@@ -34,7 +36,13 @@ impl Catalog {
             state: Arc::new(Mutex::new(state)),
             revision: watch::Sender::new(0),
             deploys: Arc::default(),
+            tables: Arc::default(),
         }
+    }
+
+    /// Returns the tables, and what the participant has reported about them.
+    pub fn tables(&self) -> &Tables {
+        &self.tables
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Records> {

@@ -14,6 +14,7 @@ use tonic_types::StatusExt;
 use wire::admin_server::Admin;
 use wire::deploys_server::Deploys;
 use wire::registry_server::Registry;
+use wire::tables_server::Tables;
 
 use super::node::{Answer, Node, refused};
 
@@ -34,6 +35,8 @@ pub(super) fn routes(node: Node) -> Router {
         .route("/v1/balancers/{id}", put(join).delete(leave))
         .route("/v1/balancers/{id}/acknowledge", post(acknowledge))
         .route("/v1/settings", get(settings))
+        .route("/v1/tables/{table}/rows", get(read_rows))
+        .route("/v1/reports", post(report))
         .route("/v1/{*other}", axum::routing::any(async || no_such_path()))
         .with_state(node)
 }
@@ -167,4 +170,16 @@ async fn acknowledge(State(node): State<Node>, Json(request): Json<wire::Acknowl
 
 async fn settings(State(node): State<Node>) -> Response {
     json(node.list_service_settings(Request::new(wire::ListServiceSettingsRequest::default())).await)
+}
+
+async fn read_rows(State(node): State<Node>, Path(table): Path<String>, params: Params) -> Response {
+    let text = |name: &str| params.get(name).cloned().unwrap_or_default();
+    let mut request = wire::ReadRowsRequest::default();
+    (request.table, request.prefix, request.cursor) = (table, text("prefix"), text("cursor"));
+    request.wait_ms = number(&params, "wait_ms") as u32;
+    json(node.read_rows(Request::new(request)).await)
+}
+
+async fn report(State(node): State<Node>, Json(request): Json<wire::ReportRequest>) -> Response {
+    json(node.report(Request::new(request)).await)
 }

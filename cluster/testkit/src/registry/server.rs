@@ -13,6 +13,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use proto::registry::v1::{
     admin_server::AdminServer, deploys_server::DeploysServer, registry_server::RegistryServer,
+    tables_server::TablesServer,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -55,7 +56,8 @@ impl Node {
         let node = Node { address, stop: CancellationToken::new(), ..self.clone() };
         let grpc = Routes::new(RegistryServer::new(node.clone()))
             .add_service(AdminServer::new(node.clone()))
-            .add_service(DeploysServer::new(node.clone()));
+            .add_service(DeploysServer::new(node.clone()))
+            .add_service(TablesServer::new(node.clone()));
         let app = grpc.into_axum_router().merge(rest::routes(node.clone()));
         let (app, server) = (app.layer(middleware::from_fn_with_state(node.clone(), gateway)), node.clone());
         tokio::spawn(node.stop.clone().run_until_cancelled_owned(async move {

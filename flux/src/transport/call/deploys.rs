@@ -1,41 +1,41 @@
 //! The gRPC and REST encodings of the calls of the `Deploys` and `Settings` services. All of them are safe to repeat.
 
-use std::time::Duration;
-
 use http::Method;
 use proto::registry::v1 as wire;
-use tonic::{Response, Status};
 use wire::deploys_client::DeploysClient;
 use wire::settings_client::SettingsClient;
 
-use super::{Call, positive, some, timed};
-use crate::metrics::Operation;
-use crate::transport::grpc_channel::Channel;
-use crate::transport::{RESPONSE_BYTES_MAX, rest_request::Request};
+use super::{positive, some};
+use crate::transport::rest_request::Request;
 
-/// Implements [`Call`] for a request of the `Deploys` or `Settings` service.
+/// Implements `Call` for a request that is safe to repeat and that older nodes may lack. It needs `wire` in scope.
 macro_rules! deploys_call {
     (
         $request:ident -> $reply:ident, $client:ident::$method:ident, $operation:ident, read_only: $read_only:literal,
         |$call:ident| $rest:expr $(, waits_ms: $waits:expr)? $(,)?
     ) => {
-        impl Call for wire::$request {
+        impl $crate::transport::call::Call for wire::$request {
             type Reply = wire::$reply;
-            const OPERATION: Operation = Operation::$operation;
+            const OPERATION: $crate::metrics::Operation = $crate::metrics::Operation::$operation;
             const READ_ONLY: bool = $read_only;
             const OPTIONAL: bool = true;
 
-            $(fn server_wait(&self) -> Duration {
+            $(fn server_wait(&self) -> std::time::Duration {
                 let $call = self;
-                Duration::from_millis($waits.into())
+                std::time::Duration::from_millis($waits.into())
             })?
 
-            async fn grpc(self, channel: Channel, limit: Duration) -> Result<Response<Self::Reply>, Status> {
-                let mut client = $client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-                client.$method(timed(self, limit)).await
+            async fn grpc(
+                self,
+                channel: $crate::transport::grpc_channel::Channel,
+                limit: std::time::Duration,
+            ) -> Result<tonic::Response<Self::Reply>, tonic::Status> {
+                let bytes_max = $crate::transport::RESPONSE_BYTES_MAX;
+                let mut client = $client::new(channel).max_decoding_message_size(bytes_max);
+                client.$method($crate::transport::call::timed(self, limit)).await
             }
 
-            fn rest(&self) -> Request {
+            fn rest(&self) -> $crate::transport::rest_request::Request {
                 let $call = self;
                 $rest
             }
@@ -46,6 +46,8 @@ macro_rules! deploys_call {
         }
     };
 }
+
+pub(super) use deploys_call;
 
 deploys_call!(
     JoinRequest -> JoinResponse, DeploysClient::join, Roster, read_only: false,

@@ -84,6 +84,7 @@ impl<'a> Schemas<'a> {
         let name = match kind {
             Kind::Bool => return json!({ "type": "boolean" }),
             Kind::String => return json!({ "type": "string" }),
+            Kind::Bytes => return json!({ "type": "string", "contentEncoding": "base64" }),
             Kind::Uint32 => {
                 return json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": u32::MAX });
             }

@@ -1,5 +1,6 @@
 mod health;
 mod overview;
+mod tables;
 
 use std::sync::Arc;
 

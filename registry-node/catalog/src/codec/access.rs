@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Grant, Invalid, Role, Scope, ServiceName, Token, TokenHash};
+use crate::{Grant, HostScope, Invalid, Role, Scope, ServiceName, Token, TokenHash};
 
 #[derive(Serialize, Deserialize)]
 pub struct TokenV3<'a> {
@@ -31,6 +31,10 @@ enum RoleV3 {
     Balance,
     Operate,
     Admin,
+    // Since version 5.
+    Deploy,
+    Route,
+    Certificates,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,6 +42,10 @@ pub enum ScopeV3<'a> {
     All,
     Service(Cow<'a, str>),
     Prefix(Cow<'a, str>),
+    // Since version 5.
+    AllHosts,
+    Host(Cow<'a, str>),
+    HostsBelow(Cow<'a, str>),
 }
 
 impl<'a> From<&'a Token> for TokenV3<'a> {
@@ -79,6 +87,9 @@ impl<'a> From<&'a Scope> for ScopeV3<'a> {
             Scope::All => ScopeV3::All,
             Scope::Service(name) => ScopeV3::Service(name.as_str().into()),
             Scope::Prefix(prefix) => ScopeV3::Prefix(prefix.as_str().into()),
+            Scope::Hosts(HostScope::All) => ScopeV3::AllHosts,
+            Scope::Hosts(HostScope::Exact(name)) => ScopeV3::Host(name.as_str().into()),
+            Scope::Hosts(HostScope::Below(domain)) => ScopeV3::HostsBelow(domain.as_str().into()),
         }
     }
 }
@@ -90,6 +101,9 @@ impl TryFrom<ScopeV3<'_>> for Scope {
             ScopeV3::All => Scope::All,
             ScopeV3::Service(name) => Scope::Service(ServiceName::new(name)?),
             ScopeV3::Prefix(prefix) => Scope::Prefix(prefix.into()),
+            ScopeV3::AllHosts => Scope::Hosts(HostScope::All),
+            ScopeV3::Host(name) => Scope::Hosts(HostScope::Exact(name.into())),
+            ScopeV3::HostsBelow(domain) => Scope::Hosts(HostScope::Below(domain.into())),
         })
     }
 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
-    Settings, SettingsChange, Spec,
+    Settings, SettingsChange, Spec, tables::Written,
 };
 
 impl<'a> From<&'a Proposal> for ProposalV1<'a> {
@@ -81,6 +81,9 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
             Command::CreateToken { token, restored } => {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
+            Command::WriteRows { table, writes } => {
+                CommandV1::WriteRows { table: *table, writes: writes.iter().map(Into::into).collect() }
+            }
             Command::RevokeToken { name } => CommandV1::RevokeToken { name: name.into() },
             Command::SetHealth { term, id, reg_rev, check, health, output } => CommandV1::SetHealth {
                 term: *term,
@@ -136,6 +139,9 @@ impl CommandV1<'_> {
             }
             CommandV1::CreateToken { token, restored } => {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
+            }
+            CommandV1::WriteRows { table, writes } => {
+                Command::WriteRows { table, writes: writes.into_iter().map(Into::into).collect() }
             }
             CommandV1::RevokeToken { name } => Command::RevokeToken { name: name.into() },
             CommandV1::SetHealth { term, id, reg_rev, check, health, output } => {
@@ -268,6 +274,9 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
                 traffic: Cow::Borrowed(&settings.traffic),
                 revision: *revision,
             },
+            Outcome::RowsWritten(Written { revision, mod_revs }) => {
+                OutcomeV1::RowsWritten { revision: *revision, mod_revs: Cow::Borrowed(mod_revs) }
+            }
             Outcome::TokenCreated => OutcomeV1::TokenCreated,
             Outcome::TokenRevoked { found } => OutcomeV1::TokenRevoked { found: *found },
         }
@@ -294,6 +303,9 @@ impl OutcomeV1<'_> {
             },
             OutcomeV1::SettingsSetV5 { settings, revision } => {
                 Outcome::SettingsSet { settings: settings.into(), revision }
+            }
+            OutcomeV1::RowsWritten { revision, mod_revs } => {
+                Outcome::RowsWritten(Written { revision, mod_revs: mod_revs.into_owned() })
             }
             OutcomeV1::TokenCreated => Outcome::TokenCreated,
             OutcomeV1::TokenRevoked { found } => Outcome::TokenRevoked { found },

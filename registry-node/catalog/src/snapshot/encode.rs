@@ -11,6 +11,7 @@ use super::{
 use crate::{
     Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, Participant, Record,
     codec::{self, RecordV1},
+    tables::Table,
 };
 
 /// Maximum chunk size including the envelope, unless a single item is larger. sled keeps some hundred pages of 8 to 16
@@ -49,7 +50,7 @@ impl Iterator for Chunks<'_> {
 impl Catalog {
     /// Encodes the catalog as chunks of at most 2 KiB. A larger item gets its own chunk. The order is header, records
     /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
-    /// revisions. Equal catalogs produce equal chunks.
+    /// revisions, tables. Equal catalogs produce equal chunks.
     pub fn chunks(&self) -> Chunks<'_> {
         Chunks { version: self.snapshot_version(), items: Box::new(self.items().fuse()), payload: Vec::new() }
     }
@@ -86,6 +87,24 @@ impl Catalog {
             .chain(only_if(has_level_1_items, self.level_1_items()))
             .chain(only_if(self.tokens.version() > 0, self.token_items()))
             .chain(only_if(self.feature_level >= HEALTH_LEVEL, self.revision_items()))
+            .chain(Table::ALL.into_iter().flat_map(|table| self.table_items(table)))
+    }
+
+    fn table_items(&self, table: Table) -> impl Iterator<Item = ItemV1<'_>> {
+        let rows = self.table(table);
+        let state = ItemV1::Table { table, revision: rows.revision(), floor: rows.floor() };
+        let present = rows.with_prefix("").map(move |(key, row)| ItemV1::Row {
+            table,
+            key,
+            value: &row.value,
+            mod_rev: row.mod_rev,
+        });
+        let deleted = rows.deleted_after(0).map(move |(revision, key)| ItemV1::DeletedRow {
+            table,
+            key,
+            revision: *revision,
+        });
+        only_if(rows.revision() > 0, once(state).chain(present).chain(deleted))
     }
 
     fn session_items(&self) -> impl Iterator<Item = ItemV1<'_>> {

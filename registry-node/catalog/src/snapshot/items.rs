@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, TokenV3},
+    tables::Table,
     types::Traffic,
 };
 
@@ -82,10 +83,26 @@ pub enum ItemV1<'a> {
         name: &'a str,
         revision: u64,
     },
-    /// Since version 6.
+    /// Since version 6, like the variants below.
     SettingsV5 {
         service: &'a str,
         settings: SettingsV5<'a>,
+    },
+    Table {
+        table: Table,
+        revision: u64,
+        floor: u64,
+    },
+    Row {
+        table: Table,
+        key: &'a str,
+        value: &'a [u8],
+        mod_rev: u64,
+    },
+    DeletedRow {
+        table: Table,
+        key: &'a str,
+        revision: u64,
     },
 }
 
@@ -101,7 +118,7 @@ impl ItemV1<'_> {
             | Self::Settings { .. } => 3,
             Self::Identity(_) | Self::Tokens { .. } | Self::Token(_) | Self::RevokedToken { .. } => 4,
             Self::Foreign(_) | Self::AbsentRevision(_) | Self::ServiceRevision { .. } => 5,
-            Self::SettingsV5 { .. } => 6,
+            Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
         }
     }
 }

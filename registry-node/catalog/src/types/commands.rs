@@ -5,7 +5,10 @@ use std::sync::Arc;
 use compact_str::CompactString;
 
 use super::{Foreign, Health, InstanceId, Provenance, Record, ServiceName, Spec, Status};
-use crate::{Guard, Settings, SettingsChange, Token};
+use crate::{
+    Guard, Settings, SettingsChange, Token,
+    tables::{RowWrite, Table, Written},
+};
 
 /// A change to the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +110,13 @@ pub enum Command {
         /// The check's output. The catalog stores [`clip_output`](crate::clip_output) of it.
         output: CompactString,
     },
+    /// Changes rows of a table, all or none. Needs feature level 4.
+    WriteRows {
+        /// The table.
+        table: Table,
+        /// The changes, which have passed [`validate`](crate::tables::validate).
+        writes: Vec<RowWrite>,
+    },
 }
 
 impl Command {
@@ -191,6 +201,8 @@ pub enum Outcome {
         /// False if it had none before.
         found: bool,
     },
+    /// The rows have been changed.
+    RowsWritten(Written),
 }
 
 impl Outcome {
@@ -235,7 +247,7 @@ pub enum Refusal {
     SequenceReused,
     /// The drain would leave fewer than `min_ready` instances ready.
     BudgetNotMet,
-    /// The roster, the settings or the tokens have reached their size limit.
+    /// The roster, the settings, the tokens or a table have reached their size limit.
     Full,
     /// The proposal's guard does not allow a service that the command touches, or another identity owns the participant.
     Forbidden,
@@ -245,6 +257,13 @@ pub enum Refusal {
     Revoked,
     /// Another instance on the same Consul node has the id of one of the checks.
     CheckTaken,
+    /// A row does not have the `mod_rev` that a write expects.
+    RowChanged {
+        /// The index of the write.
+        write: u32,
+        /// The row's `mod_rev`, or 0 if it does not exist.
+        current: u64,
+    },
 }
 
 /// A change to one record.

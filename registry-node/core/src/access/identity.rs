@@ -1,6 +1,6 @@
 //! A caller's identity, and the rules that compare its grants with what a call needs. Does no I/O.
 //!
-//! Every role includes `read` of its services, and `admin` includes every role.
+//! Every role for services includes `read` of those services, and `admin` includes every role.
 
 use std::sync::{Arc, LazyLock};
 
@@ -18,7 +18,7 @@ static ALL_GRANTS: LazyLock<Grants> = LazyLock::new(Grants::admin);
 pub enum Need<'a> {
     /// Any grant. The call must reveal nothing about services.
     Authenticated,
-    /// Any grant but `register`. The call shows the state of nodes.
+    /// Any grant but `register` and those for hosts. The call shows the state of nodes.
     Monitor,
     /// The role for at least one service. The call must check or filter by service itself.
     Any(Role),
@@ -26,6 +26,10 @@ pub enum Need<'a> {
     Service(Role, &'a ServiceName),
     /// One of the roles for this service, or for at least one service if it is not known yet.
     OneOf(&'static [Role], Option<&'a ServiceName>),
+    /// `route` for this canonical host or wildcard. `None` is a route without a host, which needs `route` for all.
+    Route(Option<&'a str>),
+    /// `certificates`.
+    Certificates,
     /// `admin` without a service.
     Admin,
 }
@@ -55,6 +59,9 @@ impl Need<'_> {
             Need::Any(role) => named(&[role], None),
             Need::Service(role, service) => named(&[role], Some(service)),
             Need::OneOf(roles, service) => named(roles, service),
+            Need::Route(Some(host)) => format!("route:{host}"),
+            Need::Route(None) => named(&[Role::Route], None),
+            Need::Certificates => named(&[Role::Certificates], None),
             Need::Admin => named(&[Role::Admin], None),
         }
     }
@@ -150,11 +157,15 @@ impl Identity {
         match need {
             _ if matches!(self.0, Kind::Unrestricted | Kind::Root) => true,
             Need::Authenticated => true,
-            Need::Monitor => self.grants().iter().any(|grant| grant.role != Role::Register),
+            Need::Monitor => {
+                self.grants().iter().any(|grant| grant.role != Role::Register && !grant.role.is_for_hosts())
+            }
             Need::Any(role) => self.grants().allows_any(role),
             Need::Service(role, service) => self.allows(role, service),
             Need::OneOf(roles, Some(service)) => roles.iter().any(|role| self.allows(*role, service)),
             Need::OneOf(roles, None) => roles.iter().any(|role| self.grants().allows_any(*role)),
+            Need::Route(host) => self.grants().allows_route(host),
+            Need::Certificates => self.grants().allows_certificates(),
             Need::Admin => self.allows_all(Role::Admin),
         }
     }

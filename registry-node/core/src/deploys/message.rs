@@ -6,9 +6,10 @@ use std::time::Duration;
 use registry_catalog::{
     InstanceId, ServiceName,
     barriers::{
-        Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Failure, ParticipantStatus, Receipt,
-        Rotation, RotationList, Verdict,
+        Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Extension, Failure, ParticipantReport,
+        ParticipantStatus, Receipt, Rotation, RotationList, TableBarrier, TableVerdict, Verdict,
     },
+    tables::Table,
 };
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +46,12 @@ pub enum Call {
     Check(CheckCall),
     /// Returns [`Response::Readers`]. Every node serves it. Needs feature level 4.
     Readers(ServiceName),
+    /// Returns [`Response::Receipt`]. Needs feature level 4, like the calls below.
+    Report(Acknowledgement, Box<Extension>),
+    /// Returns [`Response::TableVerdict`].
+    WaitTable { barrier: TableBarrier, hold: Duration },
+    /// Returns [`Response::Reports`].
+    ListReports { table: Option<Table>, prefix: String },
 }
 
 /// The leader's reply.
@@ -80,6 +87,8 @@ pub enum Response {
     },
     /// The clients that have recently read a service on one node.
     Readers(Vec<Reader>),
+    TableVerdict(TableVerdict),
+    Reports(Vec<ParticipantReport>),
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

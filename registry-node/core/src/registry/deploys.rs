@@ -59,14 +59,21 @@ pub(super) struct Deploys {
     pub(super) coordinator: Coordinator,
     /// Permits for barriers and for long polls of the settings. They are separate, so that a large deploy does not keep
     /// balancers from following the settings.
-    barriers: Semaphore,
+    pub(super) barriers: Semaphore,
     polls: Semaphore,
+    /// Permits for long polls of tables. Each follower holds one, so their limit is that of watchers.
+    pub(super) table_polls: Semaphore,
 }
 
 impl Deploys {
     pub(super) fn new(coordinator: Coordinator, limits: &Limits) -> Arc<Self> {
         let [barriers, polls] = [limits.deploy_waits_max; 2].map(Semaphore::new);
-        Arc::new(Self { coordinator, barriers, polls })
+        Arc::new(Self {
+            coordinator,
+            barriers,
+            polls,
+            table_polls: Semaphore::new(limits.watchers_max.min(Semaphore::MAX_PERMITS)),
+        })
     }
 }
 
@@ -283,7 +290,11 @@ impl Core {
         if self.has_level(DEPLOYS_LEVEL).await? { Ok(()) } else { Err(Error::UpgradeIncomplete) }
     }
 
-    fn wait_permit<'a>(&self, permits: &'a Semaphore, what: &str) -> Result<SemaphorePermit<'a>, Error> {
+    pub(super) fn wait_permit<'a>(
+        &self,
+        permits: &'a Semaphore,
+        what: &str,
+    ) -> Result<SemaphorePermit<'a>, Error> {
         permits.try_acquire().map_err(|_| {
             let max = self.limits.deploy_waits_max;
             let what = format!("{what} on this node: the limit is {max} (--deploy-waits-max)");
@@ -325,7 +336,9 @@ impl Core {
             self.consensus.check_serving()?;
             let began = Instant::now();
             let held = until.saturating_duration_since(began).min(HOLD_MAX);
-            if let Call::Wait { hold, .. } | Call::Drain { hold, .. } = &mut call {
+            if let Call::Wait { hold, .. } | Call::Drain { hold, .. } | Call::WaitTable { hold, .. } =
+                &mut call
+            {
                 *hold = held;
             }
             *sent |= self.consensus.leader_state() != LeaderState::Nowhere;
@@ -379,7 +392,7 @@ fn in_doubt(error: Error) -> Error {
     }
 }
 
-fn refused(why: String) -> Error {
+pub(super) fn refused(why: String) -> Error {
     consensus::Error::Refused { why }.into()
 }
 

@@ -78,9 +78,10 @@ impl Registry {
 
     /// Returns whether a grant of the caller covers `name` in some ASCII case. Records no denial.
     pub fn may_look_up(&self, name: &str) -> bool {
-        // Every role includes `read`.
+        // Every role for services includes `read`.
         self.identity().grants().iter().any(|grant| match &grant.scope {
             Scope::All => true,
+            Scope::Hosts(_) => false,
             Scope::Service(service) => service.as_str().eq_ignore_ascii_case(name),
             Scope::Prefix(prefix) => {
                 name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))

@@ -3,8 +3,8 @@
 //! A participant belongs to the identity that joined it, because an acknowledgement lets a deploy stop an instance.
 
 use registry_catalog::{
-    ANONYMOUS, Catalog, Command, Effect, Outcome, PARTICIPANTS_MAX, ROOT, Role, ServiceName,
-    barriers::{Acknowledgement, ParticipantStatus, Receipt},
+    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, Outcome, PARTICIPANTS_MAX, ROOT, Role, ServiceName,
+    barriers::{Acknowledgement, Extension, ParticipantStatus, Receipt},
 };
 use tokio::time::Instant;
 
@@ -95,7 +95,17 @@ impl Registry {
     pub async fn acknowledge(
         &self,
         cluster_id: &str,
+        ack: Acknowledgement,
+    ) -> Result<Answer<Receipt>, Error> {
+        self.report(cluster_id, ack, None).await
+    }
+
+    /// Like [`Registry::acknowledge`], and passes on `extension` if the cluster is at feature level 4.
+    pub async fn report(
+        &self,
+        cluster_id: &str,
         mut ack: Acknowledgement,
+        extension: Option<Extension>,
     ) -> Result<Answer<Receipt>, Error> {
         let core = self.authorize("acknowledge", Need::Any(Role::Balance))?;
         core.require_deploys().await?;
@@ -113,7 +123,11 @@ impl Registry {
         if *cluster_id != *core.consensus.cluster_id() {
             (ack.revision, ack.settings_revision) = (0, 0);
         }
-        match core.ask_leader(Call::Acknowledge(ack), Instant::now(), &mut false).await? {
+        let call = match extension.filter(|_| core.watchable.read(Catalog::feature_level) >= LEVEL_4) {
+            Some(extension) => Call::Report(ack, Box::new(extension)),
+            None => Call::Acknowledge(ack),
+        };
+        match core.ask_leader(call, Instant::now(), &mut false).await? {
             (revision, Response::Receipt(receipt)) => Ok(core.answer_at(revision, receipt)),
             _ => Err(unexpected()),
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use registry_catalog::{
     Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Spec, Status,
+    tables::RowChange,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -73,7 +74,7 @@ impl Registry {
                 .map(|guard| (guard, Guarded::Registration(spec.clone()))),
             _ => guard.map(|guard| (guard, Guarded::Instance(id.clone(), roles))),
         };
-        let (encoded, attempt) = self.encode(core, command, caller, guard);
+        let (encoded, attempt) = self.encode(core, operation, command, caller, guard);
         Ok((core, encoded, attempt))
     }
 
@@ -87,6 +88,19 @@ impl Registry {
         self.propose_for(core, command, caller, None).await
     }
 
+    /// Like [`Registry::propose`], with another name in the audit log.
+    pub(super) async fn propose_as(
+        &self,
+        core: &Core,
+        operation: &'static str,
+        command: Command,
+        caller: Caller,
+    ) -> Result<Effect, Error> {
+        let repeats = caller.repeats;
+        let (encoded, attempt) = self.encode(core, operation, command, caller, None);
+        self.submit(core, encoded, attempt, repeats).await
+    }
+
     /// Like [`Registry::propose`]. If `participant` is given, the command fails if another identity owns it.
     pub(super) async fn propose_for(
         &self,
@@ -97,7 +111,7 @@ impl Registry {
     ) -> Result<Effect, Error> {
         let (repeats, participant) = (caller.repeats, participant.filter(|_| self.records_identity()));
         let guard = participant.map(|id| (Guard::any_service(), Guarded::Participant(id)));
-        let (encoded, attempt) = self.encode(core, command, caller, guard);
+        let (encoded, attempt) = self.encode(core, operation(&command), command, caller, guard);
         self.submit(core, encoded, attempt, repeats).await
     }
 
@@ -155,11 +169,12 @@ impl Registry {
     fn encode(
         &self,
         core: &Core,
+        operation: &'static str,
         command: Command,
         caller: Caller,
         guard: Option<(Guard, Guarded)>,
     ) -> (EncodedProposal, Attempt) {
-        let (operation, (guard, guarded)) = (operation(&command), guard.unzip());
+        let (guard, guarded) = guard.unzip();
         let entry = self.audit(operation, || {
             let mut fields = describe(core, &command);
             (fields["by"], fields["why"]) = (caller.by.as_str().into(), caller.why.as_str().into());
@@ -225,12 +240,13 @@ fn operation(command: &Command) -> &'static str {
         Command::CreateToken { restored: false, .. } => "create_token",
         Command::CreateToken { restored: true, .. } => "restore_token",
         Command::RevokeToken { .. } => "revoke_token",
+        Command::WriteRows { .. } => "write_rows",
         Command::Expire { .. } => "expire",
         Command::SetFeatureLevel { .. } => "set_feature_level",
     }
 }
 
-/// Returns the audit fields of a command. They omit URLs and metadata, which may contain a user's secrets.
+/// Returns the audit fields of a command. They omit URLs, metadata and the values of rows, which may contain a user's secrets.
 fn describe(core: &Core, command: &Command) -> Value {
     let service_of = |id| core.service_of(id).map(String::from);
     match command {
@@ -267,6 +283,20 @@ fn describe(core: &Core, command: &Command) -> Value {
             "expiresAtMs": token.expires_at_ms,
         }),
         Command::RevokeToken { name } => json!({ "token": name }),
+        Command::WriteRows { table, writes } => {
+            let keys = |wanted: fn(&RowChange) -> bool| {
+                writes
+                    .iter()
+                    .filter(|write| wanted(&write.change))
+                    .map(|write| &*write.key)
+                    .collect::<Vec<_>>()
+            };
+            json!({
+                "table": table.as_str(),
+                "written": keys(|change| matches!(change, RowChange::Put(_))),
+                "deleted": keys(|change| *change == RowChange::Delete),
+            })
+        }
         Command::Expire { .. } | Command::SetFeatureLevel { .. } => json!({}),
     }
 }

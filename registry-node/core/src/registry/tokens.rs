@@ -57,6 +57,7 @@ impl Registry {
             return Err(Invalid::new("ttl_ms", why).into());
         }
         core.require_tokens().await?;
+        core.require_grants(&grants).await?;
         let (secret, created_at_ms) = (new_secret()?, access::now_ms());
         let token = Arc::new(Token {
             name: name.into(),
@@ -116,6 +117,9 @@ impl Registry {
             return Err(Invalid::new("tokens", why).into());
         }
         core.require_tokens().await?;
+        for token in &tokens {
+            core.require_grants(&token.grants).await?;
+        }
         let restore = |token: Token| {
             let name = token.name.to_string();
             let command = Command::CreateToken { token: Arc::new(token), restored: true };
@@ -174,6 +178,15 @@ impl Registry {
 }
 
 impl Core {
+    /// Fails unless every member of the cluster can store a token with these grants.
+    async fn require_grants(&self, grants: &Grants) -> Result<(), Error> {
+        if grants.needs_level_4() {
+            let features = "the grants deploy, route and certificates";
+            self.require_level(registry_catalog::LEVEL_4, features).await?;
+        }
+        Ok(())
+    }
+
     /// Fails unless every member of the cluster supports tokens.
     async fn require_tokens(&self) -> Result<(), Error> {
         let supported = || self.watchable.read(Catalog::feature_level) >= AUTH_LEVEL;

@@ -20,6 +20,7 @@ use failpoints::Bug;
 use registry_catalog::{
     Catalog, Effect, InstanceId, Proposal, ServiceName,
     history::{Batch, History},
+    tables::Table,
 };
 use tokio::{sync::Semaphore, time::Instant};
 
@@ -49,6 +50,8 @@ struct Inner {
     revision: ordered_watch::Sender<u64>,
     /// Publishes the settings revision.
     settings_revision: ordered_watch::Sender<u64>,
+    /// Publishes the revision of each table.
+    table_revisions: [ordered_watch::Sender<u64>; Table::ALL.len()],
     /// Signals each applied entry, including those that create no revision.
     entries: ordered_watch::Sender<()>,
     watchers: AtomicUsize,
@@ -90,6 +93,7 @@ impl WatchableStore {
             state: RwLock::new(State { history, ..State::default() }),
             revision,
             settings_revision: ordered_watch::channel(0).0,
+            table_revisions: Table::ALL.map(|_| ordered_watch::channel(0).0),
             entries: ordered_watch::channel(()).0,
             watchers: AtomicUsize::new(0),
             watchers_max,
@@ -175,7 +179,9 @@ impl WatchableStore {
     }
 
     fn publish(&self, revision: u64, settings_revision: u64) {
-        for (sender, new) in [(&self.0.revision, revision), (&self.0.settings_revision, settings_revision)] {
+        let tables = self.read(|catalog| Table::ALL.map(|table| catalog.table(table).revision()));
+        let others = [(&self.0.revision, revision), (&self.0.settings_revision, settings_revision)];
+        for (sender, new) in others.into_iter().chain(self.0.table_revisions.iter().zip(tables)) {
             sender.send_if_modified(|current| std::mem::replace(current, new) != new);
         }
         self.0.entries.send_replace(());
@@ -207,6 +213,12 @@ impl WatchableStore {
     /// Returns once the settings revision exceeds `revision`, or at the deadline.
     pub async fn wait_for_settings_after(&self, revision: u64, deadline: Instant) {
         let mut current = self.0.settings_revision.subscribe();
+        let _ = tokio::time::timeout_at(deadline, current.wait_for(|current| *current > revision)).await;
+    }
+
+    /// Returns once the revision of `table` exceeds `revision`, or at the deadline.
+    pub async fn wait_for_table_after(&self, table: Table, revision: u64, deadline: Instant) {
+        let mut current = self.0.table_revisions[table as usize].subscribe();
         let _ = tokio::time::timeout_at(deadline, current.wait_for(|current| *current > revision)).await;
     }
 

@@ -1,4 +1,4 @@
-//! Carries foreign instances through backups, whose `Instance` message is frozen.
+//! Carries foreign instances through backups, whose `Instance` message is frozen, and the rows of tables.
 //!
 //! The foreign part travels in the URL, as `foreign:BASE64;URL`. A client of any version passes it to a restore
 //! unchanged. A node that does not know the form rejects it as an invalid URL, whereas it would accept unknown metadata
@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::registry::v1 as pb;
-use registry_catalog::{Foreign, Record, decode_foreign, encode_foreign};
-use registry_core::registry::Error;
+use registry_catalog::{Foreign, LEVEL_4, Record, decode_foreign, encode_foreign, tables::Table};
+use registry_core::registry::{Backup, Error};
 
 use super::{invalid, stored_instance};
 
@@ -22,6 +22,27 @@ pub fn saved_instance(record: &Record) -> pb::Instance {
         instance.url = format!("{PREFIX}{};{}", STANDARD.encode(encode_foreign(foreign)), instance.url);
     }
     instance
+}
+
+/// Returns the feature level that restoring these records needs, or 0 if it is below 4.
+pub fn instances_level(records: &[Arc<Record>]) -> u32 {
+    let mut foreign = records.iter().filter_map(|record| record.spec.foreign.as_deref());
+    if foreign.any(|foreign| foreign.level_4_feature().is_some()) { LEVEL_4 } else { 0 }
+}
+
+/// Returns the rows to save, for each table that has any.
+pub fn saved_rows(backup: &Backup) -> Vec<pb::BackupRows> {
+    let saved = |table: Table| {
+        let mut saved = pb::BackupRows::default();
+        saved.table = table.as_str().to_owned();
+        saved.rows.extend(backup.rows(table).map(|(key, value)| {
+            let mut row = pb::TableRow::default();
+            (row.key, row.value) = (key.to_owned(), value.to_vec());
+            row
+        }));
+        saved
+    };
+    Table::ALL.into_iter().map(saved).filter(|saved| !saved.rows.is_empty()).collect()
 }
 
 /// Removes the foreign part from a saved instance and returns it.

@@ -38,7 +38,9 @@ pub fn wire(error: &Error) -> Wire {
             (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT, "outcome unknown")
         }
         Error::NotFound { .. } => (Code::NotFound, StatusCode::NOT_FOUND, "not registered"),
-        Error::Precondition { .. } => (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed"),
+        Error::Precondition { .. } | Error::RowChanged { .. } => {
+            (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed")
+        }
         Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
         Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
         Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "revision compacted"),
@@ -53,7 +55,7 @@ pub fn wire(error: &Error) -> Wire {
             (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
         }
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
-        Error::UpgradeIncomplete | Error::TokensUnsupported => {
+        Error::UpgradeIncomplete | Error::TokensUnsupported | Error::TablesUnsupported => {
             (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported")
         }
         Error::Unauthenticated { .. } => {

@@ -1,5 +1,7 @@
 //! The sender of a deploy call, and the macros that serve one call function over both REST and gRPC.
 
+use std::net::IpAddr;
+
 use registry_core::{
     consensus,
     registry::{Caller, Error, Registry},
@@ -17,23 +19,37 @@ pub struct Client {
     pub registry: Registry,
     /// The actor for a request without a `by` field.
     by: String,
+    /// The source address of the connection.
+    pub peer: Option<IpAddr>,
     /// Cancelled at shutdown.
     pub stop: CancellationToken,
 }
 
 impl Client {
     pub fn new(registry: Registry, protocol: &str, connection: Option<&Connection>) -> Client {
-        let by = default_by(protocol, connection.map(|connection| connection.peer.ip()));
+        let peer = connection.map(|connection| connection.peer.ip());
         Client {
             registry,
-            by,
+            by: default_by(protocol, peer),
+            peer,
             stop: connection.map(|connection| connection.stop.clone()).unwrap_or_default(),
         }
     }
 
     /// Validates a request's `by` and `why`.
     pub fn caller(&self, by: String, why: String) -> Result<Caller, Error> {
-        caller(by, why, String::new(), 0, self.by.clone())
+        self.numbered_caller(by, why, String::new(), 0)
+    }
+
+    /// Like [`Client::caller`], for a request whose `client` and `seq` make it take effect at most once.
+    pub fn numbered_caller(
+        &self,
+        by: String,
+        why: String,
+        client: String,
+        seq: u64,
+    ) -> Result<Caller, Error> {
+        caller(by, why, client, seq, self.by.clone())
     }
 
     /// Runs a read that waits. At shutdown it fails at once, so that the client continues on another node.

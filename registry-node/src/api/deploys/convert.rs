@@ -102,43 +102,46 @@ pub fn receipt(answer: Answer<Receipt>) -> pb::AcknowledgeResponse {
 
 /// Builds the list of participants.
 pub fn participants(answer: Answer<Vec<ParticipantStatus>>) -> pb::ListParticipantsResponse {
-    let participant = |ParticipantStatus { id, name, service, state, revision, silent }| {
-        let state = match state {
-            State::Connected => pb::participant::State::Connected,
-            State::Unreachable => pb::participant::State::Unreachable,
-            State::Lost => pb::participant::State::Lost,
-        };
-        pb::Participant {
-            id,
-            name,
-            service: service.map(String::from).unwrap_or_default(),
-            state: state.into(),
-            revision,
-            lag: answer.header.revision.saturating_sub(revision),
-            silent_ms: silent.as_millis() as u64,
-        }
-    };
-    let participants = answer.value.into_iter().map(participant).collect();
+    let participants = answer.value.into_iter().map(|it| participant(it, answer.header.revision)).collect();
     pb::ListParticipantsResponse { header: Some(header(&answer.header)), participants }
+}
+
+/// Converts a participant. `leader_revision` is the leader's catalog revision.
+pub fn participant(status: ParticipantStatus, leader_revision: u64) -> pb::Participant {
+    let ParticipantStatus { id, name, service, state, revision, silent } = status;
+    let state = match state {
+        State::Connected => pb::participant::State::Connected,
+        State::Unreachable => pb::participant::State::Unreachable,
+        State::Lost => pb::participant::State::Lost,
+    };
+    pb::Participant {
+        id,
+        name,
+        service: service.map(String::from).unwrap_or_default(),
+        state: state.into(),
+        revision,
+        lag: leader_revision.saturating_sub(revision),
+        silent_ms: silent.as_millis() as u64,
+    }
 }
 
 /// Builds the response to a barrier.
 pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
     let Verdict { holds, confirmed, unconfirmed, lost, warnings } = answer.value;
-    let convert = |list: Vec<Unconfirmed>| {
-        list.into_iter()
-            .map(|Unconfirmed { id, name, reason }| pb::Unconfirmed { id, name, reason })
-            .collect()
-    };
     pb::BarrierResponse {
         header: Some(header(&answer.header)),
         outcome: if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into(),
         confirmed,
-        unconfirmed: convert(unconfirmed),
-        lost: convert(lost),
+        unconfirmed: self::unconfirmed(unconfirmed),
+        lost: self::unconfirmed(lost),
         warnings,
         budget: None,
     }
+}
+
+/// Converts the participants that have not confirmed a barrier.
+pub fn unconfirmed(list: Vec<Unconfirmed>) -> Vec<pb::Unconfirmed> {
+    list.into_iter().map(|Unconfirmed { id, name, reason }| pb::Unconfirmed { id, name, reason }).collect()
 }
 
 /// Builds the response to a drain.

@@ -71,6 +71,11 @@ const RULES: &[(Allowed, &[&str])] = &[
     (AnyToken, &["GET /api/v1/services", "GET /api/v1/services/", "GET /v1/rotation", "GET /v1/barriers"]),
     (AnyToken, &["GET /v1/balancers", "Deploys/ListParticipants", "GET /v1/settings", "Deploys/ListServiceSettings", "Settings/ListSettings"]),
     (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),
+    (AnyToken, &["GET /v1/tables/{table}/rows", "Tables/ReadRows", "POST /v1/tables/{table}/wait", "Tables/WaitTable"]),
+    (AnyToken, &["GET /v1/reports", "Tables/ListReports"]),
+    (BALANCE, &["POST /v1/reports", "Tables/Report"]),
+    // `tables` checks the grant `certificates`.
+    (ADMIN, &["POST /v1/tables/{table}/rows", "Tables/WriteRows", "POST /v1/tables/{table}/restore", "Tables/RestoreRows"]),
     (MONITOR, &["GET /metrics", "GET /actuator/prometheus", "GET /v1/status", "Admin/Status"]),
     (MONITOR, &["GET /v1/cluster", "Overview/ListNodes"]),
     (READ, &["GET /v1/services/{service}", "Registry/List", "Catalog/ListInstances"]),
@@ -242,6 +247,7 @@ async fn all_calls() -> Vec<Call> {
 /// Replaces the parameters of a route pattern.
 fn fill(route: &str, id: &str) -> String {
     let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", id);
+    let route = route.replace("{table}", "routes");
     route.replace("{service}", "web").replace("{name}", "absent").replace("{*file}", "index.html")
 }
 
@@ -255,6 +261,7 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "PUT /v1/instances/{id}/status" => json!({ "status": "UP" }),
         "PUT /v1/balancers/{id}" => json!({ "service": "web" }),
         "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
+        "POST /v1/reports" => json!({ "acknowledgement": { "id": id, "seq": 1 } }),
         "POST /v1/members" => {
             json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
         }
@@ -319,6 +326,7 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("id", _) if descriptor.name() == "Member" => Value::U64(1),
             ("id" | "to", _) => Value::U64(NO_NODE),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
+            ("table", _) => text("routes"),
             ("url", _) => text("http://127.0.0.1:1"),
             ("healthPath", _) => text("/"),
             ("name", _) => text("spare"),
@@ -328,9 +336,10 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("seq", _) => Value::U64(1),
             ("deadline_ms", _) => Value::U32(0),
             ("status" | "mode", _) => Value::EnumNumber(1),
-            ("instance" | "member" | "beats" | "open" | "register", Kind::Message(inner)) => {
-                Value::Message(sample(inner, target))
-            }
+            (
+                "acknowledgement" | "instance" | "member" | "beats" | "open" | "register",
+                Kind::Message(inner),
+            ) => Value::Message(sample(inner, target)),
             _ => continue,
         };
         message.set_field(&field, if field.is_list() { Value::List(vec![value]) } else { value });

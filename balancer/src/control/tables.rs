@@ -1,0 +1,82 @@
+//! Follows tables of the registry for the control task, and reports what the balancer serves of them.
+
+use std::collections::BTreeMap;
+
+use flux::tables::{Position, Problem, Table, TableUpdate, TableWatch};
+use futures_util::future::select_all;
+
+/// The features that this balancer declares, whether or not its configuration uses them. A barrier that needs another
+/// one fails and names this balancer.
+const FEATURES: &[&str] = &[
+    // The extended acknowledgement itself.
+    "reports",
+];
+
+/// The followed tables, and what is still to be acknowledged about them.
+pub struct Tables {
+    client: flux::Client,
+    participant: flux::Participant,
+    watches: BTreeMap<Table, TableWatch>,
+    /// The positions of the updates since the last acknowledgement.
+    positions: BTreeMap<Table, Position>,
+    /// The sets of problems since then. Each replaces all problems of its table.
+    all_problems: BTreeMap<Table, Vec<(String, Problem)>>,
+    /// The later changes to single problems.
+    problems: BTreeMap<(Table, String), Option<Problem>>,
+}
+
+impl Tables {
+    /// Declares the balancer's features. Call [`Tables::follow`] before the task first yields, or a barrier could pass
+    /// without this balancer.
+    pub fn new(client: flux::Client, participant: flux::Participant) -> Tables {
+        participant.report(|report| FEATURES.iter().for_each(|feature| report.support(feature)));
+        let (watches, positions, all_problems, problems) = Default::default();
+        Tables { client, participant, watches, positions, all_problems, problems }
+    }
+
+    /// Starts following a table, unless it is followed. Its barriers wait for this balancer from now on.
+    pub fn follow(&mut self, table: Table) {
+        self.watches.entry(table).or_insert_with(|| self.client.watch_table(table, ""));
+        self.participant.report(|report| report.follow_table(table));
+    }
+
+    /// Stops following a table.
+    pub fn unfollow(&mut self, table: Table) {
+        self.watches.remove(&table);
+        self.positions.remove(&table);
+        self.participant.report(|report| report.unfollow_table(table));
+    }
+
+    /// Waits for an update of any followed table, which the caller must apply before the next acknowledgement. This
+    /// method is cancel-safe.
+    pub async fn next(&mut self) -> TableUpdate {
+        if self.watches.is_empty() {
+            return std::future::pending().await;
+        }
+        let update = select_all(self.watches.values_mut().map(|watch| Box::pin(watch.next()))).await.0;
+        self.positions.insert(update.position.table, update.position.clone());
+        update
+    }
+
+    /// Sets or ends the problem of one row, from the next acknowledgement.
+    pub fn set_problem(&mut self, table: Table, key: &str, problem: Option<Problem>) {
+        self.problems.insert((table, key.to_owned()), problem);
+    }
+
+    /// Replaces all problems of a table, from the next acknowledgement.
+    pub fn set_problems(&mut self, table: Table, problems: impl IntoIterator<Item = (String, Problem)>) {
+        self.problems.retain(|(of, _), _| *of != table);
+        self.all_problems.insert(table, problems.into_iter().collect());
+    }
+
+    /// Adds the positions and problems to a report. The workers must have the result of every update so far.
+    pub fn acknowledge(&mut self, report: &mut flux::Report) {
+        for (table, problems) in std::mem::take(&mut self.all_problems) {
+            report.set_problems(table, problems);
+        }
+        for ((table, key), problem) in std::mem::take(&mut self.problems) {
+            report.set_problem(table, &key, problem);
+        }
+        std::mem::take(&mut self.positions).values().for_each(|position| report.set_table_position(position));
+    }
+}

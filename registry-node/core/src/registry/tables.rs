@@ -1,0 +1,195 @@
+//! Reads, writes and barriers of the catalog's tables, on any node. The features that own the tables build their calls
+//! on these. `feed` serves the followers of a table, and `backup` saves and restores rows.
+
+mod backup;
+mod feed;
+
+use std::time::Duration;
+
+use registry_catalog::{
+    Catalog, Command, Effect, LEVEL_4, Outcome, Refusal, Role, ServiceName,
+    barriers::{ParticipantReport, TableBarrier, TableVerdict},
+    tables::{self, RowWrite, Table, Written},
+};
+use tokio::time::Instant;
+
+pub use self::{
+    backup::RestoredRows,
+    feed::{RowsPage, RowsRequest},
+};
+use super::{
+    Answer, Caller, Consistency, Core, Error, Registry,
+    deploys::{refused, unexpected},
+};
+use crate::{
+    access::Need,
+    deploys::{Call, Response},
+};
+
+impl Registry {
+    /// Changes rows for a client that keeps its own records, which only the owners of certificates do.
+    pub async fn write_own_rows(
+        &self,
+        table: Table,
+        writes: Vec<RowWrite>,
+        caller: Caller,
+    ) -> Result<Answer<Written>, Error> {
+        let core = self.authorize("write_rows", Need::Certificates)?;
+        if table != Table::Certificates {
+            return Err(refused(format!(
+                "the table {table} cannot be written directly: use the calls for {table}"
+            )));
+        }
+        self.write_rows(core, "write_rows", table, writes, caller).await
+    }
+
+    /// Waits up to `timeout` until a barrier holds or fails, and returns its state.
+    pub async fn wait_table(
+        &self,
+        barrier: TableBarrier,
+        timeout: Duration,
+    ) -> Result<Answer<TableVerdict>, Error> {
+        let core = self.authorize("wait_table", Need::read(None))?;
+        for key in barrier.keys.iter().filter(|key| !self.may_see_problem(barrier.table, key)) {
+            match barrier.table.service_of(key) {
+                Some(service) => {
+                    self.require("wait_table", Need::Service(Role::Read, &ServiceName::new(service)?))?
+                }
+                None => self.require("wait_table", to_read(barrier.table))?,
+            }
+        }
+        let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
+        self.while_valid(Box::pin(core.await_table(barrier, timeout))).await
+    }
+
+    /// Lists the participants, each with the problems in `table` under `prefix` that the caller may see.
+    pub async fn reports(
+        &self,
+        table: Option<Table>,
+        prefix: &str,
+    ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
+        let core = self.authorize("list_reports", Need::read(None))?;
+        let mut answer = core.reports(table, prefix).await?;
+        answer.value.retain(|report| self.may_see_participant(report.status.service.as_ref()));
+        for report in &mut answer.value {
+            report.problems.retain(|(table, key, _)| self.may_see_problem(*table, key));
+        }
+        Ok(answer)
+    }
+
+    /// Proposes writes that the caller has been authorized for. The audit log names `operation` and the keys.
+    pub(super) async fn write_rows(
+        &self,
+        core: &Core,
+        operation: &'static str,
+        table: Table,
+        writes: Vec<RowWrite>,
+        caller: Caller,
+    ) -> Result<Answer<Written>, Error> {
+        tables::validate(table, &writes)?;
+        core.require_tables().await?;
+        let command = Command::WriteRows { table, writes: writes.clone() };
+        let Effect { revision, outcome } = self.propose_as(core, operation, command, caller).await?;
+        match outcome {
+            Outcome::RowsWritten(written) => Ok(core.answer_at(revision, written)),
+            Outcome::Refused(Refusal::RowChanged { write, current }) => {
+                let key = writes.get(write as usize).map(|write| write.key.to_string()).unwrap_or_default();
+                Err(Error::RowChanged { key, current })
+            }
+            other => Err(write_refused(table, &other)),
+        }
+    }
+
+    /// Returns whether the caller may see what balancers report under `key`. The key of a certificate's problem is its
+    /// host, or a word without a dot if it concerns all hosts.
+    fn may_see_problem(&self, table: Table, key: &str) -> bool {
+        let identity = self.identity();
+        let is_own_host = || !key.contains('.') || identity.grants().allows_route(Some(key));
+        identity.allows_all(Role::Read)
+            || self.may_read_row(table, key)
+            || (table == Table::Certificates && is_own_host())
+    }
+
+    /// Returns whether the caller may read the row `key`.
+    fn may_read_row(&self, table: Table, key: &str) -> bool {
+        let identity = self.identity();
+        match table.service_of(key) {
+            Some(_) if identity.allows_all(Role::Read) => true,
+            Some(service) => ServiceName::new(service).is_ok_and(|name| identity.allows(Role::Read, &name)),
+            None => identity.meets(to_read(table)),
+        }
+    }
+}
+
+impl Core {
+    /// Fails unless every member of the cluster supports tables.
+    pub(super) async fn require_tables(&self) -> Result<(), Error> {
+        if self.has_level(LEVEL_4).await? { Ok(()) } else { Err(Error::TablesUnsupported) }
+    }
+
+    /// Runs a short query of the tables as a linearizable read.
+    pub(super) async fn read_fresh<T>(&self, query: impl FnOnce(&Catalog) -> T) -> Result<Answer<T>, Error> {
+        self.require_tables().await?;
+        self.fresh(Consistency::Linearizable, 0).await?;
+        Ok(self.read(query))
+    }
+
+    /// Waits up to `timeout` until a barrier holds or fails. The wait continues across a change of leader.
+    pub(super) async fn await_table(
+        &self,
+        barrier: TableBarrier,
+        timeout: Duration,
+    ) -> Result<Answer<TableVerdict>, Error> {
+        let until = Instant::now() + timeout;
+        self.require_tables().await?;
+        loop {
+            let call = Call::WaitTable { barrier: barrier.clone(), hold: Duration::ZERO };
+            match self.ask_leader(call, until, &mut false).await? {
+                (_, Response::TableVerdict(verdict)) if !verdict.is_decided() && Instant::now() < until => {}
+                (revision, Response::TableVerdict(verdict)) => return Ok(self.answer_at(revision, verdict)),
+                _ => return Err(unexpected()),
+            }
+        }
+    }
+
+    /// Returns what the participants have reported to the leader.
+    pub(super) async fn reports(
+        &self,
+        table: Option<Table>,
+        prefix: &str,
+    ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
+        self.require_tables().await?;
+        let call = Call::ListReports { table, prefix: prefix.to_owned() };
+        match self.ask_leader(call, Instant::now(), &mut false).await? {
+            (revision, Response::Reports(reports)) => Ok(self.answer_at(revision, reports)),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Returns what it takes to read any row of a table.
+fn to_read(table: Table) -> Need<'static> {
+    match table {
+        Table::Routes | Table::Deploys | Table::Pauses => Need::read(None),
+        Table::Certificates => Need::Certificates,
+        Table::Hosts | Table::Claims => Need::Admin,
+    }
+}
+
+/// Converts the outcomes that any command that writes to `table` can have instead of its own.
+pub(super) fn write_refused(table: Table, outcome: &Outcome) -> Error {
+    match outcome {
+        Outcome::Refused(Refusal::Full) => {
+            let tables::Limits { rows, total_bytes, .. } = table.limits();
+            refused(format!(
+                "the registry holds at most {rows} records of {table}, with {} MiB in all: remove unused ones",
+                total_bytes >> 20
+            ))
+        }
+        Outcome::Refused(Refusal::StaleSequence) => Error::StaleSequence,
+        _ => {
+            let why = "was used for another request of this client: use a new number for each request";
+            Error::Invalid { field: "seq".into(), why: why.into() }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Decides which rows a backup holds, and restores them.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use registry_catalog::{
+    Invalid,
+    tables::{self, RowChange, RowWrite, Table, WRITES_MAX},
+};
+
+use crate::{
+    access::Need,
+    consensus,
+    registry::{Answer, Backup, Caller, Core, Error, Registry},
+};
+
+/// The result of [`Registry::restore_rows`].
+#[derive(Clone, Debug, Default)]
+pub struct RestoredRows {
+    /// The number of rows that are now as the call gave them.
+    pub restored: u32,
+    /// Why each of the others was skipped.
+    pub skipped: Vec<String>,
+}
+
+/// Returns the value that a backup holds for a row, or `None` if a restore must not bring the row back.
+fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
+    match table {
+        Table::Routes => Some(value.clone()),
+        // Restoring the routes rebuilds these.
+        Table::Claims => None,
+
+        Table::Deploys => Some(value.clone()),
+
+        Table::Certificates => Some(value.clone()),
+
+        Table::Hosts if key.starts_with("invitation/") || key.starts_with("sealed/") => None,
+        Table::Hosts => Some(value.clone()),
+
+        Table::Pauses => Some(value.clone()),
+    }
+}
+
+impl Backup {
+    /// Iterates in key order over the rows of `table` to save.
+    pub fn rows(&self, table: Table) -> impl Iterator<Item = (&str, Arc<[u8]>)> {
+        let rows = self.catalog.table(table).with_prefix("");
+        rows.filter_map(move |(key, row)| Some((&**key, saved(table, key, &row.value)?)))
+    }
+}
+
+impl Registry {
+    /// Applies each write by itself. Unless `replace` is set, it skips the rows that exist. The call can be repeated.
+    pub async fn restore_rows(
+        &self,
+        table: Table,
+        writes: Vec<RowWrite>,
+        replace: bool,
+        caller: Caller,
+    ) -> Result<Answer<RestoredRows>, Error> {
+        let core = self.authorize("restore_rows", Need::Admin)?;
+        if writes.len() > WRITES_MAX {
+            let why = format!(
+                "has {} entries; at most {WRITES_MAX} are allowed: split them into several calls",
+                writes.len()
+            );
+            return Err(Invalid::new("rows", why).into());
+        }
+        for write in &writes {
+            tables::validate(table, std::slice::from_ref(write))?;
+        }
+        let is_restored = |catalog: &registry_catalog::Catalog, write: &RowWrite| {
+            let row = catalog.table(table).get(&write.key);
+            row.map_or(RowChange::Delete, |row| RowChange::Put(row.value.clone())) == write.change
+        };
+        let total = writes.len();
+        let missing = core.read_fresh(|catalog| {
+            writes.into_iter().filter(|write| !is_restored(catalog, write)).collect::<Vec<_>>()
+        });
+        let caller = Caller { repeats: true, ..caller };
+        let restore = |write| self.restore_row(core, table, write, replace, caller.clone());
+        let results = join_all(missing.await?.value.into_iter().map(restore)).await;
+        let is_unchanged = results.iter().all(|result| result.as_ref().is_err_and(Error::had_no_effect));
+        let skipped: Vec<String> = match results.into_iter().collect::<Result<Vec<_>, _>>() {
+            Ok(skipped) => skipped.into_iter().flatten().collect(),
+            Err(error) if is_unchanged => return Err(error),
+            Err(error) => {
+                let why = format!("some of the rows may have been restored: {error}");
+                return Err(consensus::Error::Unknown { why }.into());
+            }
+        };
+        Ok(core.answer(RestoredRows { restored: (total - skipped.len()) as u32, skipped }))
+    }
+
+    /// Returns why the row was skipped, if it was.
+    async fn restore_row(
+        &self,
+        core: &Core,
+        table: Table,
+        write: RowWrite,
+        replace: bool,
+        caller: Caller,
+    ) -> Result<Option<String>, Error> {
+        let write = if replace { write } else { write.expecting(0) };
+        match self.write_rows(core, "restore_rows", table, vec![write], caller).await {
+            Ok(_) => Ok(None),
+            Err(Error::RowChanged { key, .. }) => {
+                Ok(Some(format!("this cluster has another record {key:?}")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
