@@ -29,7 +29,6 @@ mod paths;
 mod registry;
 mod resolve;
 mod routes;
-mod schema;
 mod secret;
 mod security;
 mod source;

@@ -102,6 +102,8 @@ pub struct Control {
     next_tls_check: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
+    /// The routes of the published table.
+    published_routes: watch::Sender<Arc<Routes>>,
     metrics: Arc<Metrics>,
     rng: fastrand::Rng,
     pending_queue: Arc<PendingQueue>,
@@ -188,6 +190,7 @@ impl Control {
             next_save: now,
             next_table: now,
             next_tls_check: now,
+            published_routes: watch::Sender::new(parts.table.load().routes.clone()),
             table: parts.table,
             routes: parts.routes,
             metrics: parts.metrics,
@@ -207,6 +210,11 @@ impl Control {
     /// Returns this balancer's handle on the roster, with which it leaves.
     pub fn participant(&self) -> flux::Participant {
         self.participant.clone()
+    }
+
+    /// Returns the routes that the workers have, from all sources. A change arrives before it is acknowledged.
+    pub fn routes(&self) -> watch::Receiver<Arc<Routes>> {
+        self.published_routes.subscribe()
     }
 
     /// Runs until `stop` is cancelled, then saves any unsaved changes.
@@ -390,7 +398,11 @@ impl Control {
         let Some(table) = self.state.take_table() else { return };
         // Update the metrics first, so that a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
+        let routes = table.routes.clone();
         self.table.store(Arc::new(table));
+        if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
+            self.published_routes.send_replace(routes);
+        }
         self.pending_queue.changed();
         self.update_probed();
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);

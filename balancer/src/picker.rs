@@ -14,6 +14,7 @@ mod session;
 mod split;
 
 pub use crate::pool::{hash, mix};
+pub use flux_routes::values::HashOn;
 pub use session::{COOKIE_AGE, SecretTooShort, Session, Signer};
 pub use split::pick_with_splits;
 
@@ -105,17 +106,6 @@ impl Settings {
 
 /// Maximum weighted random draws to replace an unavailable endpoint. After that, weights are ignored.
 const DRAWS_MAX: usize = 16;
-
-/// The source of the key for consistent hashing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum HashOn {
-    /// The address of the client, without its port.
-    ClientIp,
-    /// The first value of this header. The name is in lower case.
-    Header(String),
-    /// The value of this cookie.
-    Cookie(String),
-}
 
 /// The limits of the pending queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

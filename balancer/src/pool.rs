@@ -13,7 +13,6 @@ use std::sync::{Arc, OnceLock};
 
 mod address;
 mod endpoint;
-mod hashing;
 mod health;
 mod host;
 mod latency;
@@ -28,7 +27,7 @@ mod zones;
 
 pub use address::{Address, AddressError};
 pub use endpoint::{Endpoint, InFlight};
-pub use hashing::{hash, mix};
+pub use flux_routes::hashing::{hash, mix};
 pub use health::HealthStatus;
 pub use host::{Host, Resolution};
 pub use maglev::{Maglev, SLOTS};

@@ -1,15 +1,12 @@
 //! Compiled, immutable routes: which requests each one matches, and how it handles them. Only the rate limiters hold
 //! state.
 //!
-//! ```text
-//! path (normalisation) ─────┐
-//! rules (match conditions) ─┴─▶ matcher (route lookup) ─▶ Route ─▶ rewrite, limit
-//! ```
+//! The `flux-routes` package has the schema, the validation and the matcher.
 //!
 //! Without configured routes there is no matching: one route sends all requests to a pool of all instances, as the
 //! legacy balancer did.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,35 +14,28 @@ use std::time::Duration;
 use crate::picker::{Settings, Strategy, hash, mix};
 use crate::pool::Protocol;
 
+mod build;
 mod explain;
 pub mod forwarding;
 pub mod limit;
-pub mod matcher;
-pub mod path;
-pub mod pattern;
-pub mod rewrite;
-pub mod rules;
 
+pub use build::Defaults;
+pub use flux_routes::spec::{ALL_SERVICES, NONE, Retry, Selector};
+pub use flux_routes::{matcher, path, pattern, rewrite, rules};
 pub use limit::Limiter;
 pub use matcher::MatchError;
 pub use rules::MatchInput;
 
 use forwarding::Forwarding;
-use matcher::Matcher;
+use matcher::{Index, Matcher};
 use rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
-use rules::{PathRule, Rules};
+use rules::Rules;
 
 #[cfg(test)]
 mod tests;
 
 /// The name of the default catch-all route in metrics and logs.
 pub const ALL: &str = "/";
-
-/// The service name that means all services in the configuration.
-pub const ALL_SERVICES: &str = "*";
-
-/// The route name of unmatched requests in metrics and logs.
-pub const NONE: &str = "none";
 
 /// The name of the signed session cookie for routes to all services. It is not `SESSIONID`, which applications may use
 /// themselves.
@@ -158,55 +148,6 @@ impl Default for Limits {
             tunnel_idle: Duration::from_secs(3600),
             total: None,
         }
-    }
-}
-
-/// The retry policy. It never causes a request to be repeated when that would be unsafe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retry {
-    /// Maximum attempts, including the first.
-    pub attempts: u8,
-    /// Retry after a failed connection attempt.
-    pub connect: bool,
-    /// Retry after a reused connection turns out to be closed.
-    pub stale: bool,
-    /// Retry after the connection is lost before the response.
-    pub broke: bool,
-}
-
-impl Default for Retry {
-    /// Allows several attempts, because refused and stale connections fail quickly.
-    fn default() -> Retry {
-        Retry { attempts: 4, connect: true, stale: true, broke: true }
-    }
-}
-
-/// Selects instances by service and version.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Selector {
-    /// The service, or `None` for all.
-    pub service: Option<Arc<str>>,
-    /// The version, or `None` for all.
-    pub version: Option<Arc<str>>,
-}
-
-impl Selector {
-    /// Whether an instance with this service and version matches.
-    pub fn matches(&self, service: &str, version: &str) -> bool {
-        self.service.as_deref().is_none_or(|s| s == service)
-            && self.version.as_deref().is_none_or(|v| v == version)
-    }
-
-    /// Whether an instance could match both selectors.
-    pub fn overlaps(&self, other: &Selector) -> bool {
-        let agree = |a: &Option<Arc<str>>, b: &Option<Arc<str>>| a.is_none() || b.is_none() || a == b;
-        agree(&self.service, &other.service) && agree(&self.version, &other.version)
-    }
-
-    /// Returns a hash of the selector that is stable across processes and releases.
-    pub fn key(&self) -> u64 {
-        let text = |part: &Option<Arc<str>>| part.as_deref().unwrap_or_default().to_owned();
-        mix(hash(format!("{}\0{}", text(&self.service), text(&self.version)).as_bytes()))
     }
 }
 
@@ -353,6 +294,35 @@ impl Routes {
         &self.selectors
     }
 
+    /// Returns the selector with the index that a target or mirror has.
+    pub fn selector(&self, index: usize) -> &Selector {
+        &self.selectors[index]
+    }
+
+    /// Iterates over all routes with their indexes.
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &Route)> {
+        self.routes.iter().enumerate()
+    }
+
+    /// Iterates over the hosts that routes name exactly, in lower case. A host may appear more than once.
+    pub fn exact_hosts(&self) -> impl Iterator<Item = &str> {
+        self.indexes().flat_map(Index::exact_hosts)
+    }
+
+    /// Like [`Routes::exact_hosts`], for wildcards, without their `*.`.
+    pub fn wildcard_hosts(&self) -> impl Iterator<Item = &str> {
+        self.indexes().flat_map(Index::wildcard_hosts)
+    }
+
+    /// Whether `name` is one of [`Routes::exact_hosts`].
+    pub fn has_exact_host(&self, name: &str) -> bool {
+        self.indexes().any(|index| index.has_exact_host(name))
+    }
+
+    fn indexes(&self) -> impl Iterator<Item = &Index> {
+        self.matcher.iter().map(|matcher| matcher.index())
+    }
+
     /// Returns all routes in index order.
     pub fn all(&self) -> &[Route] {
         &self.routes
@@ -379,8 +349,7 @@ impl Routes {
 
     /// Whether any route has exactly `path` as its exact path or prefix.
     pub fn has_path(&self, path: &str) -> bool {
-        let mut paths = self.matcher.iter().flat_map(Matcher::rules).flat_map(|rules| &rules.paths);
-        paths.any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
+        self.matcher.iter().flat_map(Matcher::rules).any(|rules| rules.has_path(path))
     }
 
     /// Returns the index of the route for unmatched requests.
@@ -401,9 +370,10 @@ impl Routes {
 
     /// Takes over the rate limiter state of `before` for routes with the same name and limit.
     pub fn inherit(&mut self, before: &Routes) {
+        let limited = before.routes.iter().filter_map(|route| Some((&route.name, route.rate.as_ref()?)));
+        let limiters: HashMap<&Arc<str>, &Arc<Limiter>> = limited.collect();
         for route in &mut self.routes {
-            let old =
-                before.routes.iter().find(|old| old.name == route.name).and_then(|old| old.rate.as_ref());
+            let old = limiters.get(&route.name).copied();
             if let (Some(old), Some(new)) = (old, &mut route.rate)
                 && old.limit == new.limit
             {

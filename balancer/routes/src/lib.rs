@@ -1,1 +1,25 @@
 //! The schema, validation and matching of routes. This package does no I/O.
+//!
+//! ```text
+//! the balancer's file ─▶ schema ─▶ compile ─┐
+//! stored routes ───────▶ stored ────────────┼─▶ Spec ─▶ matcher
+//! an instance's tags ──▶ tags ──────────────┘
+//! ```
+
+pub mod compile;
+pub mod hashing;
+pub mod matcher;
+pub mod path;
+pub mod pattern;
+pub mod rewrite;
+pub mod rules;
+pub mod schema;
+pub mod spec;
+mod stored;
+pub mod values;
+
+pub use flux_config::yaml::{Location, Problem as Error};
+
+pub use rules::Host;
+pub use spec::{Selector, Spec};
+pub use stored::{JSON_BYTES_MAX, RoutesFile, Shorthand, StoredRoute};

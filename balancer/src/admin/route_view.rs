@@ -67,18 +67,18 @@ impl Route {
                 errors: counts.errors,
             }
         };
-        table.routes.all().iter().enumerate().map(view).collect()
+        table.routes.iter().map(view).collect()
     }
 }
 
 fn targets(table: &Table, route: &route::Route) -> Vec<Target> {
     let Action::Forward(targets) = &route.action else { return Vec::new() };
     let view = |selector: usize, percent: f64, is_mirror: bool| Target {
-        instances: named(&table.routes.selectors()[selector]),
+        instances: named(table.routes.selector(selector)),
         percent,
         is_mirror,
-        endpoints: table.pools[selector].entries().len(),
-        in_rotation: table.pools[selector].shares().count(),
+        endpoints: table.pool(selector, table).entries().len(),
+        in_rotation: table.pool(selector, table).shares().count(),
     };
     let total: f64 = targets.iter().map(|target| f64::from(target.weight)).sum();
     let primary =
@@ -87,7 +87,7 @@ fn targets(table: &Table, route: &route::Route) -> Vec<Target> {
 }
 
 fn takes(table: &Table, route: &route::Route) -> String {
-    let instances = |selector: usize| named(&table.routes.selectors()[selector]);
+    let instances = |selector: usize| named(table.routes.selector(selector));
     let action = match &route.action {
         Action::Forward(targets) => {
             let share =

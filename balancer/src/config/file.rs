@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_routes::schema::{self, RouteFile};
 use serde::Deserialize;
 
 use super::error::Error;
@@ -141,7 +142,7 @@ pub struct File {
     /// backends](proxy.md#http2-backends). Default: none.
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
     /// A list of [routes](routes.md). Without it, requests go to all instances of all services. Default: none.
-    pub routes: Option<Vec<Spanned<super::schema::RouteFile>>>,
+    pub routes: Option<Vec<Spanned<RouteFile>>>,
     /// `text` or `json`, for the process log on standard error. An error in the configuration at startup is always
     /// text. Default: `text`.
     pub log_format: Option<LogFormatName>,
@@ -272,22 +273,12 @@ const MAY_BE_BLANK: &str = "\
     admin name workers ioUring stateDir healthCheckRise healthCheckFall healthyStatuses healthCheckType \
     headerTimeout keepAliveTimeout connectTimeout responseTimeout bodyIdleTimeout tunnelIdleTimeout drainGrace \
     accessLog hashOn hashBalanceFactor zone zoneHealthyMin slowStart outlierDetection queue tracing debugHeaders \
-    serverTiming logFormat protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
-    routes.timeouts.response routes.timeouts.bodyIdle routes.redirect.status routes.respond.body \
-    routes.respond.contentType routes.rateLimit.burst routes.retry.attempts routes.redirect.to routes.redirect.host \
-    routes.redirect.path routes.redirect.prefix routes.requestHeaders.set routes.requestHeaders.add \
-    routes.responseHeaders.set routes.responseHeaders.add";
-
-/// Like [`MAY_BE_BLANK`], but an entry does not cover the keys below it. A route that is left without an action is still
-/// an error.
-const MAY_BE_BLANK_ITSELF: &str = "\
-    routes.mirror routes.timeouts routes.retry routes.requestHeaders routes.responseHeaders routes.split \
-    routes.redirect routes.respond routes.service";
+    serverTiming logFormat protocols";
 
 fn may_be_blank(path: &str) -> bool {
     let covers =
         |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    MAY_BE_BLANK_ITSELF.split(' ').any(|key| key == path) || MAY_BE_BLANK.split(' ').any(covers)
+    schema::may_be_blank(path) || MAY_BE_BLANK.split(' ').any(covers)
 }
 
 const POLICY: yaml::Policy = yaml::Policy {

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_routes::values::balance_factor;
+
 use super::args::Flags;
 use super::error::{Error, positive, within};
 use super::file::File;
@@ -38,7 +40,7 @@ pub fn settings(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Resul
     Ok(Settings {
         strategy,
         hash_on: file.hash_on.clone().map_or(HashOn::ClientIp, |key| key.0),
-        balance: file.hash_balance_factor.map(balance).transpose()?,
+        balance: file.hash_balance_factor.map(balance_factor).transpose().map_err(Error::Value)?,
         requests_max: match file.max_requests_per_endpoint {
             None => u32::MAX,
             Some(n) => within("maxRequestsPerEndpoint", n, 1, 1_000_000)?,
@@ -68,14 +70,6 @@ pub fn name_servers(file: &File) -> Result<Vec<SocketAddr>, Error> {
         })
     };
     file.name_servers.iter().flatten().map(parse).collect()
-}
-
-/// Validates `hashBalanceFactor`.
-pub fn balance(percent: u32) -> Result<u32, Error> {
-    match percent {
-        0 => Ok(0),
-        _ => within("hashBalanceFactor, unless it is 0,", percent, 101, 1000),
-    }
 }
 
 fn signer(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Option<Arc<Signer>>, Error> {

@@ -9,7 +9,6 @@ use super::error::{Error, positive, shorten, within};
 use super::file::{File, Tracing};
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
-use super::yaml::Problem;
 use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes, security};
 use crate::control::record::Probe;
 use crate::control::state;
@@ -185,8 +184,8 @@ fn compile(
 ) -> Result<routes::Compiled, Error> {
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
     match &file.routes {
-        Some(list) => routes::compile(list, &routes::Defaults { load_balancing, limits })
-            .map_err(|fail| Error::in_file(&file.origin, Problem::new(fail.at, fail.message))),
+        Some(list) => routes::compile(list, &route::Defaults { load_balancing, limits })
+            .map_err(|problem| Error::in_file(&file.origin, problem)),
         None => {
             let routes = Routes::catch_all(load_balancing, limits);
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })

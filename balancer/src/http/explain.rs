@@ -205,15 +205,31 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
     let mut selectors: Vec<usize> = route.targets(draw).map(|target| target.selector).collect();
     if let Some(Key::Sticky(session)) = key {
         // A signed session prefers the target that contains its endpoint.
-        selectors.sort_by_key(|&n| table.pools[n].index_of(session.endpoint).is_none());
+        selectors.sort_by_key(|&n| table.pool(n, table).index_of(session.endpoint).is_none());
     }
     let mut picks = selectors.iter().map(|&n| {
-        (n, picker::pick_with_splits(load_balancing, &table.pools[n], &ask(&table.pools[n]), &Pool::turn))
+        (
+            n,
+            picker::pick_with_splits(
+                load_balancing,
+                table.pool(n, table),
+                &ask(table.pool(n, table)),
+                &Pool::turn,
+            ),
+        )
     });
     let picked = picks.find(|(_, picked)| !matches!(picked, Err(PickError::NoEndpoint)));
     let spare = || {
         let spare = |&n: &usize| {
-            Some((n, picker::pick_fallback(load_balancing, &table.pools[n], table.pools[n].turn(), &tried)?))
+            Some((
+                n,
+                picker::pick_fallback(
+                    load_balancing,
+                    table.pool(n, table),
+                    table.pool(n, table).turn(),
+                    &tried,
+                )?,
+            ))
         };
         selectors.iter().find_map(spare)
     };
@@ -222,7 +238,7 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
             n,
             Some(entry),
             Outcome::Forwarded,
-            how(load_balancing.strategy, &affinity, &table.pools[n], entry),
+            how(load_balancing.strategy, &affinity, table.pool(n, table), entry),
         ),
         Some((n, Err(_))) => {
             let queue = match load_balancing.queue {
@@ -245,16 +261,16 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
             }
         },
     };
-    if let Some(shares) = picked.and_then(|entry| version_shares(&table.pools[target], entry)) {
+    if let Some(shares) = picked.and_then(|entry| version_shares(table.pool(target, table), entry)) {
         why = format!("{shares}; within the selected version: {why}");
     }
     if route.is_split() {
-        let takes = named(&table.routes.selectors()[target]);
+        let takes = named(table.routes.selector(target));
         let is_drawn = key.is_none() || affinity.cookie().is_some();
         let chance = if is_drawn { "; the pick is random and may differ" } else { "" };
         why = format!("the traffic split selects {takes}{chance}; within that target: {why}");
     }
-    let (pool, selector) = (&table.pools[target], &table.routes.selectors()[target]);
+    let (pool, selector) = (table.pool(target, table), table.routes.selector(target));
     let evaluator = Evaluator::new(pool, selector, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));

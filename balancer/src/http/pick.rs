@@ -137,6 +137,10 @@ fn selectors<'r>(
 
 /// Returns the key of the drawn target's pending queue. It depends only on the selector, so it survives a reload.
 pub fn queue_key(context: &RequestContext) -> u64 {
-    let selectors = context.local.table.routes.selectors();
-    context.route().targets(context.target_draw).next().map_or(0, |target| selectors[target.selector].key())
+    let routes = &context.local.table.routes;
+    context
+        .route()
+        .targets(context.target_draw)
+        .next()
+        .map_or(0, |target| routes.selector(target.selector).key())
 }

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::address::Address;
-use super::hashing::{hash, mix};
 use super::host::Host;
 use super::latency::Latency;
 use super::networks::AllowedNetworks;
 use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
 use super::tls::TlsTarget;
+use super::{hash, mix};
 
 /// One instance at one upstream address.
 ///

@@ -5,7 +5,7 @@
 //! within one slot of each other, and adding or removing an endpoint moves few other keys. Weights work as in Envoy: an
 //! endpoint with half the largest weight claims in every second round.
 
-use super::hashing::{hash, mix};
+use super::{hash, mix};
 
 /// The table size, a prime. It is fixed, because changing it would move all keys. It gives 65 slots to each of 1,000
 /// endpoints; a larger table would be slow to build.

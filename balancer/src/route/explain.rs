@@ -2,7 +2,7 @@
 
 use super::matcher::MatchError;
 use super::path;
-use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, ValueRule, host_name};
+use super::rules::{HOST_BYTES_MAX, MatchInput, PathRule, Rules, ValueRule, host_name};
 use super::{Route, Routes};
 
 /// Parts of the names of headers and query parameters whose values are probably credentials.
@@ -30,7 +30,7 @@ impl Routes {
         };
         let choices: [(&str, Vec<String>); 3] = [
             ("method", rules.methods.iter().map(ToString::to_string).collect()),
-            ("host", rules.hosts.iter().map(Host::describe).collect()),
+            ("host", rules.hosts.iter().map(ToString::to_string).collect()),
             ("path", rules.paths.iter().map(path).collect()),
         ];
         let choices = choices.iter().filter(|(_, list)| !list.is_empty());
@@ -57,7 +57,7 @@ impl Routes {
                         format!("it matches, but {} is more specific or comes first", self.get(chosen).name)
                     }
                 };
-                (self.get(n), rules.mismatch(&normal, input).unwrap_or_else(fits))
+                (self.get(n), mismatch(rules, &normal, input).unwrap_or_else(fits))
             })
             .collect()
     }
@@ -72,66 +72,33 @@ impl Routes {
     }
 }
 
-impl Rules {
-    /// Describes the first condition that a request fails, or returns `None` if it matches. `path` is normalised.
-    fn mismatch(&self, path: &str, input: &MatchInput<'_>) -> Option<String> {
-        let mut buffer = [0; HOST_BYTES_MAX];
-        let name = input.host.and_then(|host| host_name(host, &mut buffer)).unwrap_or_default();
-        if !self.hosts.is_empty() && !self.hosts.iter().any(|host| host.matches(name)) {
-            let hosts: Vec<String> = self.hosts.iter().map(Host::describe).collect();
-            return Some(format!("it requires the host {}", hosts.join(" or ")));
-        }
-        if !self.paths.is_empty() && !self.paths.iter().any(|rule| rule.matches(path)) {
-            let paths: Vec<String> = self.paths.iter().map(PathRule::describe).collect();
-            return Some(format!("it requires {}", paths.join(" or ")));
-        }
-        if !self.methods.is_empty() && !self.methods.contains(input.method) {
-            let methods: Vec<&str> = self.methods.iter().map(|method| method.as_str()).collect();
-            return Some(format!("it requires the method {}", methods.join(" or ")));
-        }
-        let fails =
-            |(name, rule): &&(String, ValueRule)| !(input.any_field)(name, &|value| rule.allows(value));
-        if let Some((name, _)) = self.fields.iter().find(fails) {
-            return Some(format!("it requires a matching {name} header"));
-        }
-        (!self.allow(input)).then(|| "it requires different query parameters".to_owned())
+/// Describes the first condition that a request fails, or returns `None` if it matches. `path` is normalised.
+fn mismatch(rules: &Rules, path: &str, input: &MatchInput<'_>) -> Option<String> {
+    let mut buffer = [0; HOST_BYTES_MAX];
+    let name = input.host.and_then(|host| host_name(host, &mut buffer)).unwrap_or_default();
+    if !rules.hosts.is_empty() && !rules.hosts.iter().any(|host| host.matches(name)) {
+        let hosts: Vec<String> = rules.hosts.iter().map(ToString::to_string).collect();
+        return Some(format!("it requires the host {}", hosts.join(" or ")));
     }
+    if !rules.paths.is_empty() && !rules.paths.iter().any(|rule| rule.matches(path)) {
+        let paths: Vec<String> = rules.paths.iter().map(describe).collect();
+        return Some(format!("it requires {}", paths.join(" or ")));
+    }
+    if !rules.methods.is_empty() && !rules.methods.contains(input.method) {
+        let methods: Vec<&str> = rules.methods.iter().map(|method| method.as_str()).collect();
+        return Some(format!("it requires the method {}", methods.join(" or ")));
+    }
+    let fails = |(name, rule): &&(String, ValueRule)| !(input.any_field)(name, &|value| rule.allows(value));
+    if let Some((name, _)) = rules.fields.iter().find(fails) {
+        return Some(format!("it requires a matching {name} header"));
+    }
+    (!rules.allow(input)).then(|| "it requires different query parameters".to_owned())
 }
 
-impl Host {
-    fn matches(&self, name: &str) -> bool {
-        match self {
-            Host::Exact(exact) => exact == name,
-            Host::Wildcard(parent) => {
-                name.strip_suffix(parent.as_str()).is_some_and(|rest| rest.len() > 1 && rest.ends_with('.'))
-            }
-        }
-    }
-
-    fn describe(&self) -> String {
-        match self {
-            Host::Exact(name) => name.clone(),
-            Host::Wildcard(name) => format!("*.{name}"),
-        }
-    }
-}
-
-impl PathRule {
-    fn matches(&self, path: &str) -> bool {
-        match self {
-            PathRule::Exact(exact) => exact == path,
-            PathRule::Prefix(prefix) => path
-                .strip_prefix(prefix.as_str())
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
-            PathRule::Regex(regex) => regex.is_match(path.as_bytes()),
-        }
-    }
-
-    fn describe(&self) -> String {
-        match self {
-            PathRule::Exact(path) => format!("the path {path}"),
-            PathRule::Prefix(path) => format!("a path under {path}/"),
-            PathRule::Regex(regex) => format!("a path matching {}", regex.as_str()),
-        }
+fn describe(rule: &PathRule) -> String {
+    match rule {
+        PathRule::Exact(path) => format!("the path {path}"),
+        PathRule::Prefix(path) => format!("a path under {path}/"),
+        PathRule::Regex(regex) => format!("a path matching {}", regex.as_str()),
     }
 }

@@ -18,6 +18,8 @@ use governor::state::StateStore;
 use governor::state::keyed::ShrinkableKeyedStateStore;
 use governor::{Quota, RateLimiter};
 
+pub use flux_routes::spec::RateLimitKey;
+
 #[cfg(test)]
 mod tests;
 
@@ -31,17 +33,6 @@ const OVERFLOW_BUCKETS: u64 = 1024;
 
 /// Minimum time between evictions, each of which scans the whole table.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Determines which requests share a bucket.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RateLimitKey {
-    /// All requests of the route.
-    Route,
-    /// Requests from one address. IPv6 addresses are grouped by /64, the usual allocation for one customer.
-    Client,
-    /// Requests with the same value of this header. Requests without it are grouped by address.
-    Field(String),
-}
 
 /// The parameters of a rate limit.
 #[derive(Clone, Debug, PartialEq, Eq)]

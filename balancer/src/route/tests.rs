@@ -56,3 +56,9 @@ fn unchanged_rate_limit_keeps_state_across_reload() {
     other.inherit(&old);
     assert!(!take(&same) && take(&other));
 }
+
+#[test]
+fn schema_names_every_strategy() {
+    let names = <Strategy as clap::ValueEnum>::value_variants().iter().map(|strategy| strategy.name());
+    assert_eq!(names.collect::<Vec<_>>(), flux_routes::values::STRATEGIES);
+}

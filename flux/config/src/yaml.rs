@@ -48,8 +48,13 @@ pub fn read<T: DeserializeOwned>(text: &str, policy: Policy) -> Result<Document<
     Ok(Document { value: Some(value), warnings })
 }
 
+/// Like [`read`], for a tree that [`parse`] returned or that the caller built. Also returns the warnings.
+pub fn read_node<T: DeserializeOwned>(root: &Node, policy: Policy) -> Result<(T, Vec<Problem>), Problem> {
+    reader::read(root, policy)
+}
+
 /// A value with its position, for errors that are found after parsing.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(from = "Positioned<T>")]
 pub struct Spanned<T> {
     /// The value.

@@ -1,30 +1,10 @@
-//! Describes routes as text: default names, and the lines that `balancer check` prints.
+//! Describes routes in the lines that `balancer check` prints.
 
 use http::Method;
 
-use super::NAME_BYTES_MAX;
 use crate::route::limit::RateLimitKey;
-use crate::route::rules::{Host, PathRule, Rules, ValueRule};
+use crate::route::rules::{PathRule, Rules, ValueRule};
 use crate::route::{Action, Mirror, Route, Selector, Target};
-
-/// Returns the default name of a route: its first host followed by its first path.
-pub fn pattern(rules: &Rules) -> String {
-    let host = rules.hosts.first().map_or(String::new(), |host| match host {
-        Host::Exact(name) => name.clone(),
-        Host::Wildcard(name) => format!("*.{name}"),
-    });
-    let path = rules.paths.first().map_or("/".to_owned(), |path| match path {
-        PathRule::Exact(path) => path.clone(),
-        PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
-        PathRule::Prefix(path) => path.clone(),
-        PathRule::Regex(regex) => format!("~{}", regex.source()),
-    });
-    let mut whole = format!("{host}{path}");
-    while whole.len() > NAME_BYTES_MAX {
-        whole.pop();
-    }
-    whole
-}
 
 /// Returns a one-line summary of a route.
 pub fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
@@ -34,12 +14,10 @@ pub fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
         ValueRule::Exact(text) => format!("{name}={text}"),
         ValueRule::Regex(regex) => format!("{name}~{}", regex.source()),
     };
-    conditions.extend(
-        rules.hosts.iter().map(|host| pattern(&Rules { hosts: vec![host.clone()], ..Rules::default() })),
-    );
+    conditions.extend(rules.hosts.iter().map(|host| format!("{host}/")));
     conditions.extend(rules.paths.iter().map(|path| match path {
         PathRule::Exact(path) => format!("={path}"),
-        path => pattern(&Rules { paths: vec![path.clone()], ..Rules::default() }),
+        path => path.pattern(),
     }));
     conditions.extend(rules.fields.iter().map(|(name, rule)| value(name, rule)));
     conditions.extend(rules.query.iter().map(|(name, rule)| format!("?{}", value(name, rule))));

@@ -1,7 +1,8 @@
 use proptest::prelude::*;
 
-use super::super::rules::ValueRule;
 use super::*;
+use crate::pattern::Pattern;
+use crate::rules::{Host, PathRule, ValueRule};
 
 /// Parses `[METHOD,...] [host]path [name=value] [?name=value]`. `-` omits the host or path, a path ending in `/**` is a
 /// prefix, and one starting with `~` is a regex.
@@ -198,7 +199,7 @@ fn lookups_are_bounded_by_longest_prefix() {
     let matcher = Matcher::new(vec![rules("/a/b/**"), rules("/**")]);
     let long = format!("GET h {}", "/a".repeat(30_000));
     assert_eq!(with_input(&long, |path, input| matcher.find(path, input)), Ok(1));
-    let prefix_ends: Vec<usize> = matcher.any.prefix_ends("/a/b/c/d/e").collect();
+    let prefix_ends: Vec<usize> = matcher.index.any.prefix_ends("/a/b/c/d/e").collect();
     assert_eq!(prefix_ends, [4, 2, 0]);
 }
 
@@ -234,6 +235,26 @@ fn request() -> impl Strategy<Value = String> {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
+
+    #[test]
+    fn removing_routes_leaves_the_rest_and_earlier_copies_intact(
+        table in prop::collection::vec((rule(), any::<bool>()), 0..10),
+        requests in prop::collection::vec(request(), 1..6),
+    ) {
+        let all: Vec<Rules> = table.iter().map(|(text, _)| rules(text)).collect();
+        let before = Matcher::new(all.clone());
+        let mut after = Matcher { rules: Vec::new(), index: before.index.clone() };
+        let (kept, removed): (Vec<usize>, Vec<usize>) = (0..all.len()).partition(|&n| table[n].1);
+        removed.iter().for_each(|&n| after.index.remove(n, &all[n]));
+        let rest: Vec<Rules> = kept.iter().map(|&n| all[n].clone()).collect();
+        prop_assert_eq!(after.index.has_hosts(), rest.iter().any(|rules| !rules.hosts.is_empty()));
+        for request in requests {
+            let (got, want) = with_input(&request, |p, a| (after.find(p, a), naive(&rest, p, a)));
+            prop_assert_eq!(got, want.map(|n| kept[n]));
+            let (got, want) = with_input(&request, |p, a| (before.find(p, a), naive(&all, p, a)));
+            prop_assert_eq!(got, want);
+        }
+    }
 
     #[test]
     fn matcher_agrees_with_naive_implementation(

@@ -1,17 +1,38 @@
-//! The keys of a route in the configuration file. [`super::routes`] validates and compiles them.
+//! The keys of a route. [`crate::compile`] validates them.
 //!
-//! Values that are validated later keep their position, so that errors can report the line and column.
+//! Values that are validated later keep their position, so that errors can report the line and column. The doc comments
+//! of the keys become the tables of the manual, and their links are relative to `docs/reference`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use flux_config::yaml::Spanned;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::values::{GoDuration, HashKey};
-use super::yaml::Spanned;
-use crate::picker::Strategy;
+use crate::rewrite::LocationMode;
+use crate::values::{GoDuration, HashKey, StrategyName};
+
+/// The keys that count as absent if they have no value, because their defaults lift no restriction. An entry also covers
+/// the keys below it. Any other key without a value is an error.
+const MAY_BE_BLANK: &str = "\
+    name strategy hashOn hashBalanceFactor rewrite timeouts.response timeouts.bodyIdle redirect.status respond.body \
+    respond.contentType rateLimit.burst retry.attempts redirect.to redirect.host redirect.path redirect.prefix \
+    requestHeaders.set requestHeaders.add responseHeaders.set responseHeaders.add";
+
+/// Like [`MAY_BE_BLANK`], but an entry does not cover the keys below it. A route that is left without an action is still
+/// an error.
+const MAY_BE_BLANK_ITSELF: &str =
+    "mirror timeouts retry requestHeaders responseHeaders split redirect respond service";
+
+/// Whether the key at `path`, such as `routes.retry`, counts as absent if it has no value.
+pub fn may_be_blank(path: &str) -> bool {
+    let Some(path) = path.strip_prefix("routes.") else { return false };
+    let covers =
+        |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    MAY_BE_BLANK_ITSELF.split(' ').any(|key| key == path) || MAY_BE_BLANK.split(' ').any(covers)
+}
 
 /// An entry of `routes`.
 #[derive(Deserialize, Debug)]
@@ -41,7 +62,7 @@ pub struct RouteFile {
     /// [Changes headers](#routesrequestheaders-and-routesresponseheaders) of the response. Default: none.
     pub response_headers: Option<EditsFile>,
     /// Strategy for this route. Default: top-level value.
-    pub strategy: Option<Spanned<Strategy>>,
+    pub strategy: Option<Spanned<StrategyName>>,
     /// Only with `consistent_hash`. Default: top-level value.
     pub hash_on: Option<Spanned<HashKey>>,
     /// Only with `consistent_hash` or `sticky_sessions`. Default: top-level value.
@@ -54,6 +75,8 @@ pub struct RouteFile {
     pub rate_limit: Option<Spanned<RateLimitFile>>,
     /// Protocols that clients may upgrade to. `[]` allows none. `h2c` is never allowed. Default: `websocket`.
     pub upgrades: Option<Spanned<Vec<String>>>,
+    /// The name of the balancer's access policy for this route. Default: none.
+    pub policy: Option<Spanned<String>>,
 }
 
 /// `match`.
@@ -75,16 +98,22 @@ pub struct MatchFile {
 /// A value of `path`. A plain string is a prefix.
 #[derive(Debug)]
 pub enum PathFile {
+    /// Only this path.
     Exact(String),
+    /// This path and all paths below it.
     Prefix(String),
+    /// The paths that this pattern matches.
     Regex(String),
 }
 
 /// A value of `headers` or `query`. A plain string is an exact match.
 #[derive(Debug)]
 pub enum ValueFile {
+    /// This value.
     Exact(String),
+    /// The values that this pattern matches.
     Regex(String),
+    /// Any value.
     Present,
 }
 
@@ -152,7 +181,7 @@ pub struct RewriteFile {
     pub replace_prefix: Option<Spanned<String>>,
     /// When [redirects](proxy.md#prefixes-and-redirects) are translated back: `auto` (the default), `always` or
     /// `never`.
-    pub location: Option<crate::route::rewrite::LocationMode>,
+    pub location: Option<LocationMode>,
     /// The `Host` header to send to the endpoint.
     pub host: Option<Spanned<String>>,
 }
@@ -196,8 +225,11 @@ pub struct RetryFile {
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryOn {
+    /// A connection attempt failed.
     Connect,
+    /// A reused connection turned out to be closed.
     Stale,
+    /// The connection was lost before the response.
     Broke,
 }
 
@@ -222,8 +254,11 @@ pub struct RateLimitFile {
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub enum ByFile {
+    /// Per IP address.
     Client,
+    /// All requests together.
     Route,
+    /// Per header value.
     Header,
 }
 

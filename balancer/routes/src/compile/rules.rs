@@ -1,14 +1,15 @@
 //! Compiles a route's `match` block into [`Rules`].
 
+use flux_config::yaml::Problem;
 use http::{HeaderName, Method};
 
-use super::super::schema::{MatchFile, PathFile, ValueFile};
-use super::{ConfigError, at, fail, non_empty};
-use crate::route::path;
-use crate::route::pattern::Pattern;
-use crate::route::rules::{Host, PathRule, Rules, ValueRule};
+use super::{at, fail, non_empty};
+use crate::path;
+use crate::pattern::Pattern;
+use crate::rules::{Host, PathRule, Rules, ValueRule};
+use crate::schema::{MatchFile, PathFile, ValueFile};
 
-pub fn compile(file: &MatchFile) -> Result<Rules, ConfigError> {
+pub fn compile(file: &MatchFile) -> Result<Rules, Problem> {
     let mut rules = Rules::default();
     if let Some(hosts) = &file.host {
         for text in non_empty(hosts, &hosts.value)? {

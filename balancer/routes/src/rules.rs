@@ -1,8 +1,11 @@
 //! The match conditions of a route: host, path, method, headers and query.
 
+use std::fmt;
+
 use http::Method;
 use percent_encoding::percent_decode;
 
+use super::path;
 use super::pattern::Pattern;
 
 /// Tests whether any value of the header with the given lower-case name satisfies a predicate.
@@ -37,7 +40,7 @@ pub struct Rules {
 }
 
 /// A host condition, in lower case and without a port.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Host {
     /// Matches exactly this host.
     Exact(String),
@@ -91,6 +94,65 @@ impl Host {
             ),
             _ if wild => Ok(Host::Wildcard(name.to_owned())),
             _ => Ok(Host::Exact(name.to_owned())),
+        }
+    }
+
+    /// Returns the name, without the `*.` of a wildcard.
+    pub fn name(&self) -> &str {
+        match self {
+            Host::Exact(name) | Host::Wildcard(name) => name,
+        }
+    }
+
+    /// Whether a request for `name`, which is in lower case, matches.
+    pub fn matches(&self, name: &str) -> bool {
+        match self {
+            Host::Exact(exact) => exact == name,
+            Host::Wildcard(parent) => parents(name).any(|other| other == parent),
+        }
+    }
+
+    /// Whether every name that matches `other` matches this host too.
+    pub fn covers(&self, other: &Host) -> bool {
+        self == other || matches!(self, Host::Wildcard(_)) && self.matches(other.name())
+    }
+
+    /// Whether some name matches both hosts.
+    pub fn overlaps(&self, other: &Host) -> bool {
+        self.covers(other) || other.covers(self)
+    }
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Host::Exact(name) => f.pad(name),
+            Host::Wildcard(name) => f.pad(&format!("*.{name}")),
+        }
+    }
+}
+
+/// Iterates over the names above `name`, longest first: `b.c` and `c` for `a.b.c`.
+pub fn parents(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices('.').filter(|(at, _)| *at > 0).map(|(at, _)| &name[at + 1..])
+}
+
+impl PathRule {
+    /// Returns the path, or `~` and the regex.
+    pub fn pattern(&self) -> String {
+        match self {
+            PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
+            PathRule::Exact(path) | PathRule::Prefix(path) => path.clone(),
+            PathRule::Regex(regex) => format!("~{}", regex.source()),
+        }
+    }
+
+    /// Whether the normalised `path` matches.
+    pub fn matches(&self, path: &str) -> bool {
+        match self {
+            PathRule::Exact(exact) => exact == path,
+            PathRule::Prefix(prefix) => path::is_below(path, prefix),
+            PathRule::Regex(regex) => regex.is_match(path.as_bytes()),
         }
     }
 }
@@ -153,6 +215,13 @@ impl Rules {
                 rule.allows(&parameter(pair.split_once('=').map_or("", |(_, value)| value)))
             })
         })
+    }
+
+    /// Whether `path` is one of the exact paths or prefixes.
+    pub fn has_path(&self, path: &str) -> bool {
+        self.paths
+            .iter()
+            .any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
     }
 
     /// Whether every request that matches `other` also matches these rules, ignoring host and path.

@@ -68,6 +68,11 @@ pub fn rest(path: &str, segments: usize) -> Cow<'_, str> {
     Cow::Owned(left.fold(String::new(), |all, segment| all + "/" + segment))
 }
 
+/// Whether `path` starts with the whole segments of `prefix`, which has no trailing slash.
+pub fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// Validates and normalises a path from the configuration.
 pub fn configured(text: &str) -> Result<String, &'static str> {
     if !text.starts_with('/') {

@@ -1,13 +1,13 @@
 //! Compiles a route's `rewrite`, `redirect`, `requestHeaders` and `responseHeaders`.
 
+use flux_config::yaml::{Location, Problem, Spanned};
 use http::{HeaderName, HeaderValue, StatusCode};
 
-use super::super::schema::{EditsFile, RedirectFile, RewriteFile};
-use super::super::yaml::{Location, Spanned};
-use super::{ConfigError, at, fail, status};
-use crate::route::path;
-use crate::route::rewrite::{HeaderEdits, Redirect, RedirectPath, Rewrite};
-use crate::route::rules::{PathRule, Rules};
+use super::{at, fail, status};
+use crate::path;
+use crate::rewrite::{HeaderEdits, Redirect, RedirectPath, Rewrite};
+use crate::rules::{PathRule, Rules};
+use crate::schema::{EditsFile, RedirectFile, RewriteFile};
 
 /// Headers that control framing, addressing or the client's identity. A route cannot change them.
 const MANAGED_HEADERS: [&str; 15] = [
@@ -29,7 +29,7 @@ const MANAGED_HEADERS: [&str; 15] = [
 ];
 
 /// Returns the number of segments in the route's path prefixes. Fails unless all paths are prefixes of equal depth.
-fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, ConfigError> {
+fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, Problem> {
     let mut counts = rules.paths.iter().map(|path| match path {
         PathRule::Prefix(prefix) => Some(prefix.matches('/').count()),
         PathRule::Exact(_) | PathRule::Regex(_) => None,
@@ -47,12 +47,12 @@ fn prefix_segments(of: Location, key: &str, rules: &Rules) -> Result<usize, Conf
 }
 
 /// Validates the path that replaces a prefix.
-fn replacement(text: &Spanned<String>) -> Result<String, ConfigError> {
+fn replacement(text: &Spanned<String>) -> Result<String, Problem> {
     let path = at(text, path::configured(&text.value).map_err(|e| format!("{:?}: {e}", text.value)))?;
     Ok(path.trim_end_matches('/').to_owned())
 }
 
-pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, ConfigError> {
+pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Problem> {
     let of = &file.value;
     let prefix = match (of.strip_prefix.unwrap_or_default(), &of.replace_prefix) {
         (true, Some(_)) => {
@@ -69,7 +69,7 @@ pub fn rewrite(file: &Spanned<RewriteFile>, rules: &Rules) -> Result<Rewrite, Co
 }
 
 /// Validates a host with an optional port.
-fn authority(text: &Spanned<String>) -> Result<String, ConfigError> {
+fn authority(text: &Spanned<String>) -> Result<String, Problem> {
     let good = text.value.parse::<http::uri::Authority>();
     match good.ok().filter(|a| !a.as_str().contains('@')) {
         Some(authority) => Ok(authority.to_string()),
@@ -77,7 +77,7 @@ fn authority(text: &Spanned<String>) -> Result<String, ConfigError> {
     }
 }
 
-pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect, ConfigError> {
+pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect, Problem> {
     let of = &file.value;
     let code = of.status.as_ref().map_or(Ok(StatusCode::FOUND), |code| match code.value {
         301 | 302 | 303 | 307 | 308 => status(code, 301, 308),
@@ -120,7 +120,7 @@ pub fn redirect(file: &Spanned<RedirectFile>, rules: &Rules) -> Result<Redirect,
     }
 }
 
-fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, ConfigError> {
+fn redirect_to(to: &Spanned<String>, status: StatusCode) -> Result<Redirect, Problem> {
     let uri: Option<http::Uri> = to.value.parse().ok();
     let uri =
         uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.authority().is_some());
@@ -142,7 +142,7 @@ fn visible(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
+pub fn edits(file: &EditsFile) -> Result<HeaderEdits, Problem> {
     let mut edits = HeaderEdits::default();
     for (fields, sets) in [(&file.set, true), (&file.add, false)] {
         let Some(fields) = fields else { continue };
@@ -172,7 +172,7 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, ConfigError> {
     Ok(edits)
 }
 
-fn changeable<T>(of: &Spanned<T>, name: &str) -> Result<HeaderName, ConfigError> {
+fn changeable<T>(of: &Spanned<T>, name: &str) -> Result<HeaderName, Problem> {
     let known =
         at(of, HeaderName::try_from(name).map_err(|_| format!("{name:?} is not a valid header name")))?;
     match MANAGED_HEADERS.contains(&known.as_str()) {

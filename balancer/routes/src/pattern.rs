@@ -42,6 +42,13 @@ impl Pattern {
         Ok(Pattern(Arc::new(forms)))
     }
 
+    /// Whether `pattern` compiles to more than `bytes`. Finding out costs no more than that much memory.
+    pub fn exceeds(pattern: &str, bytes: usize) -> bool {
+        let is_large = |result: &Result<_, _>| matches!(result, Err(regex::Error::CompiledTooBig(_)));
+        let ascii = compile(pattern, false, bytes);
+        is_large(&ascii) || ascii.is_err() && is_large(&compile(pattern, true, bytes))
+    }
+
     /// Whether the pattern matches all of `input`.
     pub fn is_match(&self, input: &[u8]) -> bool {
         let Forms { regex, unicode } = &*self.0;

@@ -1,8 +1,9 @@
 //! Finds values in a route that are valid but would match nothing, mostly wildcards that are taken literally.
 
-use super::super::schema::{MatchFile, PathFile, RouteFile, ValueFile};
-use super::super::yaml::{Problem, Spanned};
-use crate::route::ALL_SERVICES;
+use flux_config::yaml::{Problem, Spanned};
+
+use crate::schema::{MatchFile, PathFile, RouteFile, ValueFile};
+use crate::spec::ALL_SERVICES;
 
 /// Returns the warnings for one route.
 pub fn warnings(route: &RouteFile) -> Vec<Problem> {
