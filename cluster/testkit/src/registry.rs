@@ -8,6 +8,7 @@ mod pipeline;
 mod rest;
 mod server;
 mod tables;
+mod tables_grpc;
 
 pub use self::catalog::Catalog;
 pub use self::deploys::{Deploys, Roster};

@@ -21,7 +21,7 @@ pub use self::{
 };
 use super::{
     metadata::Metadata,
-    tables::Table,
+    types::rows::Table,
     types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
 

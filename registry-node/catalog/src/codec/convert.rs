@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
-    Settings, SettingsChange, Spec, tables::Written,
+    Settings, SettingsChange, Spec, types::rows::Written,
 };
 
 impl<'a> From<&'a Proposal> for ProposalV1<'a> {

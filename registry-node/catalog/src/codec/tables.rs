@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::tables::{RowChange, RowWrite};
+use crate::types::rows::{RowChange, RowWrite};
 
 #[derive(Serialize, Deserialize)]
 pub struct RowWriteV5<'a> {

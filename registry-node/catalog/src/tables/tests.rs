@@ -1,10 +1,13 @@
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 use crate::{
-    Command, Guard, Origin, Outcome, Proposal, decode_outcome, decode_proposal, encode_outcome,
+    Command, Guard, Origin, Outcome, Proposal, ServiceName, decode_outcome, decode_proposal, encode_outcome,
     encode_proposal,
 };
 

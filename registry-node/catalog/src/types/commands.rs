@@ -7,7 +7,7 @@ use compact_str::CompactString;
 use super::{Foreign, Health, InstanceId, Provenance, Record, ServiceName, Spec, Status};
 use crate::{
     Guard, Settings, SettingsChange, Token,
-    tables::{RowWrite, Table, Written},
+    types::rows::{RowWrite, Table, Written},
 };
 
 /// A change to the catalog.

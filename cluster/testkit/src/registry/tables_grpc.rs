@@ -1,0 +1,112 @@
+//! The fake registry's `Tables` service.
+
+use proto::registry::v1 as wire;
+use tonic::{Request, Status};
+use wire::deploys_server::Deploys;
+use wire::table_problem::Kind;
+
+use super::node::{Answer, Node, refused};
+use super::tables::{State, Tables};
+
+fn tables(node: &Node) -> Result<&Tables, Status> {
+    node.enter()?;
+    Some(node.catalog.tables()).filter(|it| it.0.borrow().is_enabled).ok_or_else(|| Status::unimplemented(""))
+}
+
+#[tonic::async_trait]
+impl wire::tables_server::Tables for Node {
+    async fn read_rows(&self, request: Request<wire::ReadRowsRequest>) -> Answer<wire::ReadRowsResponse> {
+        let (tables, request) = (tables(self)?, request.into_inner());
+        let cluster = format!("{}.", self.catalog.lock().cluster_id);
+        let after: Option<usize> = request.cursor.strip_prefix(&cluster).and_then(|text| text.parse().ok());
+        if let Some(after) = after {
+            tables.wait(request.wait_ms, |state| state.changes(&request.table).len() != after).await;
+        }
+        let mut response = wire::ReadRowsResponse::default();
+        response.header = self.header();
+        let state = tables.0.borrow();
+        let changes = state.changes(&request.table);
+        let new = after.and_then(|after| changes.get(after..));
+        response.reset_rows = new.is_none();
+        response.rows.extend(
+            new.unwrap_or(changes).iter().filter(|row| row.key.starts_with(&request.prefix)).cloned(),
+        );
+        (response.table_revision, response.cursor) =
+            (changes.len() as u64, format!("{cluster}{}", changes.len()));
+        Ok(response.into())
+    }
+
+    async fn write_rows(&self, request: Request<wire::WriteRowsRequest>) -> Answer<wire::WriteRowsResponse> {
+        let wire::WriteRowsRequest { table, writes, .. } = request.into_inner();
+        let mod_rev = |state: &State, key: &str| state.row(&table, key).map_or(0, |row| row.mod_rev);
+        let mut response = wire::WriteRowsResponse::default();
+        response.header = self.header();
+        tables(self)?.change(|state| {
+            if writes.iter().any(|write| write.expected.is_some_and(|rev| rev != mod_rev(state, &write.key)))
+            {
+                return Err(refused(tonic::Code::Aborted, "PRECONDITION", "precondition failed"));
+            }
+            for write in writes {
+                if write.delete || write.value.is_some() {
+                    state.push(&table, &write.key, write.value);
+                }
+                response.mod_revs.push(mod_rev(state, &write.key));
+            }
+            response.table_revision = state.changes(&table).len() as u64;
+            Ok(response.into())
+        })
+    }
+
+    /// Waits for the revision, and ignores problems.
+    async fn wait_table(&self, request: Request<wire::WaitTableRequest>) -> Answer<wire::WaitTableResponse> {
+        use wire::barrier_response::Outcome;
+        let request = request.into_inner();
+        let is_served = |state: &State| {
+            state.report.revisions.get(&request.table).is_none_or(|served| *served >= request.table_revision)
+        };
+        let holds = tables(self)?.wait(request.deadline_ms(), is_served).await;
+        let outcome = if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into();
+        let mut response = wire::WaitTableResponse::default();
+        response.header = self.header();
+        response.barrier =
+            Some(wire::BarrierResponse { outcome, confirmed: holds.into(), ..Default::default() });
+        Ok(response.into())
+    }
+
+    async fn report(&self, request: Request<wire::ReportRequest>) -> Answer<wire::ReportResponse> {
+        let (tables, request) = (tables(self)?, request.into_inner());
+        let base = request.acknowledgement.clone().unwrap_or_default();
+        let mut response = wire::ReportResponse::default();
+        response.header = self.header();
+        let is_update = base.base_seq != 0;
+        if is_update && tables.0.borrow().report.features.is_empty() {
+            response.set_result(wire::acknowledge_response::Result::SendAll);
+            return Ok(response.into());
+        }
+        response.result = self.acknowledge(Request::new(base)).await?.into_inner().result;
+        tables.change(|State { report, .. }| {
+            report.features.clone_from(&request.features);
+            report.revisions = request.tables.iter().map(|at| (at.table.clone(), at.revision)).collect();
+            report.problems.retain(|_, _| is_update);
+            for problem in &request.problems {
+                let key = (problem.table.clone(), problem.key.clone());
+                match problem.kind() {
+                    Kind::Unspecified => report.problems.remove(&key),
+                    kind => {
+                        report.problems.insert(key, format!("{}: {}", kind.as_str_name(), problem.reason))
+                    }
+                };
+            }
+            report.last = request;
+        });
+        Ok(response.into())
+    }
+
+    async fn restore_rows(&self, _: Request<wire::RestoreRowsRequest>) -> Answer<wire::RestoreRowsResponse> {
+        Err(Status::unimplemented("not supported by the fake"))
+    }
+
+    async fn list_reports(&self, _: Request<wire::ListReportsRequest>) -> Answer<wire::ListReportsResponse> {
+        Err(Status::unimplemented("not supported by the fake"))
+    }
+}
