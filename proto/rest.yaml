@@ -24,6 +24,7 @@ document:
   tags:
     - { name: Registry, description: "Registrations, heartbeats, reads and watches." }
     - { name: Deploys, description: Deploy barriers and service settings. }
+    - { name: Routes, description: The routes of services. }
     - { name: Tables, description: Replicated records and the reports of balancers. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
@@ -166,6 +167,8 @@ fields:
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
   WaitTableRequest.deadline_ms: *deadline
+  SetRoutesRequest.routes: { examples: [[shop.example.com]] }
+  ListRoutesRequest.page_size: { maximum: 500 }
   ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses] }
   WriteRowsRequest.table: *table
   RestoreRowsRequest.table: *table
@@ -302,6 +305,9 @@ routes:
   GET /v1/settings:
     { id: listServiceSettings, summary: List the settings of all services, rpc: Settings.ListSettings, tag: Deploys, errors: [409] }
   POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, rpc: Deploys.WaitSettings, errors: [409] }
+
+  PUT /v1/services/{service}/routes: { id: setRoutes, summary: Change a service's routes, rpc: Routes.SetRoutes, errors: [409] }
+  GET /v1/routes: { id: listRoutes, summary: List the routes, rpc: Routes.ListRoutes, errors: [409] }
 
   GET /v1/tables/{table}/rows: { id: readRows, summary: Read or follow a table, rpc: Tables.ReadRows, errors: [409] }
   POST /v1/tables/{table}/rows: { id: writeRows, summary: Change rows of a table, rpc: Tables.WriteRows, errors: [409, 412] }

@@ -19,6 +19,7 @@ mod output;
 mod process;
 mod read;
 mod repeat;
+mod routes;
 mod run;
 mod service;
 mod snapshot;
@@ -122,9 +123,11 @@ enum Command {
     Maintenance(write::Target),
     /// Set an instance to up, so that it receives requests while its health check passes.
     Up(write::Target),
-    /// Show and change the settings of a service: minReady and traffic shares.
+    /// Show and change the settings of a service: its routes, minReady and traffic shares.
     #[command(subcommand)]
     Service(service::Command),
+    /// List the routes, with their source, their service and their state at each balancer.
+    Routes(routes::List),
     /// List the balancers that barriers wait for, with their state, revision and lag.
     Balancers(balancers::Balancers),
     /// Manage leases.
@@ -307,6 +310,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Wait(what) => barriers::wait(session, what).await,
         Command::Drain(what) => barriers::drain(session, what).await,
         Command::Service(command) => service::run(session, command).await,
+        Command::Routes(what) => routes::list(session, what).await,
         Command::Balancers(what) => balancers::run(session, what).await,
         Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
         Command::Up(target) => write::set_status(session, target, Status::Up).await,

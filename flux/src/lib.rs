@@ -119,7 +119,7 @@
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
 //! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier`,
-//! `settings`, `tables` and `tokens`.
+//! `settings`, `routes`, `tables` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`].
 //!
@@ -150,6 +150,7 @@ mod pipeline;
 mod protocol;
 mod registration;
 mod response;
+mod routes;
 mod serve;
 mod settings;
 mod signal;
@@ -175,6 +176,7 @@ pub use pipeline::Pipeline;
 pub use protocol::Transport;
 pub use registration::{DRAIN_MIN, Registration, RegistrationState, ShutdownOptions};
 pub use response::{Answer, Change, History, Member, NodeStatus, Role, ServiceSummary};
+pub use routes::{RouteAtBalancer, RouteInfo, RouteList, RouteState, RoutesChange, RoutesChanged};
 pub use serve::Serve;
 // The sample backend serves its metrics with this. It is not part of the stable API.
 #[doc(hidden)]

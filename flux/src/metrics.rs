@@ -45,6 +45,7 @@ pub(crate) enum Operation {
     Acknowledge,
     Barrier,
     Settings,
+    Routes,
     Tables,
     Tokens,
 }
@@ -130,6 +131,7 @@ impl Operation {
             Operation::Acknowledge => "acknowledge",
             Operation::Barrier => "barrier",
             Operation::Settings => "settings",
+            Operation::Routes => "routes",
             Operation::Tables => "tables",
             Operation::Tokens => "tokens",
         }

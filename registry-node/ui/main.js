@@ -13,6 +13,7 @@ import { deploysPage } from "./views/deploys.js";
 import { instancePage } from "./views/instance.js";
 import { instancesPage } from "./views/instances.js";
 import { explain, messagePage } from "./views/parts.js";
+import { routesPage } from "./views/routes.js";
 import { servicePage } from "./views/service.js";
 import { servicesPage } from "./views/services.js";
 import { shell } from "./views/shell.js";
@@ -36,6 +37,7 @@ function pageFor({ section, name }) {
       : "Check that the node is running, or open this page on another node.");
   }
   if (section === "services") return name ? servicePage(catalog, name) : servicesPage(catalog);
+  if (section === "routes" && !name) return routesPage();
   if (section === "instances") return name ? instancePage(catalog, name) : instancesPage(catalog);
   return messagePage("Page not found", "No view has this address. Go to the ", h("a", { href: href("services") }, "services"), ".");
 }

@@ -108,6 +108,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let (threads, liveness) = server::spawn(&listeners, config.workers, &shared, &stop)?;
     let workers = Workers::new(threads);
     let participant = control.participant();
+    report_listeners(&participant, &listeners.urls());
     let control = tasks.spawn(control.run(stop_control.clone()));
     tasks.spawn(serve_admin(admin.clone(), admin_listener, is_upgrade, tasks.clone()));
     tasks.spawn(certificates::watch(listeners.clone(), tls_clients, common.metrics));
@@ -211,6 +212,13 @@ fn build_control(
         metrics: common.metrics.clone(),
     });
     Ok((control, reporter))
+}
+
+/// Tells the registry where clients connect, so that it can show the addresses of services.
+fn report_listeners(participant: &flux::Participant, urls: &[String]) {
+    let listeners =
+        urls.iter().filter_map(|url| Some((url.split_once(':')?.0, url.rsplit_once(':')?.1.parse().ok()?)));
+    participant.report(|report| report.set_listeners(listeners));
 }
 
 fn build_admin(

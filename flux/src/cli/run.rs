@@ -57,12 +57,15 @@ pub(super) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
             })
             .ok()
     });
+    let add_routes =
+        Box::pin(super::routes::add_missing(session, &flags.instance.service, &flags.routes)).await?;
     let supervisor = Supervisor { session, family: family.clone() };
     // These share the supervisor's task, so the watchdog falls silent if that task blocks.
     let services = async {
         tokio::join!(
             systemd::run_watchdog(|| std::future::ready(())),
             extend_stop_timeout(session),
+            add_routes,
             family.reap_orphans(),
             terminal::lend_on_demand(session, &family),
             signals.handle(session, &family, &reloads),

@@ -9,9 +9,10 @@ use serde_json::json;
 
 use super::instance_flags::Reason;
 use super::output::{line, table};
+use super::routes::{self, ChangeFlags};
 use super::values::duration;
 use super::{CliError, Session, barriers};
-use crate::{BarrierReport, ServiceSettings, Settings, SettingsChange, Status};
+use crate::{BarrierReport, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 
 /// The registry's limit for `--min-drain`.
 const MIN_DRAIN_MAX: Duration = Duration::from_secs(3_600);
@@ -25,11 +26,14 @@ pub(super) enum Command {
         service: String,
     },
     /// Change the given settings of a service and keep the others.
+    ///
+    /// --route and --routes-file replace all routes of the service, and `--route none` removes them. Exits with 6 if a host
+    /// belongs to another service, or if with --wait a balancer cannot serve a route.
     Set(Set),
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("settings").required(true).multiple(true)))]
+#[command(group(ArgGroup::new("settings").args(["route", "routes_file"]).required(true).multiple(true)))]
 pub(super) struct Set {
     /// Service name. The service need not have instances yet.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -45,6 +49,8 @@ pub(super) struct Set {
     /// healthy, the previous shares decide.
     #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
     traffic: Option<BTreeMap<String, u32>>,
+    #[command(flatten)]
+    routes: ChangeFlags,
     /// Wait until every balancer has applied the change.
     #[arg(long)]
     wait: bool,
@@ -87,32 +93,66 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Get { service } => {
             let answer = session.client.service_settings(service).await;
             let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
-            print(session, service, &answer.value, None)
+            let stored = Some(routes::stored(session, service).await?).filter(|stored| !stored.is_empty());
+            print(session, service, &answer.value, stored.as_deref(), None)
         }
         Command::Set(set) => self::set(session, set).await,
     }
 }
 
 async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
-    let Set { service, min_ready, min_drain, traffic, wait, deadline, reason } = what;
+    let Set { service, min_ready, min_drain, traffic, routes: route_flags, wait, deadline, reason } = what;
     let change = SettingsChange {
         min_ready: *min_ready,
         min_drain: *min_drain,
         traffic: traffic.clone(),
         previous_traffic: None,
     };
-    let answer = reason.apply(&session.client).set_service_settings(service, change).await;
-    let settings = answer.map_err(|error| CliError::call(format!("cannot change {service:?}"), error))?.value;
-    warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default()).await;
-    if !wait {
-        return print(session, service, &settings, None);
+    let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
+    let new_routes = route_flags.read(session, service).await?;
+    match &new_routes {
+        Some(new) if route_flags.dry_run => return new.dry_run(session).await,
+        // Routes that are refused must leave the settings unchanged too.
+        Some(new) if has_settings => drop(new.check(&client).await?),
+        _ => {}
     }
-    let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
-    let report = barriers::follow(session, service, barrier).await?;
-    print(session, service, &settings, Some(&report))?;
-    let failure = format!("the settings of {service} are stored, but not applied everywhere");
-    barriers::require_confirmed(session, &failure, *deadline, &report)?;
-    session.log(&format!("the settings are applied: {report}"));
+    let answer = match has_settings {
+        true => client.set_service_settings(service, change).await,
+        false => client.service_settings(service).await,
+    };
+    let settings = answer.map_err(|error| CliError::call(format!("cannot change {service:?}"), error))?.value;
+    let (mut report, mut served, mut stored) = (None, None, None);
+    if let Some(new) = &new_routes {
+        let revision = new.store(session, &client).await?;
+        if *wait {
+            served = Some((new, new.wait(session, revision, *deadline).await?));
+        }
+        stored = Some(routes::stored(session, service).await?);
+    }
+    if has_settings {
+        warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default())
+            .await;
+    }
+    if *wait && has_settings {
+        let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
+        report = Some(barriers::follow(session, service, barrier).await?);
+    }
+    let reports = served.iter().map(|(_, outcome)| &outcome.report).chain(&report);
+    print(
+        session,
+        service,
+        &settings,
+        stored.as_deref(),
+        reports.min_by_key(|report| report.is_confirmed()),
+    )?;
+    if let Some(report) = &report {
+        let failure = format!("the settings of {service} are stored, but not applied everywhere");
+        barriers::require_confirmed(session, &failure, *deadline, report)?;
+        session.log(&format!("the settings are applied: {report}"));
+    }
+    if let Some((new, outcome)) = &served {
+        new.require_served(session, *deadline, outcome)?;
+    }
     Ok(())
 }
 
@@ -155,6 +195,7 @@ fn print(
     session: &mut Session<'_>,
     service: &str,
     settings: &Settings,
+    stored: Option<&[RouteInfo]>,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
     let ServiceSettings { min_ready, traffic, min_drain, previous_traffic } =
@@ -164,6 +205,9 @@ fn print(
             "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
             "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
         });
+        if let Some(stored) = stored {
+            value["routes"] = routes::to_json(stored);
+        }
         if let Some(report) = report {
             value["barrier"] = json!(report);
         }
@@ -174,6 +218,10 @@ fn print(
     if !min_drain.is_zero() {
         header.push("MIN DRAIN");
         row.push(format!("{}s", min_drain.as_secs_f64()));
+    }
+    if let Some(stored) = stored {
+        header.push("ROUTES");
+        row.push(routes::some_of(stored.iter().map(|route| &route.name)));
     }
     session.print(&table(&header, vec![row]))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod auth;
 mod deploys;
+mod routes;
 mod tables;
 
 use std::future::Future;

@@ -7,6 +7,7 @@
 mod access;
 mod convert;
 mod foreign;
+mod routes;
 mod tables;
 
 use std::borrow::Cow;
@@ -14,7 +15,7 @@ use std::borrow::Cow;
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
-use self::{access::ScopeV3, foreign::HealthV4, tables::RowWriteV5};
+use self::{access::ScopeV3, foreign::HealthV4, routes::RoutesChangeV5, tables::RowWriteV5};
 pub use self::{
     access::TokenV3,
     foreign::{ForeignV4, decode_foreign, encode_foreign},
@@ -57,7 +58,7 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
         Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_4() => 5,
-        Command::WriteRows { .. } => 5,
+        Command::WriteRows { .. } | Command::SetRoutes(_) => 5,
         Command::SetHealth { .. } => 4,
         _ if foreign.is_some() => 4,
         _ if !identity.is_empty() || proposal.guard.is_some() => 3,
@@ -115,7 +116,8 @@ pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
-        Outcome::RowsWritten(_) | Outcome::Refused(Refusal::CheckTaken | Refusal::RowChanged { .. }) => 5,
+        Outcome::RowsWritten(_)
+        | Outcome::Refused(Refusal::CheckTaken | Refusal::RowChanged { .. } | Refusal::RouteTaken) => 5,
         _ if outcome.foreign().is_some() => 4,
         _ if !outcome.identity().is_empty() => 3,
         Outcome::TokenCreated
@@ -278,6 +280,9 @@ pub enum CommandV1<'a> {
         #[serde(borrow)]
         writes: Vec<RowWriteV5<'a>>,
     },
+    /// Since version 5.
+    #[serde(borrow)]
+    SetRoutes(Box<RoutesChangeV5<'a>>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -418,4 +423,5 @@ enum RefusalV1 {
     // Since version 5.
     CheckTaken,
     RowChanged { write: u32, current: u64 },
+    RouteTaken,
 }

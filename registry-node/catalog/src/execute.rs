@@ -55,6 +55,9 @@ impl Catalog {
             Command::RevokeToken { name } => {
                 (Outcome::TokenRevoked { found: self.tokens.revoke(name) }, Vec::new())
             }
+            Command::SetRoutes(change) => {
+                (self.set_routes(change).map_or_else(Outcome::Refused, Outcome::RowsWritten), Vec::new())
+            }
             Command::WriteRows { table, writes } => (
                 self.write_rows(*table, writes).map_or_else(Outcome::Refused, Outcome::RowsWritten),
                 Vec::new(),

@@ -31,6 +31,7 @@ impl Catalog {
             Command::Join { id, service: Some(service), .. } => guard.allows(service) && owns(id),
             Command::Join { id, service: None, .. } => guard.scopes().contains(&Scope::All) && owns(id),
             Command::Leave { id } => owns(id),
+            Command::SetRoutes(change) => guard.allows(&change.service),
             Command::WriteRows { table, writes } => writes.iter().all(|write| {
                 let service = table.service_of(&write.key).and_then(|name| ServiceName::new(name).ok());
                 service.is_some_and(|service| guard.allows(&service))

@@ -8,7 +8,7 @@
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
 //! catalog. `maintenance`, `roster`, `settings`, `tokens` and [`tables`] hold state that changes without a revision, because
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
-//! `conflict` for the names that services share. `revisions`
+//! `conflict` for the names that services share. [`routes`] decides which service owns a host. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
 //! is the map that makes a catalog cheap to clone.
 //!
@@ -31,6 +31,7 @@ mod metadata;
 mod retired;
 mod revisions;
 mod roster;
+pub mod routes;
 mod sessions;
 mod settings;
 mod snapshot;

@@ -52,7 +52,15 @@ impl Catalog {
     /// Applies all of `writes`, which have different keys, or none. It refuses with [`Refusal::RowChanged`] or
     /// [`Refusal::Full`].
     pub(crate) fn write_rows(&mut self, table: Table, writes: &[RowWrite]) -> Result<Written, Refusal> {
+        self.check_rows(table, writes)?;
         let rows = self.tables.get_mut(table);
+        let mod_revs = writes.iter().map(|write| rows.change(&write.key, &write.change)).collect();
+        Ok(Written { revision: rows.revision(), mod_revs })
+    }
+
+    /// Fails if [`Catalog::write_rows`] would.
+    pub(crate) fn check_rows(&self, table: Table, writes: &[RowWrite]) -> Result<(), Refusal> {
+        let rows = self.table(table);
         let (limits, mut count, mut bytes) = (table.limits(), rows.len(), rows.bytes());
         let mut is_too_long = false;
         for (write, RowWrite { key, expected, change }) in (0..).zip(writes) {
@@ -72,7 +80,6 @@ impl Catalog {
         if is_too_long || count > limits.rows || bytes > limits.total_bytes {
             return Err(Refusal::Full);
         }
-        let mod_revs = writes.iter().map(|write| rows.change(&write.key, &write.change)).collect();
-        Ok(Written { revision: rows.revision(), mod_revs })
+        Ok(())
     }
 }

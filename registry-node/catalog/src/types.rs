@@ -4,6 +4,7 @@
 
 mod commands;
 mod foreign;
+pub(crate) mod routes;
 pub(crate) mod rows;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};

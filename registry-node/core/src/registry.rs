@@ -23,6 +23,7 @@ mod pipeline;
 mod proposals;
 mod quota;
 mod reads;
+mod routes;
 mod tables;
 mod tokens;
 mod watches;
@@ -43,6 +44,7 @@ pub use self::{
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
+    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
     tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
     watches::Watcher,

@@ -5,6 +5,7 @@
 mod client;
 mod convert;
 mod overview;
+mod routes;
 mod settings;
 mod tables;
 
@@ -44,6 +45,7 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
         .merge(settings::routes(api))
+        .merge(routes::routes(api))
         .merge(tables::routes(api))
         .merge(overview::routes(api))
 }
@@ -52,6 +54,7 @@ pub fn routes(api: &Api) -> Router<Api> {
 const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
     // Each is asked in turn.
     |_, path| overview::operation(path),
+    routes::operation,
     tables::operation,
 ];
 

@@ -22,6 +22,7 @@ pub const SERVICES: &[&str] = &[
     "registry.v1.Deploys",
     "registry.v1.Overview",
     "registry.v1.Registry",
+    "registry.v1.Routes",
     "registry.v1.Settings",
     "registry.v1.Tables",
     "serviceregistry.ServiceRegistry",

@@ -63,6 +63,7 @@ const FILES: &[(&str, &str)] = files![
     "views/instances.js",
     "views/list.js",
     "views/parts.js",
+    "views/routes.js",
     "views/service.js",
     "views/services.js",
     "views/shell.js",

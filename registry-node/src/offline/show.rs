@@ -211,6 +211,11 @@ fn command(command: &Command) -> Value {
             json!({ "do": "create_token", "token": token(created), "restored": restored })
         }
         Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
+        Command::SetRoutes(change) => {
+            let routes: Vec<_> =
+                change.put.iter().map(|route| json!({ "id": route.id, "name": route.name })).collect();
+            json!({ "do": "set_routes", "service": change.service, "routes": routes, "remove": change.remove })
+        }
         Command::WriteRows { table, writes } => {
             let keys: Vec<&str> = writes.iter().map(|write| &*write.key).collect();
             json!({ "do": "write_rows", "table": table.as_str(), "keys": keys })

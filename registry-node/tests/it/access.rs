@@ -5,6 +5,7 @@ mod credentials;
 #[cfg(feature = "system-tests")]
 mod matrix;
 mod rotation;
+mod routes;
 mod scopes;
 mod tables;
 

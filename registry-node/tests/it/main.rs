@@ -22,6 +22,7 @@ mod released;
 mod released_2b64b1d;
 mod requests;
 mod restore;
+mod routes;
 mod sdk_security;
 mod server_sent;
 mod tls;

@@ -63,4 +63,13 @@
  */
 /** @typedef {{ member: Member, status?: NodeReport, error?: string }} ClusterNode */
 
+/** @typedef {{ id: string, name: string, state: string, reason?: string }} RouteState */
+/**
+ * @typedef {{
+ *   service?: string, source: string, name: string, action?: string, definition?: string, urls?: string[],
+ *   balancers?: RouteState[],
+ * }} RouteEntry
+ */
+/** @typedef {{ routes?: RouteEntry[], nextPageToken?: string, warnings?: string[] }} RouteList */
+
 export {};

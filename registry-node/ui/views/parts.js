@@ -13,10 +13,10 @@ import { href } from "../router.js";
 
 /** @type {Record<string, Tone | undefined>} The colours of the API's states. The others are calm. */
 const TONES = {
-  UP: "good", IN_ROTATION: "good", CONFIRMED: "good", CONNECTED: "good", LEADER: "good",
+  UP: "good", IN_ROTATION: "good", CONFIRMED: "good", CONNECTED: "good", LEADER: "good", SERVED: "good",
   DRAINING: "warn", IN_USE: "warn", UNREACHABLE: "warn", UNKNOWN: "warn", CANDIDATE: "warn",
   UNHEALTHY: "bad", NOT_READY: "bad", LOST: "bad", TIMED_OUT: "bad", BUDGET_NOT_MET: "bad", FAILED: "bad",
-  WAITING: "busy", WAITING_FOR_BUDGET: "busy",
+  PENDING: "busy", WAITING: "busy", WAITING_FOR_BUDGET: "busy",
 };
 
 /**

@@ -12,6 +12,7 @@ import { integer, plural } from "../format.js";
 import { href } from "../router.js";
 import { instancesCard } from "./instances.js";
 import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text } from "./parts.js";
+import { routesOf, serviceRoutesCard } from "./routes.js";
 import { serviceState, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 50;
@@ -24,7 +25,8 @@ const VERSIONS_SHOWN = 50;
 export function servicePage(catalog, name) {
   const settings = session.settings.byService.get(name);
   const back = h("a", { href: href("services") }, "Services");
-  if (!catalog.services.has(name) && !settings) {
+  const routes = routesOf(name);
+  if (!catalog.services.has(name) && !routes.data?.routes && !settings) {
     return messagePage("No such service", "No instance of ", h("b", {}, text(name)), " is registered",
       session.identity.authenticationEnabled && ", or your token may not read it", ". This page updates when one registers. See all ", back, ".");
   }
@@ -41,6 +43,7 @@ export function servicePage(catalog, name) {
     title: name,
     content: [
       heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
+      serviceRoutesCard(name, routes),
       versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions],
     ],
   };

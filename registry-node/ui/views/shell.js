@@ -11,7 +11,7 @@ import { duration, integer, nodeName, time, toNumber } from "../format.js";
 import { href } from "../router.js";
 import { button, explain, pill, text } from "./parts.js";
 
-const SECTIONS = { services: "Services", instances: "Instances", deploys: "Deploys", cluster: "Cluster" };
+const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", cluster: "Cluster" };
 
 /** A node that has had no contact with a leader for this long may be missing changes. */
 const LEADER_SILENCE_MS = 2000;

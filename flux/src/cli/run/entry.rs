@@ -103,6 +103,9 @@ impl<'a, 's> Entry<'a, 's> {
         };
         caveats(&report).for_each(|caveat| self.log(&caveat));
         self.log(&format!("ready: {report}"));
+        if let Some(addresses) = crate::cli::routes::addresses(self.session, &self.instance.service).await {
+            self.log(&format!("serving at {addresses}"));
+        }
         Ok(())
     }
 

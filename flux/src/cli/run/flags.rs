@@ -28,6 +28,8 @@ pub(in crate::cli) struct Run {
     /// The port that the program listens on, or `auto` to pick a free one for each copy [default: from --url].
     #[arg(long, value_parser = port)]
     pub(super) port: Option<Port>,
+    #[command(flatten)]
+    pub(super) routes: crate::cli::routes::RouteFlags,
     /// Read the version from this file each time that a copy starts. A relative path starts at --directory.
     #[arg(long, value_name = "FILE", conflicts_with = "version")]
     pub(super) version_file: Option<PathBuf>,

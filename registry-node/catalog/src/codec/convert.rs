@@ -81,6 +81,7 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
             Command::CreateToken { token, restored } => {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
+            Command::SetRoutes(change) => CommandV1::SetRoutes(Box::new(change.as_ref().into())),
             Command::WriteRows { table, writes } => {
                 CommandV1::WriteRows { table: *table, writes: writes.iter().map(Into::into).collect() }
             }
@@ -140,6 +141,7 @@ impl CommandV1<'_> {
             CommandV1::CreateToken { token, restored } => {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
             }
+            CommandV1::SetRoutes(change) => Command::SetRoutes(Arc::new((*change).try_into()?)),
             CommandV1::WriteRows { table, writes } => {
                 Command::WriteRows { table, writes: writes.into_iter().map(Into::into).collect() }
             }

@@ -7,6 +7,7 @@ use compact_str::CompactString;
 use super::{Foreign, Health, InstanceId, Provenance, Record, ServiceName, Spec, Status};
 use crate::{
     Guard, Settings, SettingsChange, Token,
+    types::routes::RoutesChange,
     types::rows::{RowWrite, Table, Written},
 };
 
@@ -117,6 +118,8 @@ pub enum Command {
         /// The changes, which have passed [`validate`](crate::tables::validate).
         writes: Vec<RowWrite>,
     },
+    /// Changes the routes of a service, all or none. Needs feature level 4.
+    SetRoutes(Arc<RoutesChange>),
 }
 
 impl Command {
@@ -257,6 +260,8 @@ pub enum Refusal {
     Revoked,
     /// Another instance on the same Consul node has the id of one of the checks.
     CheckTaken,
+    /// Another service owns a host of the route, or has an identical match.
+    RouteTaken,
     /// A row does not have the `mod_rev` that a write expects.
     RowChanged {
         /// The index of the write.

@@ -3,11 +3,11 @@
 //! Instance ids are global, and this node may not know which service holds an id at the moment when a write is applied.
 //! The proposal therefore carries the services that the caller may change, and the catalog checks them in log order.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use registry_catalog::{
-    Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Spec, Status,
-    tables::RowChange,
+    Catalog, Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Spec, Status,
+    routes::route_key, tables::RowChange,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -241,6 +241,7 @@ fn operation(command: &Command) -> &'static str {
         Command::CreateToken { restored: true, .. } => "restore_token",
         Command::RevokeToken { .. } => "revoke_token",
         Command::WriteRows { .. } => "write_rows",
+        Command::SetRoutes(_) => "set_routes",
         Command::Expire { .. } => "expire",
         Command::SetFeatureLevel { .. } => "set_feature_level",
     }
@@ -283,6 +284,17 @@ fn describe(core: &Core, command: &Command) -> Value {
             "expiresAtMs": token.expires_at_ms,
         }),
         Command::RevokeToken { name } => json!({ "token": name }),
+        Command::SetRoutes(change) => {
+            let name = |catalog: &Catalog, id: &String| {
+                catalog.held_route(&route_key(&change.service, id)).map(|held| held.name.to_owned())
+            };
+            json!({
+                "service": change.service.as_str(),
+                "routes": Vec::from_iter(change.put.iter().map(|route| &route.name)),
+                "removed": core.watchable.read(|catalog| Vec::from_iter(change.remove.iter().filter_map(|id| name(catalog, id)))),
+                "sharedWith": BTreeSet::from_iter(change.put.iter().flat_map(|route| &route.shared_with)),
+            })
+        }
         Command::WriteRows { table, writes } => {
             let keys = |wanted: fn(&RowChange) -> bool| {
                 writes

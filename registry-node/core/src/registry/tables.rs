@@ -111,7 +111,7 @@ impl Registry {
     }
 
     /// Returns whether the caller may read the row `key`.
-    fn may_read_row(&self, table: Table, key: &str) -> bool {
+    pub(super) fn may_read_row(&self, table: Table, key: &str) -> bool {
         let identity = self.identity();
         match table.service_of(key) {
             Some(_) if identity.allows_all(Role::Read) => true,

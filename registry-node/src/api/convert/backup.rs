@@ -35,7 +35,8 @@ pub fn saved_rows(backup: &Backup) -> Vec<pb::BackupRows> {
     let saved = |table: Table| {
         let mut saved = pb::BackupRows::default();
         saved.table = table.as_str().to_owned();
-        saved.rows.extend(backup.rows(table).map(|(key, value)| {
+        let rows = if table == Table::Routes { backup.routes() } else { backup.rows(table).collect() };
+        saved.rows.extend(rows.into_iter().map(|(key, value)| {
             let mut row = pb::TableRow::default();
             (row.key, row.value) = (key.to_owned(), value.to_vec());
             row

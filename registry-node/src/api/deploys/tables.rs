@@ -14,7 +14,7 @@ use proto::registry::v1::{
 };
 use registry_catalog::{
     barriers::TableBarrier,
-    tables::{RowWrite, Table},
+    tables::{RowWrite, Table, WRITES_MAX},
 };
 use registry_core::registry::{Answer, Error, RowsRequest};
 use tonic::codec::CompressionEncoding::Gzip;
@@ -91,9 +91,19 @@ async fn restore_rows(
     let write = |row: pb::TableRow| {
         if row.deleted { RowWrite::delete(row.key) } else { RowWrite::put(row.key, row.value) }
     };
-    let (table, writes) = (request.table.parse()?, request.rows.into_iter().map(write).collect());
+    let (registry, rows, replace) = (&client.registry, request.rows, request.replace);
+    if rows.len() > WRITES_MAX {
+        let why = format!(
+            "has {} entries; at most {WRITES_MAX} are allowed: split them into several calls",
+            rows.len()
+        );
+        return Err(invalid("rows", why));
+    }
     let caller = client.caller(String::new(), "restored from a backup".to_owned())?;
-    let answer = client.registry.restore_rows(table, writes, request.replace, caller).await?;
+    let answer = match request.table.parse()? {
+        Table::Routes => Box::pin(super::routes::restore(registry, rows, replace, caller)).await?,
+        table => registry.restore_rows(table, rows.into_iter().map(write).collect(), replace, caller).await?,
+    };
     let mut response = pb::RestoreRowsResponse::default();
     response.header = Some(header(&answer.header));
     (response.restored, response.skipped) = (answer.value.restored, answer.value.skipped);

@@ -73,6 +73,10 @@ const RULES: &[(Allowed, &[&str])] = &[
     (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),
     (AnyToken, &["GET /v1/tables/{table}/rows", "Tables/ReadRows", "POST /v1/tables/{table}/wait", "Tables/WaitTable"]),
     (AnyToken, &["GET /v1/reports", "Tables/ListReports"]),
+    (AnyToken, &["GET /v1/routes"]),
+    (READ, &["Routes/ListRoutes"]),
+    // The service has no routes to remove. `routes` checks the grants for hosts.
+    (STATUS, &["PUT /v1/services/{service}/routes", "Routes/SetRoutes"]),
     (BALANCE, &["POST /v1/reports", "Tables/Report"]),
     // `tables` checks the grant `certificates`.
     (ADMIN, &["POST /v1/tables/{table}/rows", "Tables/WriteRows", "POST /v1/tables/{table}/restore", "Tables/RestoreRows"]),
@@ -261,6 +265,7 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "PUT /v1/instances/{id}/status" => json!({ "status": "UP" }),
         "PUT /v1/balancers/{id}" => json!({ "service": "web" }),
         "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
+        "PUT /v1/services/{service}/routes" => json!({ "clearRoutes": true }),
         "POST /v1/reports" => json!({ "acknowledgement": { "id": id, "seq": 1 } }),
         "POST /v1/members" => {
             json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
@@ -326,6 +331,7 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("id", _) if descriptor.name() == "Member" => Value::U64(1),
             ("id" | "to", _) => Value::U64(NO_NODE),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
+            ("clear_routes", _) => Value::Bool(true),
             ("table", _) => text("routes"),
             ("url", _) => text("http://127.0.0.1:1"),
             ("healthPath", _) => text("/"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use registry_catalog::{
     Invalid,
-    tables::{self, RowChange, RowWrite, Table, WRITES_MAX},
+    tables::{self, RowChange, RowWrite, Table},
 };
 
 use crate::{
@@ -59,12 +59,12 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<RestoredRows>, Error> {
         let core = self.authorize("restore_rows", Need::Admin)?;
-        if writes.len() > WRITES_MAX {
-            let why = format!(
-                "has {} entries; at most {WRITES_MAX} are allowed: split them into several calls",
-                writes.len()
-            );
-            return Err(Invalid::new("rows", why).into());
+        if matches!(table, Table::Routes | Table::Claims) {
+            return Err(Invalid::new(
+                "table",
+                format!("is {table}, which is restored together with its claims"),
+            )
+            .into());
         }
         for write in &writes {
             tables::validate(table, std::slice::from_ref(write))?;

@@ -1,0 +1,76 @@
+//! The part of `run` that adds missing routes and finds the service's addresses.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use flux_routes::StoredRoute;
+use proto::registry::v1::route_state::State;
+use tokio::time::{sleep, timeout};
+
+use super::flags::{RouteFlags, refused};
+use super::some_of;
+use crate::cli::{CliError, Session};
+use crate::{Error, RoutesChange};
+
+/// The pause between attempts while the registry is unavailable.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest that looking up the addresses may delay a start or a replacement.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Adds the routes that the service lacks, and fails if the registry refuses them. A program must also start without a
+/// registry, so the returned future keeps trying if it is unavailable.
+pub(in crate::cli) async fn add_missing<'a>(
+    session: &'a Session<'_>,
+    service: &'a str,
+    flags: &RouteFlags,
+) -> Result<impl Future<Output = Infallible> + 'a, CliError> {
+    let routes = flags.parse(service)?;
+    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
+    let mut is_missing = false;
+    if !routes.is_empty() {
+        match session.stop.run_until_cancelled(add(session, service, change.clone())).await {
+            None | Some(Ok(())) => {}
+            Some(Err(error)) if error.is_retryable() => {
+                session.log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
+                is_missing = true;
+            }
+            Some(Err(error)) => {
+                return Err(refused(service, error, "`registryctl service set --share-host`"));
+            }
+        }
+    }
+    Ok(async move {
+        while is_missing {
+            sleep(RETRY_PAUSE).await;
+            match add(session, service, change.clone()).await {
+                Ok(()) => is_missing = false,
+                Err(error) if error.is_retryable() => {}
+                Err(error) => {
+                    session.log(&format!("warning: cannot add the routes: {error}"));
+                    is_missing = false;
+                }
+            }
+        }
+        std::future::pending().await
+    })
+}
+
+async fn add(session: &Session<'_>, service: &str, change: RoutesChange) -> Result<(), Error> {
+    let result = session.client.because("added by registryctl run").set_routes(service, change).await?.value;
+    if !result.added.is_empty() {
+        session.log(&format!("added the route {}", some_of(result.added.iter())));
+    }
+    result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+    Ok(())
+}
+
+/// Lists the URLs of the stored routes of `service` that a balancer serves, if there are any.
+pub(in crate::cli) async fn addresses(session: &Session<'_>, service: &str) -> Option<String> {
+    let page =
+        timeout(LOOKUP_TIMEOUT, session.client.routes_page(Some(service), String::new())).await.ok()?.ok()?;
+    let served =
+        page.value.routes.iter().filter(|route| route.balancers.iter().any(|at| at.state() == State::Served));
+    let urls: Vec<&String> = served.flat_map(|route| &route.urls).collect();
+    (!urls.is_empty()).then(|| some_of(urls.into_iter()))
+}

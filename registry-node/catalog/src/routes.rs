@@ -1,0 +1,216 @@
+//! Stored routes, and the claims that they make on hosts.
+//!
+//! The node that receives a route validates it and works out its hosts and matches. The catalog decides in log order
+//! whether the service may have them. A route is a row of [`Table::Routes`] under `SERVICE ID`, and
+//! [`Table::Claims`] indexes it with these rows, whose parts are separated by tabs:
+//!
+//! | Key | Value |
+//! |---|---|
+//! | `r SERVICE ID` | The route's hosts, its matches and its name, each on one line |
+//! | `h HOST SERVICE`, with the labels of the host reversed | When the service first routed the host, and its number of routes there |
+//! | `m MATCH SERVICE ID` | Empty |
+//! | `s SERVICE` | It changes with each change of the service's routes |
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use crate::types::routes::{Route, RoutesChange};
+use crate::{
+    Catalog, NAME_BYTES_MAX, Refusal, ServiceName, TokenHash,
+    tables::{Row, RowWrite, Table, Written},
+};
+
+impl Route {
+    /// Creates a route that shares no host. `id` and `matches` are canonical texts, of which it keeps digests.
+    pub fn new(id: &str, name: &str, json: &str, hosts: BTreeSet<String>, matches: &[String]) -> Route {
+        let digest = |text: &str| TokenHash::of(text).to_hex()[..32].to_owned();
+        let matches: BTreeSet<String> = matches.iter().map(|text| digest(text)).collect();
+        Route {
+            id: digest(id),
+            name: name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned(),
+            json: json.as_bytes().into(),
+            hosts: hosts.into_iter().collect(),
+            matches: matches.into_iter().collect(),
+            shared_with: Vec::new(),
+        }
+    }
+}
+
+/// What a stored route claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Held<'a> {
+    /// See [`Route::name`].
+    pub name: &'a str,
+    /// See [`Route::hosts`].
+    pub hosts: Vec<&'a str>,
+    matches: Vec<&'a str>,
+}
+
+/// One service's claim on a host or wildcard.
+struct Claim<'a> {
+    service: &'a str,
+    /// Orders the claims by age.
+    since: u64,
+    routes: u64,
+}
+
+/// Returns the key of a route in [`Table::Routes`].
+pub fn route_key(service: &ServiceName, id: &str) -> String {
+    format!("{service}\t{id}")
+}
+
+impl Catalog {
+    /// Returns a number that changes with the routes of `service`, and is 0 while it has none.
+    pub fn routes_version(&self, service: &ServiceName) -> u64 {
+        self.table(Table::Claims).get(&format!("s\t{service}")).map_or(0, |row| row.mod_rev)
+    }
+
+    /// Returns what the route with this key in [`Table::Routes`] claims.
+    pub fn held_route(&self, key: &str) -> Option<Held<'_>> {
+        let mut lines = text(self.table(Table::Claims).get(&format!("r\t{key}"))?).splitn(3, '\n');
+        let mut words = || lines.next().unwrap_or_default().split_terminator(' ').collect();
+        Some(Held { hosts: words(), matches: words(), name: lines.next().unwrap_or_default() })
+    }
+
+    /// Returns the services that have a route with one of [`Route::matches`].
+    pub fn holders_of_match(&self, digest: &str) -> Vec<String> {
+        let prefix = format!("m\t{digest}\t");
+        let keys = self.table(Table::Claims).with_prefix(&prefix);
+        keys.filter_map(|(key, _)| Some(key.split('\t').nth(2)?.to_owned())).collect()
+    }
+
+    /// Returns the other services that routed a name of `host` before `service` routed all of it, oldest claim first.
+    pub fn owners_of_host(&self, service: &str, host: &str) -> Vec<String> {
+        let reversed = reversed(host);
+        let parents = reversed.match_indices('.').map(|(at, _)| &reversed[..=at]);
+        let wildcards = parents.filter(|parent| *parent != reversed).map(|parent| format!("h\t{parent}*.\t"));
+        let covering: Vec<String> = wildcards.chain([format!("h\t{reversed}\t")]).collect();
+        let below =
+            reversed.strip_suffix("*.").map(|domain| (format!("h\t{domain}"), format!("h\t{domain}\t")));
+        let table = self.table(Table::Claims);
+        let mut claims: Vec<Claim<'_>> = covering
+            .iter()
+            .flat_map(|prefix| table.with_prefix(prefix))
+            .map(|(key, row)| claim(key, row))
+            .collect();
+        let own = claims.iter().filter(|claim| claim.service == service).map(|claim| claim.since).min();
+        if let Some((prefix, of_domain)) = &below {
+            claims.extend(
+                table
+                    .with_prefix(prefix)
+                    .filter(|(key, _)| !key.starts_with(of_domain))
+                    .map(|(key, row)| claim(key, row)),
+            );
+        }
+        claims.retain(|claim| claim.service != service && own.is_none_or(|own| claim.since < own));
+        claims.sort_by_key(|claim| claim.since);
+        let mut seen = BTreeSet::new();
+        claims
+            .iter()
+            .filter(|claim| seen.insert(claim.service))
+            .map(|claim| claim.service.to_owned())
+            .collect()
+    }
+
+    /// Returns `None` unless the stored route `key` is on another service's host. The number orders such routes by the age
+    /// of their claims.
+    pub fn shared_since(&self, key: &str) -> Option<u64> {
+        let (service, held) = (Table::Routes.service_of(key)?, self.held_route(key)?);
+        let shared = held.hosts.into_iter().filter(|host| !self.owners_of_host(service, host).is_empty());
+        shared.filter_map(|host| Some(self.host_claim(&host_key(host, service))?.since)).max()
+    }
+
+    /// Applies all of a change or none. The result has the revision of the routes, and the service's new
+    /// [`Catalog::routes_version`].
+    pub(crate) fn set_routes(&mut self, change: &RoutesChange) -> Result<Written, Refusal> {
+        let RoutesChange { service, expected, put, remove } = change;
+        let current = self.routes_version(service);
+        if expected.is_some_and(|expected| expected != current) {
+            return Err(Refusal::RowChanged { write: 0, current });
+        }
+        let (mut routes, mut claims, mut counts) = (Vec::new(), Vec::new(), BTreeMap::<String, i64>::new());
+        for route in put {
+            let key = route_key(service, &route.id);
+            // A route that is overwritten has the same match, so it claims nothing new.
+            if self.held_route(&key).is_none() {
+                self.check_claims(service.as_str(), route)?;
+                route
+                    .hosts
+                    .iter()
+                    .for_each(|host| *counts.entry(host_key(host, service.as_str())).or_default() += 1);
+                claims.extend(
+                    route.matches.iter().map(|digest| RowWrite::put(format!("m\t{digest}\t{key}"), [])),
+                );
+            }
+            let held = format!("{}\n{}\n{}", route.hosts.join(" "), route.matches.join(" "), route.name);
+            claims.push(RowWrite::put(format!("r\t{key}"), held.into_bytes()));
+            routes.push(RowWrite::put(key, route.json.clone()));
+        }
+        for key in remove.iter().map(|id| route_key(service, id)) {
+            let Some(held) = self.held_route(&key) else { continue };
+            held.hosts
+                .iter()
+                .for_each(|host| *counts.entry(host_key(host, service.as_str())).or_default() -= 1);
+            claims.extend(held.matches.iter().map(|digest| RowWrite::delete(format!("m\t{digest}\t{key}"))));
+            claims.push(RowWrite::delete(format!("r\t{key}")));
+            routes.push(RowWrite::delete(key));
+        }
+        let now = self.table(Table::Routes).revision();
+        for (key, added) in counts {
+            let (since, count) = self.host_claim(&key).map_or((now, 0), |claim| (claim.since, claim.routes));
+            claims.push(match count.saturating_add_signed(added) {
+                0 => RowWrite::delete(key),
+                count => RowWrite::put(key, format!("{since} {count}").into_bytes()),
+            });
+        }
+        let keeps_any = self
+            .table(Table::Routes)
+            .with_prefix(&route_key(service, ""))
+            .nth(routes.len() - put.len())
+            .is_some();
+        claims.push(match format!("s\t{service}") {
+            key if keeps_any || !put.is_empty() => RowWrite::put(key, now.to_le_bytes()),
+            key => RowWrite::delete(key),
+        });
+        self.check_rows(Table::Routes, &routes)?;
+        self.write_rows(Table::Claims, &claims)?;
+        let revision = self.write_rows(Table::Routes, &routes)?.revision;
+        Ok(Written { revision, mod_revs: vec![self.routes_version(service)] })
+    }
+
+    fn check_claims(&self, service: &str, route: &Route) -> Result<(), Refusal> {
+        let mut holders = route.matches.iter().flat_map(|digest| self.holders_of_match(digest));
+        let mut owners = route.hosts.iter().flat_map(|host| self.owners_of_host(service, host));
+        match holders.any(|holder| holder != service)
+            || owners.any(|owner| !route.shared_with.contains(&owner))
+        {
+            true => Err(Refusal::RouteTaken),
+            false => Ok(()),
+        }
+    }
+
+    fn host_claim<'a>(&'a self, key: &'a str) -> Option<Claim<'a>> {
+        Some(claim(key, self.table(Table::Claims).get(key)?))
+    }
+}
+
+/// Turns `*.example.com` into `com.example.*.`, so that the names below a domain share a prefix.
+fn reversed(host: &str) -> String {
+    host.rsplit('.').flat_map(|label| [label, "."]).collect()
+}
+
+fn host_key(host: &str, service: &str) -> String {
+    format!("h\t{}\t{service}", reversed(host))
+}
+
+fn claim<'a>(key: &'a str, row: &Row) -> Claim<'a> {
+    let mut numbers = text(row).split(' ').map(|number| number.parse().unwrap_or_default());
+    let (since, routes) = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
+    Claim { service: key.rsplit('\t').next().unwrap_or_default(), since, routes }
+}
+
+fn text(row: &Row) -> &str {
+    str::from_utf8(&row.value).unwrap_or_default()
+}

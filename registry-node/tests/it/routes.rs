@@ -1,0 +1,195 @@
+//! Stored routes through `registryctl` and the SDK. The tests play the balancers.
+
+use std::time::Duration;
+
+use flux::tables::{Problem, ProblemKind, Table};
+use flux::{Client, Code, RoutesChange, Transport};
+use futures_util::future::join_all;
+
+use super::ctl::{Output, ctl};
+use super::node::{Cluster, until};
+
+/// Runs a command whose words are separated by spaces.
+async fn run(node: &str, line: &str) -> Output {
+    ctl(node, &line.split(' ').collect::<Vec<_>>()).await
+}
+
+/// Returns `SERVICE NAME` for each route.
+async fn listed(node: &str) -> Vec<String> {
+    let list = Client::connect([node]).expect("a client").routes(None).await.expect("a list").value;
+    list.routes.iter().map(|route| format!("{} {}", route.service, route.name)).collect()
+}
+
+fn write(dir: &tempfile::TempDir, text: &str) -> String {
+    let path = dir.path().join("routes.yaml");
+    std::fs::write(&path, text).expect("writable");
+    path.display().to_string()
+}
+
+#[tokio::test]
+async fn routes_are_replaced_checked_and_removed() {
+    let (cluster, dir) = (Cluster::start(1, &[]).await, tempfile::tempdir().expect("a directory"));
+    let node = &cluster.nodes[0].rest;
+    let set =
+        run(node, "service set web --route shop.example.com --route example.com/shop --strip-prefix").await;
+    assert!(
+        set.expect(0, "no balancer takes stored routes").out.contains("example.com/shop, shop.example.com")
+    );
+    let spelt = "service set web --route HTTPS://Shop.Example.COM./ --route example.com/shop/ --strip-prefix --dry-run";
+    assert_eq!(run(node, spelt).await.expect(0, "").out, "nothing would change\n");
+
+    let file = write(&dir, "- match: { host: shop.example.com }\n  timeot: 5s\n");
+    run(node, &format!("service set web --routes-file {file}"))
+        .await
+        .expect(2, "routes.yaml:2:3: unknown key");
+    let file = write(&dir, "- match: { host: shop.example.com }\n  service: other\n");
+    run(node, &format!("service set web --routes-file {file}")).await.expect(2, "routes.yaml:");
+    run(node, "service set web --route none --route a.com").await.expect(2, "alone");
+    let file = write(
+        &dir,
+        "- { match: { host: shop.example.com }, policy: office }\n- match: { host: new.example.com }\n",
+    );
+    let dry = run(node, &format!("service set web --routes-file {file} --dry-run")).await.expect(0, "");
+    assert_eq!(
+        dry.out,
+        "would add new.example.com/\nwould change shop.example.com/\nwould remove example.com/shop\n"
+    );
+    assert_eq!(listed(node).await, ["web example.com/shop", "web shop.example.com/"]);
+
+    run(node, &format!("service set web --routes-file {file} --min-ready 1"))
+        .await
+        .expect(0, "removed example.com/shop");
+    let got = run(node, "service get web -o json").await.json();
+    assert_eq!((&got["min_ready"], &got["routes"][1]["definition"]["policy"]), (&1.into(), &"office".into()));
+    run(node, "service set web --route none").await.expect(0, "removed");
+    assert_eq!(listed(node).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn another_services_traffic_cannot_be_taken() {
+    let (cluster, dir) = (Cluster::start(1, &[]).await, tempfile::tempdir().expect("a directory"));
+    let node = &cluster.nodes[0].rest;
+    run(node, "service set web --route shop.example.com --route *.web.org").await.expect(0, "");
+    for attempt in [
+        "{ host: shop.example.com, path: /checkout }",
+        "{ host: '*.example.com' }",
+        "{ host: a.web.org }",
+        "{ host: '*.a.web.org' }",
+        "{ host: shop.example.com, path: { regex: '^/.*' } }",
+        "{ host: shop.example.com, headers: { x-any: '1' } }",
+        "{ host: SHOP.Example.com., path: /a }",
+        "{ host: [own.example.com, shop.example.com], path: /a }",
+    ] {
+        let file = write(&dir, &format!("- match: {{ host: free.org }}\n- match: {attempt}\n"));
+        let line = format!("service set thief --min-ready 2 --routes-file {file}");
+        run(node, &line).await.expect(6, "belongs to the service web");
+    }
+    run(node, "service set thief --route shop.example.com --share-host")
+        .await
+        .expect(6, "web has a route with the same match");
+    assert_eq!(listed(node).await, ["web *.web.org/", "web shop.example.com/"]);
+    assert_eq!(run(node, "service get thief -o json").await.json()["min_ready"], 0);
+    run(node, "run thief --port auto --route shop.example.com/a -- true")
+        .await
+        .expect(6, "belongs to the service web");
+}
+
+#[tokio::test]
+async fn concurrent_calls_give_a_host_one_owner_and_a_service_one_set() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    let client = Client::builder([node]).transport(Transport::Rest).build().expect("a client");
+    let claim = async |number| {
+        client.set_routes(&format!("s{number}"), RoutesChange::replace([format!("a.com/{number}")])).await
+    };
+    let refused: Vec<_> = join_all((0..8).map(claim)).await.into_iter().filter_map(Result::err).collect();
+    assert!(
+        refused.len() == 7 && refused.iter().all(|error| error.code() == Code::Precondition),
+        "{refused:?}"
+    );
+    let replace =
+        async |number| client.set_routes("web", RoutesChange::replace([format!("{number}.org")])).await;
+    assert!(join_all((0..4).map(replace)).await.iter().all(Result::is_ok));
+    assert_eq!(listed(node).await.len(), 2);
+}
+
+#[tokio::test]
+async fn large_change_is_checked_whole_and_listed_in_pages() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    let client = Client::connect([node]).expect("a client");
+    let many = |domain: &str| RoutesChange::replace((0..600).map(|number| format!("{number}.{domain}")));
+    client.set_routes("other", RoutesChange::replace(["599.b.com"])).await.expect("a change");
+    assert_eq!(client.set_routes("web", many("a.com")).await.expect("a change").value.added.len(), 600);
+    let before = listed(node).await;
+    assert_eq!(before.len(), 601);
+    assert!(client.set_routes("web", many("b.com")).await.expect_err("a host is taken").had_no_effect());
+    assert_eq!(listed(node).await, before);
+}
+
+#[tokio::test]
+async fn wait_and_listing_follow_the_balancers_reports() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    let client = Client::connect([node]).expect("a client");
+    let [on, off] = ["on", "off"].map(|name| client.participate(name, None));
+    off.report(|report| report.support("routes"));
+    on.report(|report| {
+        report.support("routes");
+        report.follow_table(Table::Routes);
+        report.set_listeners([("http", 80), ("https", 8443)]);
+        let rejected = Problem { kind: ProblemKind::Notice, reason: "unknown option".to_owned() };
+        report.set_problem(Table::Routes, "web\t\tfabio\turlprefix-/ x=1", Some(rejected));
+    });
+    let until_listed =
+        async |text: &str| until(text, async || run(node, "routes web").await.out.contains(text)).await;
+    until_listed("failed at on: unknown option").await;
+    run(node, "service set web --route a.com/shop --wait --deadline 100ms")
+        .await
+        .expect(4, "serves revision 0");
+    until_listed("pending at on; off at off: registryRoutes is off").await;
+
+    let update = client.read_table(Table::Routes, "").await.expect("a read");
+    on.report(|report| report.set_table_position(&update.position));
+    run(node, "service set web --route a.com/shop --wait").await.expect(0, "confirmed by 1 balancer");
+    assert_eq!(run(node, "routes -o json").await.json()["routes"][0]["urls"][0], "https://a.com:8443/shop");
+
+    let problem = Problem { kind: ProblemKind::Failed, reason: "unknown policy".to_owned() };
+    on.report(|report| {
+        report.set_problem(Table::Routes, update.rows.keys().next().expect("a route"), Some(problem))
+    });
+    until_listed("failed at on: unknown policy").await;
+    run(node, "service set web --route a.com/shop --wait").await.expect(6, "failed at on (unknown policy)");
+    let waited = client.wait_for_routes("web", update.position.revision, Duration::ZERO).await;
+    assert_eq!(waited.expect_err("the route has failed").code(), Code::Precondition);
+}
+
+#[tokio::test]
+async fn run_adds_only_missing_routes() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    run(node, "service set web --route a.com --route b.com --policy office").await.expect(0, "");
+    let added = run(node, "run web --port auto --route a.com --route c.com -- true").await;
+    assert!(added.err.contains("added the route c.com/\n"), "{added:?}");
+    assert_eq!(listed(node).await, ["web a.com/", "web b.com/", "web c.com/"]);
+    assert_eq!(run(node, "routes -o json").await.json()["routes"][0]["definition"]["policy"], "office");
+}
+
+#[tokio::test]
+async fn restore_keeps_the_routes_and_the_owners_of_their_hosts() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (source, target) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (from, to, file) = (&source.nodes[0].rest, &target.nodes[0].rest, dir.path().join("backup"));
+    run(from, "service set web --route a.com --route b.com").await.expect(0, "");
+    run(from, "service set api --route a.com/api --share-host").await.expect(0, "");
+    run(from, &format!("snapshot save {}", file.display())).await.expect(0, "");
+
+    run(to, "service set live --route b.com/live").await.expect(0, "");
+    let restore = async |flags: &str| run(to, &format!("snapshot restore {flags} {}", file.display())).await;
+    restore("--keep").await.expect(0, "the host b.com belongs to the service live");
+    assert_eq!(listed(to).await, ["api a.com/api", "live b.com/live", "web a.com/"]);
+    restore("--replace --yes").await.expect(0, "restored 3 of 3");
+    assert_eq!(listed(to).await, listed(from).await);
+    run(to, "service set api --route a.com/checkout").await.expect(6, "belongs to the service web");
+    run(to, "service set web --route a.com/new").await.expect(0, "added");
+}

@@ -1,0 +1,28 @@
+// The Routes view, and the addresses on a service's page.
+
+import { HOSTILE, checkAccessibility, escaped, expect, open, region, row, test } from "../fixtures.js";
+
+test("routes show their owner, address and state, and can be searched", async ({ page, cluster }) => {
+  const set = (service, body) => cluster.api("PUT", `/v1/services/${encodeURIComponent(service)}/routes`, body);
+  try {
+    await set("hello", { routes: ["hello.example.com", "example.com/hello"] });
+    await set(HOSTILE, { routes: [JSON.stringify({ match: { host: "guarded.example.com" }, policy: "absent" })] });
+    await open(page, cluster.nodes[0], "routes");
+    await expect(row(page, "hello.example.com")).toContainText(/hello.*registry.*served/);
+    await expect(row(page, "guarded.example.com")).toContainText(escaped(HOSTILE));
+    await expect(row(page, "guarded.example.com")).toContainText(/failed.*absent/);
+    await checkAccessibility(page, "routes");
+
+    await page.getByRole("searchbox").fill("GUARDED");
+    await expect(row(page, "example.com")).toHaveCount(1);
+    await row(page, "guarded.example.com").getByRole("link").last().click();
+    await expect(region(page, "Routes")).toContainText("guarded.example.com");
+
+    await open(page, cluster.nodes[0], "services/hello");
+    const address = region(page, "Routes").getByRole("link", { name: "example.com:" }).first();
+    await expect(address).toHaveAttribute("href", /^http:\/\/example\.com:\d+\/hello$/);
+    await checkAccessibility(page, "service-routes");
+  } finally {
+    for (const service of ["hello", HOSTILE]) await set(service, { clearRoutes: true });
+  }
+});
